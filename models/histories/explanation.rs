@@ -9,7 +9,7 @@ use crate::object::{NEVER, Object};
 use crate::portfolio::{Answer, Portfolio};
 use crate::problem::Problem;
 
-/// The place where every order fails.
+/// The point of a history beyond which no valid order exists.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Refutation {
     /// The first operation, by return, that fits into no order of those that returned before it.
@@ -35,12 +35,12 @@ impl Error for Refutation {}
 pub struct Violation {
     /// The longest valid order, and the operation that ends it.
     pub refutation: Refutation,
-    /// Operations that no valid order has all of, even if any of the others are left out. Sorted by
-    /// return.
+    /// A set of operations that cannot all be in one valid order, whichever of the other operations
+    /// are left out. Sorted by the time of return.
     pub conflict: Vec<OperationId>,
-    /// True if no operation can be removed from the conflict. False if that took too long to
-    /// establish; then the order may not be the longest either, nor the unexplained operation the
-    /// first.
+    /// True if no operation can be removed from the conflict. False if minimizing took too long.
+    /// The refutation may then be imprecise too: its order may not be the longest, and its
+    /// unexplained operation may not be the first.
     pub is_minimal: bool,
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct Explanation<'a> {
     budget: Budget,
     /// The work that is left.
     work: usize,
-    /// Operations that have no order, by return.
+    /// Operations that have no valid order, sorted by the time of return.
     conflict: Vec<usize>,
     is_minimal: bool,
 }
@@ -79,7 +79,8 @@ impl<'a> Explanation<'a> {
         }
     }
 
-    /// Marks the conflict without those from `start` to `end`. None if work or time is used up.
+    /// Marks as required all operations of the conflict except `conflict[start..end]`. None if work
+    /// or time is used up.
     fn required_without(&mut self, start: usize, end: usize) -> Option<Vec<bool>> {
         self.work = self.work.checked_sub(16 * self.object.len())?;
         self.budget.check_time().ok()?;
@@ -91,7 +92,8 @@ impl<'a> Explanation<'a> {
         Some(required)
     }
 
-    /// True if deductions alone show that those operations have no order.
+    /// True if deductions alone show that the conflict has no valid order even without
+    /// `conflict[start..end]`.
     fn is_evident_without(&mut self, start: usize, end: usize) -> bool {
         self.required_without(start, end).is_some_and(|required| {
             Problem::deduced(self.object, &required, self.budget)
@@ -99,7 +101,8 @@ impl<'a> Explanation<'a> {
         })
     }
 
-    /// Searches an order of those operations. None if that takes too long.
+    /// Searches for a valid order of the conflict without `conflict[start..end]`. None if that
+    /// takes too long.
     fn order_without(&mut self, start: usize, end: usize) -> Option<Answer> {
         let answer = self.required_without(start, end).and_then(|required| {
             let mut portfolio = Portfolio::new(required);
@@ -181,7 +184,7 @@ impl<'a> Explanation<'a> {
         }
         let mut size = self.conflict.len();
         while size > 1 {
-            size = size / 2;
+            size /= 2;
             self.is_minimal = is_located;
             let mut start = 0;
             while start + 1 < self.conflict.len() {

@@ -9,7 +9,8 @@ use crate::linearizability::{Report, check};
 use crate::specification::Specification;
 
 /// Checks that operations are linearizable for an object that starts as `initial` and executes
-/// calls with `apply`. Each `key` is an object of its own; give `|_| ()` if there is one.
+/// calls with `apply`. Calls for which `key` returns different values go to independent objects.
+/// Pass `|_| ()` if there is only one object.
 pub fn check_function<K: Ord, P: Clone + Eq + Hash, C: Eq + Hash, R: Eq>(
     initial: P,
     apply: impl Fn(&mut P, &C) -> R,

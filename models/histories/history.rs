@@ -42,7 +42,7 @@ impl<C, R> Event<C, R> {
         }
     }
 
-    /// The operation, and true for its return.
+    /// The id of the operation, and whether this event is its return.
     fn key(&self) -> (OperationId, bool) {
         (self.id(), matches!(self, Event::Returned(..)))
     }
@@ -54,8 +54,8 @@ impl<C, R> Event<C, R> {
     }
 }
 
-/// An impossible event. The history is left as it was. In a world it reveals a node that replies
-/// twice or without a call.
+/// An impossible event. The history is left as it was. In a model-checked world, this error reveals
+/// a node that replies twice or without a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Misuse {
@@ -83,10 +83,10 @@ impl Error for Misuse {}
 /// precedence have *equal* histories, so that a checker merges their states.
 ///
 /// Events are kept in order, except that adjacent calls are sorted by id, and so are adjacent
-/// returns. The form is canonical because the runs follow from the precedence. The run of a call is
-/// the rank, by size, of the set of operations that returned before it; these sets grow from run to
-/// run, as a run of returns lies between. The same holds for returns and the operations called
-/// after them.
+/// returns. The form is canonical because the precedence determines the *runs*, the maximal
+/// sequences of adjacent calls or of adjacent returns. The run of a call is the rank, by size, of
+/// the set of operations that returned before it; these sets grow from run to run, as a run of
+/// returns lies between. The same holds for returns and the operations called after them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct History<C, R> {
@@ -96,7 +96,8 @@ pub struct History<C, R> {
     index: BTreeSet<(OperationId, bool)>,
 }
 
-/// The most events without an index: a model checker clones short histories by the million.
+/// The number of events up to which a history has no index. A model checker clones short histories
+/// by the million, and an index would make each clone slower.
 const UNINDEXED: usize = 64;
 
 impl<C, R> Default for History<C, R> {
@@ -258,7 +259,7 @@ impl<'de, C: serde::Deserialize<'de>, R: serde::Deserialize<'de>> serde::Deseria
 /// An operation of a history.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Operation<'a, C, R> {
-    /// Its id.
+    /// The id by which reports name the operation.
     pub id: OperationId,
     /// The call.
     pub call: &'a C,
@@ -270,7 +271,7 @@ pub struct Operation<'a, C, R> {
     pub returned_at: Option<usize>,
 }
 
-// Derived, these would require the same of C and R, which are only borrowed.
+// Deriving `Copy` and `Clone` would require them of `C` and `R`, which are only borrowed.
 impl<C, R> Copy for Operation<'_, C, R> {}
 impl<C, R> Clone for Operation<'_, C, R> {
     fn clone(&self) -> Self {
@@ -293,7 +294,7 @@ impl<'a, C, R> Operation<'a, C, R> {
         }
     }
 
-    /// The same operation in other terms.
+    /// An operation with the same id and times, but with another call and reply.
     pub fn with<'b, D, S>(&self, call: &'b D, reply: Option<&'b S>) -> Operation<'b, D, S> {
         Operation::new(self.id, (self.called_at, call), self.returned_at.zip(reply))
     }

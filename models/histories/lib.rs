@@ -3,8 +3,9 @@
 //! - [`check`] and [`linearizable`]: every operation takes effect at one instant between its call
 //!   and its return. Herlihy & Wing, *Linearizability: a correctness condition for concurrent
 //!   objects*, TOPLAS 12(3), 1990.
-//! - [`regular`]: the same for every read, taken alone. Shao, Welch, Pierce & Lee, *Multiwriter
-//!   consistency conditions for shared memory registers*, SIAM J. Comput. 40(1), 2011.
+//! - [`regular`]: each read, taken alone with all writes, is linearizable. Shao, Welch, Pierce &
+//!   Lee, *Multiwriter consistency conditions for shared memory registers*, SIAM J. Comput. 40(1),
+//!   2011.
 //! - [`transactions`]: thirteen isolation levels.
 //! - [`workloads`]: the invariants of Jepsen's bank, long-fork and set-full tests.
 //!
@@ -32,10 +33,10 @@
 //! ```
 //!
 //! Deciding linearizability is NP-complete (Gibbons & Korach, *Testing shared memories*, SIAM J.
-//! Comput. 26(4), 1997), so a check has [`Limits`], and a third verdict. Independent parts of an
-//! object, such as the keys of a store, are searched separately (Horn & Kroening, *Faster
-//! linearizability checking via P-compositionality*, FORTE 2015) and in turns, so that a hard one
-//! hides no violation in another.
+//! Comput. 26(4), 1997), so a check has [`Limits`], and its verdict may be unknown. Independent
+//! parts of an object, such as the keys of a store, are searched separately (Horn & Kroening,
+//! *Faster linearizability checking via P-compositionality*, FORTE 2015) and in turns, so that a
+//! part that is hard to decide does not hide a violation in another part.
 
 mod explanation;
 mod function;

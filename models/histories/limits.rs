@@ -17,9 +17,9 @@ pub enum Verdict {
 /// The reason why a check has no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// [`Limits::time`].
+    /// The check reached [`Limits::time`].
     Time,
-    /// [`Limits::memory_bytes`].
+    /// The check reached [`Limits::memory_bytes`].
     Memory,
     /// Another key has a violation, which decides the verdict.
     Violation,
@@ -47,10 +47,10 @@ impl Display for Limit {
 /// deterministic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The time by the clock.
+    /// The wall-clock time that the check may take. None means no limit.
     pub time: Option<Duration>,
-    /// The memory of the search, by estimate. Tables of the size of the history count only for
-    /// transactions.
+    /// The memory that the search may use, by its own estimate. Tables whose size is proportional
+    /// to the history count towards the limit only in a check of transactions.
     pub memory_bytes: usize,
 }
 
@@ -86,7 +86,7 @@ impl Budget {
         if is_over { Err(Limit::Time) } else { Ok(()) }
     }
 
-    /// The budget that remains while others hold this much memory.
+    /// The budget that remains while other searches hold this much memory.
     pub(crate) fn without(mut self, bytes: usize) -> Self {
         self.memory_bytes = self.memory_bytes.saturating_sub(bytes);
         self

@@ -9,15 +9,16 @@ use crate::object::{NEVER, Object, Typed};
 use crate::portfolio::{Portfolio, answers, returned_by};
 use crate::specification::{OperationOf, Specification};
 
-/// The least work for the other parts once one is refuted.
+/// The minimum of work that is still spent on the other parts after one part is refuted.
 const EXTRA_WORK: usize = 1 << 20;
-/// The least work for the first explanation: some seconds.
+/// The minimum of work that the first explanation is allowed. This much takes a few seconds.
 const EXPLANATION_WORK: usize = 1 << 25;
 
 /// The result of a check of linearizability.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// One valid order of all linearizable parts. Of the operations of unknown outcome it has some.
+    /// One valid order of all linearizable parts. The order includes only some of the operations of
+    /// unknown outcome.
     pub order: Vec<OperationId>,
     /// The parts that are not linearizable.
     pub violations: Vec<Violation>,
@@ -28,7 +29,7 @@ pub struct Report {
 /// The progress of a search that ended early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Undecided {
-    /// The reason.
+    /// The limit that ended the search.
     pub limit: Limit,
     /// The first operation of the part.
     pub first: OperationId,
@@ -85,7 +86,8 @@ pub fn decide<S: Specification>(
 ///
 /// # Errors
 ///
-/// The first operation, by return, that no order explains, of one key that has one.
+/// The history is not linearizable. The error names, for one of the refuted keys, the earliest
+/// operation by time of return that no order explains.
 pub fn linearizable<S: Specification>(
     initial: &S,
     history: &History<S::Call, S::Reply>,
@@ -125,8 +127,8 @@ pub fn regular<S: Specification>(
 
 /// Runs each search strategy alone and without limits, to test them and the hints of a
 /// specification. Returns, for each part, each strategy's valid order that has all operations that
-/// returned except possibly the `optional` ones, or none if there is none. The first uses no hint
-/// but which operations read.
+/// returned except possibly the `optional` ones, or none if there is none. The first strategy uses
+/// no hint except which operations are reads.
 pub fn verdicts_by_strategy<S: Specification>(
     initial: &S,
     operations: &[OperationOf<'_, S>],
@@ -147,7 +149,7 @@ pub fn verdicts_by_strategy<S: Specification>(
     by_key::<S>(operations).iter().map(verdicts).collect()
 }
 
-/// The operations of each key, by call.
+/// The operations of each key, sorted by the time of their calls.
 fn by_key<'a, S: Specification>(operations: &[OperationOf<'a, S>]) -> Vec<Vec<OperationOf<'a, S>>> {
     let mut calls: Vec<(usize, usize)> = operations
         .iter()
@@ -204,7 +206,8 @@ struct Paused {
     bytes: usize,
 }
 
-/// Searches the parts in turns, and for `extra` work after the first violation.
+/// Searches the parts in turns. After the first violation, the remaining parts share `extra` units
+/// of work.
 fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
     let mut verdict = Verdict::Valid;
     let mut unstarted = 0..parts.len();

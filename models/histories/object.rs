@@ -33,14 +33,15 @@ pub(crate) struct Span {
 pub(crate) trait Object {
     fn len(&self) -> usize;
     fn span(&self, operation: usize) -> Span;
-    /// Writes the next state into the slot `into`. False if `from` does not allow the operation.
+    /// Writes the next state into the slot `into`. Returns false if the state `from` does not allow
+    /// the operation.
     fn step(&mut self, from: State, operation: usize, into: State) -> bool;
     fn same(&self, one: State, other: State) -> bool;
     /// Interns the state in [`NEXT`].
     fn intern(&mut self) -> State;
     fn reads(&self, operation: usize) -> bool;
     fn effect(&mut self, operation: usize) -> Effect<State>;
-    /// An operation that stands for all with the same call and reply.
+    /// The representative of the operations that have the same call and reply as this one.
     fn class(&mut self, operation: usize) -> usize;
     fn may_lead_to(&self, state: State, kinds: u8, operation: usize) -> bool;
     fn precedences(&self, required: &[bool], before: &mut dyn FnMut(usize, usize));
@@ -60,7 +61,7 @@ pub(crate) struct Typed<'a, S: Specification> {
 }
 
 impl<'a, S: Specification> Typed<'a, S> {
-    /// The part of these operations, of which there is at least one.
+    /// The object for the operations of one part. `operations` must not be empty.
     pub(crate) fn new(specification: &'a S, operations: &'a [OperationOf<'a, S>]) -> Self {
         let capacity = operations.len().min(24);
         let mut states = Vec::with_capacity(INITIAL + 1 + capacity);
@@ -147,7 +148,8 @@ impl<S: Specification> Object for Typed<'_, S> {
             all[known].call == own.call && all[known].reply.is_some() == own.reply.is_some()
         };
         let first = find_or_insert(&mut self.classes, hash, operation, &is_equal);
-        // Replies have no hash. An operation alone in its class is never wrong.
+        // Replies have no hash, so the table ignores their content. If the reply differs from the
+        // representative's, the operation gets a class of its own, which is always sound.
         if all[first].reply == own.reply {
             first
         } else {

@@ -12,8 +12,8 @@ use crate::specification::Effect;
 /// A valid order of operations, or none if there is none.
 pub(crate) type Answer = Option<Vec<usize>>;
 
-/// The work that a search gets for nothing with each item of progress, so that an easy one ends in
-/// one turn.
+/// The extra work that a search is allowed for each item by which it advances, so that an easy
+/// search ends in one turn.
 const CREDIT: usize = 16;
 
 /// True for each operation that returned by this time.
@@ -47,7 +47,8 @@ impl Portfolio {
         self.searches.iter().map(Search::bytes).sum()
     }
 
-    /// Frees the searches, and returns the longest order that they found. Another turn starts anew.
+    /// Frees the searches, and returns the longest order that they found. A later turn starts from
+    /// the beginning.
     pub(crate) fn stop(&mut self, object: &mut dyn Object) -> Vec<usize> {
         (0..self.searches.len()).for_each(|at| self.keep_longest(at));
         self.searches = Vec::new();
@@ -96,8 +97,9 @@ impl Portfolio {
             let Some(search) = self.searches.get(at) else {
                 break;
             };
-            // The first search leads. The plain one keeps up while its memory is small, so that no
-            // history takes much longer than with that one alone.
+            // The first search gets a full turn, and the others a quarter. The plain search also
+            // gets a full turn while it uses little memory, so that no history takes much longer
+            // than the plain search alone would.
             let keeps_up =
                 search.strategy == Strategy::ByCall && search.bytes() < budget.memory_bytes / 32;
             let work = if at == 0 || keeps_up { work } else { work / 4 };
@@ -147,7 +149,8 @@ fn can_repeat(problem: &Problem) -> bool {
         .any(|&at| matches!(problem.items[at].effect, Effect::Updates { .. }))
 }
 
-/// The answer of each strategy that comes to one, beginning with the one that deduces nothing.
+/// The answer of each strategy that reaches an answer, beginning with the strategy that deduces
+/// nothing.
 pub(crate) fn answers(object: &mut dyn Object, required: &[bool]) -> Result<Vec<Answer>, Limit> {
     let deduced = Rc::new(Problem::deduced(object, required, Budget::UNLIMITED)?);
     let mut searches = vec![(Rc::new(Problem::plain(object, required)), Strategy::ByCall)];

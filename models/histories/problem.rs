@@ -1,7 +1,8 @@
 //! The input of a search: the operations of one part, and the facts that follow without a search.
 //!
 //! The question is whether a valid order contains all *required* operations and any of the others.
-//! For a verdict, those that returned are required; an explanation asks the same of fewer.
+//! For a verdict, all operations that returned are required. An explanation asks the question again
+//! with fewer required operations.
 //!
 //! An *observer* is an operation whose reply depends on the state. Its *sources* are the writes
 //! that may be the last before it. An observer without a source refutes the history, the only
@@ -79,6 +80,7 @@ pub(crate) struct Problem {
     pub(crate) by_call: Vec<usize>,
     /// The first pending item of each class.
     pub(crate) pending: Vec<usize>,
+    /// The storage to which [`Item::after`] and [`Item::sources`] refer.
     pub(crate) lists: Vec<usize>,
     /// The observers, by call.
     pub(crate) observers: Vec<usize>,
@@ -86,7 +88,8 @@ pub(crate) struct Problem {
     pub(crate) barriers: Vec<usize>,
     /// The items that are [`Item::is_conditional`]; of a pending class, the last.
     pub(crate) conditionals: Vec<usize>,
-    /// The kinds of all updates. None without hints.
+    /// The union of the kinds of all updates. None if the specification gives no hints about them,
+    /// or the problem is [`Problem::plain`].
     pub(crate) kinds: Option<u8>,
     /// True if a required operation has no place in any order.
     pub(crate) is_refuted: bool,
@@ -178,6 +181,7 @@ impl Problem {
 
     /// Applies a fact of [`Object::precedences`].
     fn order(&mut self, earlier: usize, later: usize) {
+        // An operation that has to precede itself is excluded.
         let Ok([first, second]) = self.items.get_disjoint_mut([earlier, later]) else {
             self.items[later].is_excluded = true;
             return;
@@ -241,6 +245,7 @@ impl Problem {
                 has_others |= class.len() > 1;
             }
             match (has_others, &sources[..]) {
+                // Without any source, the observer is ordered before itself, which excludes it.
                 (false, []) => only_sources.push((at, at)),
                 (false, &[only]) => only_sources.push((only, at)),
                 _ => {}
@@ -251,7 +256,8 @@ impl Problem {
             }
         }
         self.expire(object, kinds, &writes, &|at| all_expire.max(expires[at]));
-        // From the last, so that a write that becomes required makes its own source required.
+        // The last observer goes first, so that a write that becomes required makes its own source
+        // required.
         only_sources
             .into_iter()
             .rev()
@@ -426,8 +432,8 @@ impl Writes {
             .latest_barrier
     }
 
-    /// The writes with a deadline that may take effect in this time, and some more. None if they
-    /// are many.
+    /// The writes with a deadline that may take effect between `start` and `end`, and possibly some
+    /// others. None if there are more than [`WRITES_MAX`].
     fn between(&self, start: usize, end: usize) -> Option<&[usize]> {
         let first = self.times.partition_point(|time| time.deadline < start);
         let count = self.times[first..].partition_point(|time| time.earliest_call < end);

@@ -13,10 +13,10 @@
 //! - Of equal operations, the one that returns first goes first; of pending ones, the one called
 //!   first.
 //! - A pending operation is taken only just before one that depends on it.
-//! - A node fails if the same node failed with more pending operations left.
+//! - A node fails if an equal node has already failed with more pending operations left.
 //! - A node fails if an observer can see neither its state nor any remaining source.
-//! - States that no observer can see are equal, and writes that none can see are taken there at
-//!   once.
+//! - All states that no observer can see count as equal. In such a state, a write that no observer
+//!   can see is taken at once.
 
 use std::hash::BuildHasher;
 use std::ops::Range;
@@ -32,7 +32,8 @@ use crate::specification::Effect;
 
 /// The most observers that are examined before their calls.
 const LOOKAHEAD: usize = 24;
-/// The most items that a search takes back before it asks for longer runs of pending ones.
+/// The most items by which a search that has cut a run of pending items short may backtrack. Beyond
+/// that it gives up, so that another strategy can be tried.
 const RETREAT_MAX: usize = 24;
 /// The number of open items from which a pass over them costs more than a step of the object.
 const CROWD: usize = 64;
@@ -45,11 +46,12 @@ pub(crate) enum Strategy {
     /// Tries operations in the order of their calls, pending or not, as Porcupine does. All other
     /// strategies try them in the order of their returns.
     ByCall,
-    /// Takes at most so many pending operations in a row, and does not tell nodes apart by the
+    /// Takes at most this many pending operations in a row, and does not tell nodes apart by the
     /// pending operations that are left. Refutes only if neither made a difference.
     Approximate(usize),
     /// Lets a pending operation take effect any number of times. Can only refute.
     Repeating,
+    /// Searches without any approximation.
     Exact,
 }
 
@@ -69,7 +71,7 @@ enum Phase {
     ByCall,
     /// The item with the first deadline, or one that has to precede it.
     Due,
-    /// Leaving out that item, unless it is required.
+    /// Leaving out the item with the first deadline, unless it is required.
     Omit,
     /// Open items after which the due one is allowed.
     OpenEnabling,
@@ -92,7 +94,7 @@ struct SearchNode {
     key: State,
     /// The first item that is not taken.
     due: usize,
-    /// The number of items of [`Problem::by_call`] that were called by its deadline.
+    /// The number of items of [`Problem::by_call`] that were called by the deadline of `due`.
     admitted: usize,
     /// The last entry of [`Search::uses`] on the path.
     used: usize,
@@ -134,10 +136,10 @@ pub(crate) struct Search {
     failed_open: Vec<u32>,
     /// True if [`Strategy::Approximate`] has cut a run short.
     pub(crate) has_cut: bool,
-    /// True if it has taken different nodes for one.
+    /// True if [`Strategy::Approximate`] has treated nodes with different pending items as equal.
     has_merged: bool,
-    /// The longest path so far, as items that are not omitted, and the length that the current one
-    /// shares.
+    /// The longest path so far, with none in place of each omitted item, and the length of the
+    /// prefix that it shares with the current path.
     longest: (Vec<Option<usize>>, usize),
     furthest: usize,
     /// The cost so far, roughly in calls of the specification.
@@ -209,8 +211,8 @@ impl Search {
             .collect()
     }
 
-    /// Searches on for this much work, and `credit` more for each item that it gets further than
-    /// before.
+    /// Continues the search for `work` units, and for `credit` more units each time that the path
+    /// grows longer than before.
     pub(crate) fn resume(
         &mut self,
         object: &mut dyn Object,
@@ -242,7 +244,7 @@ impl Search {
                 return Ok(Some(End::Inconclusive));
             }
             if self.path.len() > depth {
-                depth = depth + 1;
+                depth += 1;
                 end = end.saturating_add(credit);
             }
             if self.work >= check_at {
@@ -629,6 +631,7 @@ impl Search {
             ..*node
         };
         if item.deadline != NEVER || self.strategy == Strategy::ByCall {
+            // XOR makes the hash independent of the order in which the items were taken.
             node.hash ^= FixedState::default().hash_one(at);
         }
         if item.deadline != NEVER {
@@ -753,7 +756,7 @@ impl Search {
     }
 }
 
-/// Inserts into a sorted list, or removes.
+/// Removes the element from a sorted list if it is there, and inserts it otherwise.
 fn toggle(list: &mut Vec<usize>, element: usize) {
     match list.binary_search(&element) {
         Ok(place) => drop(list.remove(place)),

@@ -61,8 +61,9 @@ pub trait Specification {
         }
     }
 
-    /// False if neither this state nor any that [`Effect::Updates`] of these kinds make of it
-    /// allows the reply. Without a reply: if the call changes none of those states.
+    /// Whether the reply may be possible in this state, or in a state to which [`Effect::Updates`]
+    /// of these `kinds` lead from it. For a call without a reply, whether the call may change one
+    /// of those states. Returning true is always safe.
     fn may_lead_to(
         _part: &Self::Part,
         _kinds: u8,
@@ -73,9 +74,9 @@ pub trait Specification {
     }
 
     /// Reports facts about all valid orders that contain the `required` operations and any of the
-    /// others. `before(a, b)` says that those with operation `b` have `a` earlier, and
-    /// `before(b, b)` that if there is a valid order, there is one without `b`. The operations are
-    /// those of one part, sorted by call.
+    /// others. `before(a, b)` says that every such order with operation `b` has `a` earlier.
+    /// `before(b, b)` says that if there is a valid order, there is one without `b`. The operations
+    /// are those of one part, sorted by call.
     fn precedences(
         &self,
         _operations: &[OperationOf<'_, Self>],
@@ -90,16 +91,16 @@ pub trait Specification {
 pub enum Effect<P> {
     /// Changes nothing.
     Reads,
-    /// Leaves this state, and every state allows it.
+    /// Results in this state, and is possible in every state, as a write is.
     Overwrites(P),
-    /// Leaves this state, and only some states allow it. Without a reply, it changes nothing in the
-    /// others.
+    /// Results in this state, but is possible only in some states, as a successful compare-and-swap
+    /// is. If the operation has no reply, it leaves all other states unchanged.
     Replaces(P),
-    /// Leaves a state that depends on the previous one.
+    /// Results in a state that depends on the previous one.
     Updates {
         /// One or more bits, whose meaning is up to [`Specification::may_lead_to`].
         kinds: u8,
-        /// True if every state allows it.
+        /// True if the operation is possible in every state.
         is_blind: bool,
     },
 }

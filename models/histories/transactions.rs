@@ -58,7 +58,7 @@ use crate::limits::Limits;
 ///
 /// # Errors
 ///
-/// As [`History::push`].
+/// A transaction is malformed: see [`History::push`].
 pub fn check(
     transactions: &[Transaction],
     isolation: Isolation,

@@ -70,7 +70,7 @@ fn has_equal_keys(edn: &Edn<'_>) -> bool {
     }
 }
 
-/// Compares the two parsers on a text. Returns true if this one accepts it.
+/// Compares the two parsers on a text. Returns true if our parser accepts the text.
 fn compare(text: &str) -> bool {
     // The last element keeps the list from being JSON, and the line break ends a comment.
     let list = format!("[{text}\n:end]");

@@ -204,7 +204,8 @@ impl Oracle<'_> {
     }
 
     /// The axioms of Biswas & Enea: for some source of each read, no transaction that the reader
-    /// sees wrote the key after the source. `seen` has, as bits, the commits that each earlier saw.
+    /// sees wrote the key after the source. `seen` has, for each earlier transaction, a bit set of
+    /// the commits that it saw.
     fn has_visibility(&self, order: &[usize], states: &[Database], seen: &[u64]) -> bool {
         let Some(&reader) = order.get(seen.len()) else {
             return true;

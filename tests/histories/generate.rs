@@ -78,8 +78,8 @@ pub(crate) fn generate<C, R>(
     history
 }
 
-/// Gives an operation in the second half the reply that an equal call got earlier: a stale read,
-/// mostly.
+/// Gives an operation in the second half the reply that an equal call got earlier. Usually this
+/// makes a stale read.
 pub(crate) fn make_stale<C: Eq, R: Clone + Eq>(rng: &mut Rng, history: &mut [Owned<C, R>]) {
     for _ in 0..1000 {
         let at = rng.usize(history.len() / 2..history.len());
@@ -164,8 +164,8 @@ pub(crate) fn written(accesses: &[Access]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The history of a database that reads old snapshots where its level allows. So many keys are in
-/// use at a time, and a new one replaces the oldest every 30 transactions, as in Elle's tests.
+/// The history of a database that reads old snapshots where its level allows. `keys` keys are in
+/// use at a time, and a new key replaces the oldest every 30 transactions, as in Elle's tests.
 pub(crate) fn transactions(
     rng: &mut Rng,
     size: Size,

@@ -101,8 +101,25 @@ fn disturb<C, R: Clone>(rng: &mut Rng, history: &mut [Owned<C, R>]) {
     }
 }
 
+/// The size of a history. The oracle can decide only the small ones.
+fn random_size(rng: &mut Rng, is_small: bool) -> Size {
+    if is_small {
+        Size {
+            operations: rng.usize(2..10),
+            clients: rng.usize(1..5),
+            unknown_percent: rng.usize(..50),
+        }
+    } else {
+        Size {
+            operations: rng.usize(10..22),
+            clients: rng.usize(2..4),
+            unknown_percent: rng.usize(..12),
+        }
+    }
+}
+
 /// `call` gets a value that is unique in half of the histories. `apply` gives the fullest reply;
-/// `vague` gives another that is possible then.
+/// `vague` gives a less informative reply that is possible in the same state.
 fn compare<S: Specification<Call: Debug, Reply: Clone + Debug>, P: Clone + Default>(
     specification: &S,
     call: impl Fn(&mut Rng, u8) -> S::Call,
@@ -119,19 +136,7 @@ fn compare<S: Specification<Call: Debug, Reply: Clone + Debug>, P: Clone + Defau
         let rng = &mut Rng::with_seed(seed);
         let mut state = P::default();
         let is_small = seed % 16 != 0;
-        let size = if is_small {
-            Size {
-                operations: rng.usize(2..10),
-                clients: rng.usize(1..5),
-                unknown_percent: rng.usize(..50),
-            }
-        } else {
-            Size {
-                operations: rng.usize(10..22),
-                clients: rng.usize(2..4),
-                unknown_percent: rng.usize(..12),
-            }
-        };
+        let size = random_size(rng, is_small);
         let is_unique = rng.bool();
         let mut coin = rng.fork();
         let vagueness = rng.usize(..3);
@@ -368,7 +373,7 @@ fn locks_agree_with_brute_force() {
         |(holder, shown, issued): &mut (Option<usize>, u64, u64), call, reply| match *call {
             LockCall::Acquire(caller) if holder.is_none() => {
                 *holder = Some(caller);
-                *issued = *issued + 2;
+                *issued += 2;
                 let Some(&LockReply::Token(token)) = reply else {
                     return LockReply::Token(*issued);
                 };

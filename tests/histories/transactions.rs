@@ -503,7 +503,7 @@ fn sessions_guide_the_search_where_times_do_not() {
 }
 
 /// Cobra's workload of blind writes: each transaction only reads or only writes, so that few reads
-/// order two writes. The level is not the one that is asked, and so must hold within bounded work.
+/// order two writes. The level is not the requested one, and so must hold within bounded work.
 #[test]
 fn blind_writes_without_times_take_little_work() {
     let rng = &mut Rng::with_seed(1);

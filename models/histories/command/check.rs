@@ -84,13 +84,14 @@ pub const MODELS: &[(&str, Model)] = &[
 /// The settings of a check.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The model. By default the functions in the history tell it.
+    /// The model. By default it is guessed from the functions and values in the history.
     pub model: Option<Model>,
     /// The isolation level of transactions. By default strict serializability.
     pub isolation: Option<Isolation>,
     /// The initial value of a register, a counter or each key; the total or the balances of a bank.
     pub initial: Value,
-    /// Whether the user gave the initial value. If so, no other is suggested, even in place of nil.
+    /// Whether the user gave the initial value. If so, the report suggests no other initial value,
+    /// even if the given one is nil.
     pub is_initial_given: bool,
     /// Whether the accounts of a bank may be overdrawn.
     pub allows_negative_balances: bool,
@@ -140,7 +141,7 @@ pub fn check<'a>(history: &'a History, options: &Options) -> Result<Report<'a>, 
     let started = Instant::now();
     let records = &history.records[..];
     if records.is_empty() {
-        // Nothing tells the model, so no option can be at odds with it.
+        // An empty history suggests no model, so the options are not checked against one.
         let mut report = Report::new(history, options.model.map_or("none", Model::name), "valid");
         report.declare_vacuous(evidence::reason(&report));
         return Ok(report);
@@ -276,7 +277,8 @@ fn empty_is_absent(records: &[Record]) -> bool {
 const ECHO_NOTE: &str =
     "appends that repeat their value were taken to return no offset; give offsets as result";
 
-/// The number of appends with a result, if each is an echo. Otherwise 0: the results are offsets.
+/// The number of appends with a result, if each result only repeats the argument. Otherwise 0, and
+/// the results are taken as offsets.
 fn echoes(records: &[Record]) -> usize {
     records
         .iter()

@@ -49,7 +49,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The text that was not read. If that is empty after an error, more text may cure the error.
+    /// The text that was not read. If it is empty after an error, the value may only be incomplete.
     pub(crate) fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
@@ -96,7 +96,8 @@ impl<'a> Parser<'a> {
         &self.text[start..end]
     }
 
-    /// Reads a word of up to 18 digits, which cannot overflow. Most words of a history are such.
+    /// Reads a word of up to 18 digits, which cannot overflow. Most words of a history are such
+    /// integers.
     #[inline]
     fn plain_integer(&mut self) -> Option<i64> {
         let mut number = 0;
@@ -214,8 +215,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Reads the map of an operation, which may be tagged as a record. None if the next value
-    /// is no map.
+    /// Reads the map of an operation, which may be tagged as a record. None if the next value is
+    /// not a map.
     pub(crate) fn fields(&mut self) -> Result<Option<Fields>, EdnError> {
         if self.peek(0)? == b'#' && !is_tag(self.word(1)) || self.peek(0)? != b'{' {
             return Ok(None);

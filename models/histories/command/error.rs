@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use crate::place::Place;
 use crate::value::{NESTING_MAX, UnexpectedValue, Value, brief};
 
-/// The reason why a history cannot be read or checked. An invalid history is no error, but a
-/// verdict.
+/// The reason why a history cannot be read or checked. A history that violates its model is not an
+/// error: the report gives the verdict.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A Jepsen run has its history only in a binary format.
@@ -53,7 +53,7 @@ pub enum Error {
         /// The problem with the line.
         reason: LineError,
     },
-    /// A text is no value.
+    /// The text of an option is not a value in JSON or EDN.
     #[error("expected one value in JSON or EDN: {0}")]
     Value(EdnError),
     /// More text follows a value.

@@ -17,7 +17,8 @@ const ALIKE_NOTE: &str = "equal calls without a process overlap: each was taken 
 /// The position of a line.
 #[derive(Clone, Copy)]
 struct Position {
-    /// The time of a whole operation's start, or else the number of events before.
+    /// The time that a whole operation gives for its start or end. For an event, the number of
+    /// events before it.
     time: usize,
     line: usize,
 }
@@ -125,7 +126,7 @@ impl Events {
         record.outcome = outcome;
         record.returned = position.time;
         record.lines[1] = position.line;
-        // The steps of a completed transaction say all that those of its call did.
+        // The completion of a transaction repeats all steps of the call, so one copy is enough.
         if let Outcome::Ok(steps) = &mut record.outcome
             && record.function.name() == "txn"
             && completes_steps(steps, &record.argument)
@@ -257,7 +258,7 @@ impl Events {
         Ok(self.push(fields, argument, Position { time, ..end }))
     }
 
-    /// Finds the call of a completion by its content, where no process tells it.
+    /// Finds the call of a completion by its content, in a history without processes.
     fn take_open_call(&mut self, fields: &Fields) -> Result<usize, LineError> {
         let records = &mut self.history.records;
         let open_calls = self.open_calls.get_or_insert_default();
@@ -334,7 +335,7 @@ impl Events {
     }
 }
 
-/// True if `done` has the steps of the transaction `asked`, but for the values of its reads.
+/// True if `done` has the steps of the transaction `asked`, apart from the values of its reads.
 fn completes_steps(done: &Value, asked: &Value) -> bool {
     let (Value::List(done), Value::List(asked)) = (done, asked) else {
         return false;

@@ -4,7 +4,7 @@ use crate::error::LineError;
 use crate::history::Outcome;
 use crate::value::Value;
 
-/// The fields of a map that mean something here.
+/// The fields of an event or operation that the reader uses. All others are ignored.
 #[derive(Default)]
 pub(crate) struct Fields {
     pub(crate) process: Value,

@@ -15,8 +15,9 @@ const HISTORIES: [&str; 4] = [
 /// The binary files in which Jepsen stores a whole test.
 const BINARY_TESTS: [&str; 2] = ["test.jepsen", "test.fressian"];
 
-/// The file that holds the history at `path`. That is `path` itself unless it is a folder: that
-/// of a Jepsen run, or one with a link `latest` to a run, such as Jepsen's `store`.
+/// The file that holds the history at `path`. If `path` is not a folder, this is `path` itself. A
+/// folder must be the folder of a Jepsen run, or have a link `latest` to a run, as Jepsen's `store`
+/// does.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! A history as a file has it, before a model gives it a meaning.
+//! A history as it appears in a file, before a model gives it a meaning.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -31,9 +31,9 @@ pub struct Record {
     pub function: Value,
     /// The key, or nil if there is one object.
     pub key: Value,
-    /// The argument.
+    /// The argument of the call, or nil if it has none.
     pub argument: Value,
-    /// The outcome.
+    /// Whether the operation took effect, and its result.
     pub outcome: Outcome,
     /// The time of the call, in any unit.
     pub called: usize,
@@ -52,7 +52,7 @@ impl Record {
         }
     }
 
-    /// The place in the file, or else in time.
+    /// The lines of the operation, or its times if it has no lines.
     pub(crate) fn place(&self) -> Place {
         match self.lines {
             [0, _] => Place::Times {
@@ -96,7 +96,8 @@ pub struct History {
     pub records: Vec<Record>,
     /// The injected faults: time and description.
     pub faults: Vec<(usize, String)>,
-    /// If times are positions in a file, the clock at each, for the picture. Otherwise empty.
+    /// If the times of the records are numbers of events in a file, the timestamp of each event.
+    /// Empty otherwise, or if timestamps are missing or out of order.
     pub clock: Vec<usize>,
     /// The assumptions of the reader and all that it left out, each with the number of cases.
     pub notes: BTreeMap<&'static str, usize>,
@@ -115,7 +116,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// The line of a value that is no such pair.
+    /// A value is not such a pair, or a result has another key than its call.
     pub fn split_keys(&mut self) -> Result<(), Error> {
         for record in self
             .records

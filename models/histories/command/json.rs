@@ -61,8 +61,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Refuses the text that was read if an integer in it exceeds 64 bits. The parser rounds that
-    /// to a double, and only the text tells which of the two it was.
+    /// Refuses the text that was read if an integer in it exceeds 64 bits. The parser rounds such
+    /// an integer to a double, so only the text shows whether it was an integer.
     fn check_integers(&self, text: &str) -> serde_json::Result<()> {
         if !self.huge_numbers.is_empty()
             && let Some(integer) = rounded_integer(text, &self.huge_numbers)

@@ -51,13 +51,14 @@ pub use text::{parse, parse_value};
 pub use transactions::ISOLATION_LEVELS;
 pub use value::{List, UnexpectedValue, Value};
 
-/// Reads one text file, the folder of a Jepsen run, or the recordings of one cluster. The content
-/// tells the format, and whether it is compressed with gzip. The path `-` is the standard input.
-/// The clocks of recordings may differ by `clock_error_us` microseconds.
+/// Reads one text file, the folder of a Jepsen run, or the recordings of one cluster. The format
+/// and any gzip compression are detected from the content. The path `-` is the standard input. The
+/// clocks of recordings may differ by `clock_error_us` microseconds.
 ///
 /// # Errors
 ///
-/// The file that cannot be read, with the line and what was expected there.
+/// A file cannot be read or is malformed. The error names the file, and the line or frame if there
+/// is one.
 pub fn read(paths: &[PathBuf], clock_error_us: usize) -> Result<History, Error> {
     let mut history = History::default();
     for path in paths {
@@ -84,7 +85,7 @@ pub fn read(paths: &[PathBuf], clock_error_us: usize) -> Result<History, Error> 
     Ok(history)
 }
 
-/// The content of a file, without its compression.
+/// Opens a file, and decompresses it if it is in gzip.
 fn open(path: &Path) -> io::Result<Box<dyn Read>> {
     let file: Box<dyn Read> = if path.as_os_str() == "-" {
         Box::new(io::stdin())
@@ -92,6 +93,7 @@ fn open(path: &Path) -> io::Result<Box<dyn Read>> {
         Box::new(File::open(path)?)
     };
     let mut file = BufReader::new(file);
+    // 0x1f is the first byte of gzip's magic number. A pipe may not have delivered more yet.
     Ok(if file.fill_buf()?.starts_with(&[0x1f]) {
         Box::new(BufReader::new(flate2::bufread::MultiGzDecoder::new(file)))
     } else {

@@ -53,11 +53,11 @@ or without gzip; - is the standard input. In JSON, for example:
   {{"process": 1, "f": "read", "key": "x", "result": 1, "start": 15, "end": 30}}
 
 Options:
-  --model MODEL       The object [default: a guess from the history]:
+  --model MODEL       The kind of object [default: guessed from the history]:
                       {models}
   --isolation LEVEL   The level for transactions [default: strict-serializable]:
                       {levels}
-  --initial VALUE     The first value of each key, in JSON or EDN [default: nil, or 0]; the
+  --initial VALUE     The initial value of each key, in JSON or EDN [default: nil, or 0]; the
                       total or the balances of a bank [default: the total of most reads]
   --negative-balances Allow the accounts of a bank to be overdrawn
   --linearizable      Count a stale element of set-full as a violation
@@ -69,7 +69,7 @@ Options:
                       microseconds [default: 0]
   --format FORMAT     text [default] or json
   --html FILE         Draw the history on one self-contained page
-  -h, --help          Print this
+  -h, --help          Print this help
   -V, --version       Print the version
 
 Exit status: 0 valid, 1 not valid, 2 bad input, 3 unknown: a limit was reached, no reply
@@ -168,7 +168,7 @@ fn arguments() -> Result<Arguments, lexopt::Error> {
     Ok(all)
 }
 
-/// Prints a line. The verdict stands even if the reader of a pipe is gone.
+/// Prints a line. A closed pipe is not an error, so that the exit status still gives the verdict.
 fn print(text: &str) -> io::Result<()> {
     writeln!(io::stdout(), "{text}").or_else(|error| {
         if error.kind() == ErrorKind::BrokenPipe {
@@ -196,7 +196,7 @@ fn run() -> Result<u8, Box<dyn Error>> {
     let in_file = |why| format!("{}: {why}", first.display());
 
     let watchdog = Watchdog::start(arguments.options.limits, arguments.is_json)?;
-    // To free a long history piece by piece takes longer than to exit.
+    // The history is never dropped: freeing a long one piece by piece would only delay the exit.
     let mut history = ManuallyDrop::new(read(&files, arguments.clock_error_us)?);
     if arguments.is_independent {
         history.split_keys().map_err(in_file)?;

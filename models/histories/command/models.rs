@@ -11,8 +11,8 @@ use crate::error::ModelError;
 use crate::history::Record;
 use crate::value::{Numbers, UnexpectedValue, Value};
 
-/// A call and its reply, or what was expected of the record. The reply counts only if the record
-/// has a result.
+/// A call and its reply, or the reason why the model cannot interpret the record. The reply counts
+/// only if the record has a result.
 pub(crate) type Meaning<C, R> = Result<(C, R), ModelError>;
 
 fn result(record: &Record) -> &Value {

@@ -1,8 +1,8 @@
 //! The requests and replies in a recording of `quorate serve --record`.
 //!
-//! `quorate_server::recording` defines the format. Its types need all protocols compiled, so this
-//! reader goes by the numbers of their variants. A test of the simulator writes each variant and
-//! reads it here.
+//! `quorate_server::recording` defines the format. Using its types would require compiling all
+//! protocols, so this reader decodes the numbers of their variants by hand. A test of the simulator
+//! writes each variant and reads it here.
 
 use std::collections::HashMap;
 use std::io::{self, Read};
@@ -105,7 +105,7 @@ fn next_frame(
     Ok(None)
 }
 
-/// Adds a recording, from its version on, to the history.
+/// Adds a recording to the history. The caller has already read [`MAGIC`] from `input`.
 pub(crate) fn read(
     input: &mut dyn Read,
     clock_error_us: usize,
@@ -143,6 +143,8 @@ pub(crate) fn read(
             (REQUEST, _) => match frame.command(has_strings)? {
                 Some(record) => {
                     open.insert(call, history.records.len());
+                    // Widening each operation by the clock error on both sides keeps a difference
+                    // between clocks from ordering operations that overlapped.
                     let called = now.saturating_sub(clock_error_us);
                     history.records.push(Record {
                         client: member.clone(),

@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use crate::history::{History, Outcome, Record};
 use crate::value::{Value, shortened};
 
-/// The most findings, and operations of one, in the text.
+/// The most findings that the text shows, and the most operations of a finding without a cycle.
 const SHOWN: usize = 12;
 /// The most values that a sentence names.
 const LISTED: usize = 10;
@@ -27,7 +27,8 @@ pub(crate) struct Finding {
     pub(crate) edges: Vec<String>,
     /// The longest valid order of the key.
     pub(crate) order: Vec<usize>,
-    /// For each operation, the part of it that matters, or the empty string. May be shorter.
+    /// For each operation, the part of it that matters, or the empty string. The list may be
+    /// shorter than `operations`.
     pub(crate) remarks: Vec<String>,
     /// The number of cases, if the finding is an example of several. Otherwise 0 or 1.
     pub(crate) count: usize,
@@ -129,7 +130,7 @@ impl Finding {
 /// The result of a check. It displays as text for people.
 #[derive(Debug)]
 pub struct Report<'a> {
-    /// The verdict.
+    /// Whether the history meets the criterion of its model.
     pub verdict: Verdict,
     pub(crate) history: &'a History,
     /// The notes of the history, and those of the model.
@@ -162,7 +163,7 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Withdraws a pass that no reply could have prevented.
+    /// Changes the verdict from valid to unknown, because no reply could have shown a violation.
     pub(crate) fn declare_vacuous(&mut self, reason: String) {
         self.verdict = Verdict::Unknown(Limit::Vacuous);
         self.order.clear();
@@ -233,7 +234,7 @@ impl<'a> Report<'a> {
         self.remarks.iter().cloned().chain(notes).collect()
     }
 
-    /// The report for programs. Operations are numbered from 0, as the file calls them.
+    /// The report as JSON. An operation is identified by its index in [`History::records`].
     pub fn json(&self) -> Json {
         self.json_with(&self.findings, &Some)
     }

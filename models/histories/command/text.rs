@@ -11,8 +11,8 @@ use crate::json;
 use crate::value::{Interner, Spares, Value};
 use crate::window::Window;
 
-/// The bytes of text after which the new lists are packed. More find more to share, but the lists
-/// should still be in the processor's cache.
+/// The bytes of text after which the new lists are packed. A longer interval finds more prefixes to
+/// share, but the lists should still be in the processor's cache.
 const PACKING_INTERVAL: usize = 1 << 17;
 
 /// Parses a history in any of the text formats.
@@ -28,7 +28,7 @@ pub fn parse(mut bytes: &[u8]) -> Result<History, Error> {
 ///
 /// # Errors
 ///
-/// The text begins like a string, a keyword or a collection, and is none.
+/// The text begins like a string, a keyword or a collection, but is not exactly one such value.
 pub fn parse_value(text: &str) -> Result<Value, Error> {
     let interner = &mut Interner::default();
     if let Ok(value) = json::value(text, interner) {
@@ -110,7 +110,7 @@ impl Reader<'_> {
             .map_or(Ok(()), |next| Err(LineError::TrailingText(next)))
     }
 
-    /// Tells the format by the start of the first operation.
+    /// Detects the format from the start of the first operation.
     fn format(&mut self, is_in_list: bool) -> Result<Format, LineError> {
         match self.window.peek()? {
             Some('{') => loop {

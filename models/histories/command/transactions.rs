@@ -75,8 +75,8 @@ struct Codec<'a> {
 }
 
 impl<'a> Codec<'a> {
-    /// The number of a key, a value or a client. Nearly all are small integers, which get the even
-    /// numbers without a look at a table.
+    /// The number of a key, a value or a client. Nearly all are small integers, which map to the
+    /// even numbers without a table lookup. All other values get odd numbers.
     fn number(&mut self, value: &'a Value) -> usize {
         if let Value::Integer(integer) = *value
             && let Some(number) = usize::try_from(integer)

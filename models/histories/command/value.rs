@@ -79,7 +79,7 @@ impl Value {
         }
     }
 
-    /// True for the name of a function whose point is its result.
+    /// True for the name of a function that is called for its result, such as `read`.
     pub(crate) fn names_read(&self) -> bool {
         matches!(self.name(), "read" | "get" | "dequeue" | "drain")
     }
@@ -90,7 +90,7 @@ impl Value {
         matches!(self.name(), "r" | "read")
     }
 
-    /// The complaint that this value is not what it should be.
+    /// The error that this value is not the `expected` one.
     pub(crate) fn is_not(&self, expected: &'static str) -> UnexpectedValue {
         UnexpectedValue {
             expected,
@@ -178,7 +178,7 @@ pub(crate) fn brief(value: &Value) -> String {
     shortened(value.to_string(), 60)
 }
 
-/// The text without its middle, if it has more than so many characters.
+/// The text without its middle, if it has more than `length` characters.
 pub(crate) fn shortened(text: String, length: usize) -> String {
     let count = text.chars().count();
     if count <= length {
@@ -214,7 +214,7 @@ impl Interner {
         if let Some(known) = self.0.get(text) {
             return known.clone();
         }
-        // Values that occur once would fill the table. The frequent ones return at once.
+        // Values that occur once would fill the table. Frequent values are soon interned again.
         if self.0.len() == Self::COUNT_MAX {
             self.0.clear();
         }

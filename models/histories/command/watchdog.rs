@@ -16,7 +16,7 @@ use serde_json::json;
 pub(crate) const UNKNOWN: u8 = 3;
 
 pub(crate) const MIB: usize = 1 << 20;
-/// More than a thread can take from the system in a microsecond, in bytes.
+/// An upper bound on the bytes of memory that a thread can get from the system in a microsecond.
 const GROWTH_PER_MICROSECOND: usize = 8 << 10;
 
 /// The current work of the process.
@@ -103,6 +103,8 @@ impl Watchdog {
             if time.is_some_and(|time| self.started.elapsed() >= time) {
                 self.give_up(Limit::Time);
             }
+            // Sleeps no longer than the process would need to use up the free memory, within
+            // bounds.
             let microseconds = (free / GROWTH_PER_MICROSECOND).clamp(250, 50_000);
             thread::sleep(Duration::from_micros(microseconds as u64));
         }

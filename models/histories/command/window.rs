@@ -46,7 +46,7 @@ impl<'a> Window<'a> {
         self.at += bytes;
     }
 
-    /// Reads more of the file. Returns false, and changes nothing, if all of it has been read.
+    /// Reads more of the file. Returns false, and changes nothing, if the whole file has been read.
     pub(crate) fn widen(&mut self) -> Result<bool, LineError> {
         if self.is_exhausted {
             return Ok(false);

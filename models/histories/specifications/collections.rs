@@ -33,7 +33,7 @@ fn end<V: Clone + Ord + Hash>(sequence: &Treap<(usize, V)>) -> usize {
     sequence.last().map_or(0, |last| last.0 + 1)
 }
 
-/// A set. A read returns all elements, and the other calls return none.
+/// A set. A read returns all elements, and the other calls return the empty set.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Set<V>(pub PhantomData<V>);
 
@@ -169,6 +169,7 @@ impl<V: Clone + Ord + Hash> Specification for Set<V> {
                     before(remove, at);
                 }
             }
+            // The read has an element that nobody added.
             if reply.next().is_some() {
                 before(at, at);
             }
@@ -182,8 +183,8 @@ impl<V: Clone + Ord + Hash> Specification for Set<V> {
     }
 }
 
-/// A FIFO queue. A dequeue returns the oldest element, or none if there is none. An enqueue returns
-/// none.
+/// A FIFO queue. A dequeue returns the oldest element, or `None` if the queue is empty. An enqueue
+/// returns `None`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queue<V>(pub PhantomData<V>);
 
@@ -510,7 +511,7 @@ impl<V: Clone + Ord + Hash> Specification for Log<V> {
         }
         order_by_offset(&known, &reads, before);
         // Other appends come after the offsets that are known without a gap, and after the reads of
-        // those.
+        // those offsets.
         let dense = known
             .iter()
             .zip(0..)

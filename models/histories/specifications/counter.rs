@@ -21,7 +21,7 @@ pub(super) fn may_reach(from: i128, kinds: u8, to: i128) -> bool {
 }
 
 /// A counter, with its initial value. It does not overflow. A reply is the value after the call, or
-/// none if an addition does not tell it.
+/// `None` for an addition that does not return the value.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counter(pub i64);
 
@@ -107,6 +107,7 @@ impl Specification for Counter {
     ) {
         exclude_impossible_sums(vec![self.0.into()], all, before);
         let count = all.len();
+        // Calls are numbered from 0 and returns from `count`, so at equal times calls sort first.
         let calls = all.iter().zip(0..).map(|(one, at)| (one.called_at, at));
         let returns = all
             .iter()
@@ -137,8 +138,8 @@ impl Specification for Counter {
                     before(at, at);
                 }
                 if required[at] {
-                    rises = rises + amount.max(0);
-                    fallen = fallen + amount.min(0);
+                    rises += amount.max(0);
+                    fallen += amount.min(0);
                     floor = floor
                         .max(rises)
                         .max(found.map_or(floor, |found| found + amount.max(0) - at_call[at].1));
@@ -148,8 +149,9 @@ impl Specification for Counter {
     }
 }
 
-/// Excludes replies that no subset of the additions makes of any start. That is subset sum, so it
-/// gives up where the sums are many, and is not worth trying where few outcomes are unknown.
+/// Excludes the replies that no subset of the additions can produce from any of the start values in
+/// `sums`. This is the subset-sum problem, so the function gives up if there are many sums, and
+/// does not try if few outcomes are unknown.
 pub(super) fn exclude_impossible_sums(
     mut sums: Vec<i128>,
     all: &[OperationOf<'_, Counter>],

@@ -30,9 +30,9 @@ pub enum StoreCall {
     Get,
     /// Writes a value. None deletes the key.
     Put(Value),
-    /// Appends to the value. An absent one counts as empty.
+    /// Appends to the value. An absent value counts as empty.
     Append(Arc<str>),
-    /// Adds to the value as a decimal `i64`. An absent one counts as 0.
+    /// Adds to the value as a decimal `i64`. An absent value counts as 0.
     Increment(i64),
     /// Writes the second value if the key has the first.
     CompareAndSwap(Value, Value),
@@ -41,11 +41,12 @@ pub enum StoreCall {
 /// A reply of a [`Store`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum StoreReply {
-    /// The change took effect. An increment may reply so instead of with its result.
+    /// The change took effect. An increment may give this reply instead of its result.
     Done,
     /// The value that a get read, or that an increment left.
     Value(Value),
-    /// Nothing changed: the value is not the expected one, or no number, or the sum overflows.
+    /// Nothing changed: the value is not the expected one, or is not a number, or the sum
+    /// overflows.
     Refused,
 }
 
@@ -245,7 +246,8 @@ fn bound_increments(
 /// Strings that values are made of.
 #[derive(Default)]
 struct Pieces<'a> {
-    /// For each string: its operation if it has only one, and true if a get may show it.
+    /// For each string: the operation that writes it, if exactly one does, and whether a get may
+    /// have returned it.
     known: HashMap<&'a [u8], (Option<usize>, bool), FixedState>,
     lengths: Vec<usize>,
 }
@@ -293,8 +295,8 @@ impl Ways {
     }
 }
 
-/// Splits the value of each get into a put and appends. If there is one way to do so, that is their
-/// order.
+/// Splits the value of each get into a put and appends. If there is only one way to do so, it
+/// determines the order of those operations.
 fn order_appends(
     all: &[KeyOperation<'_>],
     required: &[bool],

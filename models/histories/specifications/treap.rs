@@ -81,7 +81,7 @@ impl<T: Clone + Ord + Hash> Treap<T> {
         }
     }
 
-    /// The set with an element that is above all others.
+    /// The set with one more element, which must be larger than all present ones.
     pub(super) fn with_last(&self, element: &T) -> Self {
         self.join(&Self::node(Self::EMPTY, element, Self::EMPTY))
     }

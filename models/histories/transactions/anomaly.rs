@@ -18,7 +18,7 @@ pub enum DependencyKind {
     RealTime,
 }
 
-/// The ground for the order of two versions.
+/// The evidence for the order of two versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evidence {
     /// The two transactions of the dependency, or the writer of the version that was read, show it.
@@ -35,13 +35,13 @@ pub enum Evidence {
 /// An edge between transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dependency {
-    /// The first transaction.
+    /// The index of the earlier transaction.
     pub from: usize,
-    /// The second transaction.
+    /// The index of the later transaction.
     pub to: usize,
-    /// The reason.
+    /// The reason why `from` precedes `to`.
     pub kind: DependencyKind,
-    /// The ground for the order of versions that the reason relies on.
+    /// The evidence for the order of versions on which the dependency relies.
     pub evidence: Evidence,
 }
 
@@ -66,7 +66,7 @@ pub enum CycleClass {
 pub struct Shape {
     /// The order of clients that the cycle needs.
     pub order: ClientOrder,
-    /// The class.
+    /// The class of the cycle by its dependencies on data.
     pub class: CycleClass,
 }
 
@@ -97,7 +97,8 @@ impl Shape {
         shape
     }
 
-    /// The name for a cycle that has one of two shapes, if it is not known which: the milder.
+    /// The shape to report for a cycle that has one of two shapes, if it is not known which. Takes
+    /// the milder class and the stronger order of clients.
     pub(super) fn or(self, other: Self) -> Self {
         Self {
             order: self.order.max(other.order),
@@ -154,14 +155,15 @@ pub enum AnomalyKind {
 /// A kind of violation, with the smallest case that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
-    /// The kind.
+    /// The rule that the case breaks.
     pub kind: AnomalyKind,
     /// The weakest level that the case refutes.
     pub level: Isolation,
     /// The number of cases. A read or a dependency that is to blame for one case counts for no
     /// other at that level, so overlapping cycles can count as one.
     pub count: usize,
-    /// The transactions of the cycles; or the reader, and then the other one involved, if any.
+    /// The transactions on the cycles. Without a cycle: the reader, followed by any other
+    /// transactions that are involved.
     pub transactions: Vec<usize>,
     /// The key of the wrong read, or the key whose order of writes is unknown.
     pub key: Option<usize>,
@@ -169,7 +171,8 @@ pub struct Anomaly {
     pub value: Option<usize>,
     /// The results of the wrong read, and of the read that it conflicts with, if any.
     pub reads: Vec<Vec<usize>>,
-    /// No cycle, or one; or one for each order of two writes, if no read shows their order.
+    /// The cycle that shows the anomaly, if it has one. If no read shows the order of two writes,
+    /// there may be one cycle for each of the two orders.
     pub cycles: Vec<Vec<Dependency>>,
 }
 
@@ -187,7 +190,7 @@ impl Anomaly {
         }
     }
 
-    /// Adds a cycle, turned so that it begins with its earliest transaction.
+    /// Adds a cycle, rotated so that it begins with its earliest transaction.
     pub(super) fn with_cycle(mut self, mut cycle: Vec<Dependency>) -> Self {
         let first = (0..cycle.len()).min_by_key(|&at| cycle[at].from);
         cycle.rotate_left(first.unwrap_or(0));

@@ -57,7 +57,7 @@ pub(super) fn decide(
 }
 
 /// Reports the anomalies of a level that are not excused, and excuses them. Returns an order that
-/// meets the level but for all that is excused, if one was found.
+/// meets the level apart from the excused constraints, if one was found.
 pub(super) fn explain(
     all: &Observations<'_>,
     level: Isolation,

@@ -235,7 +235,7 @@ impl Dependencies<'_> {
     }
 }
 
-/// The key of a choice of the order of two versions, and the ground for the choice.
+/// The key of a choice of the order of two versions, and the evidence for the choice.
 pub(super) struct Chosen {
     pub(super) key: usize,
     pub(super) evidence: Evidence,
@@ -290,7 +290,8 @@ pub(super) fn describe(
     dependencies
 }
 
-/// The cycle without the transactions that only pass an order on.
+/// The cycle without its redundant transactions: two consecutive dependencies are joined where they
+/// imply a single one.
 pub(super) fn shortened(cycle: Vec<Dependency>) -> Vec<Dependency> {
     use DependencyKind::{ReadWrite, RealTime, Session, WriteRead, WriteWrite};
     let anti = cycle

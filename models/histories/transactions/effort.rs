@@ -2,11 +2,11 @@
 
 use crate::limits::{Budget, Limit};
 
-/// The units of work between two looks at the clock.
+/// The units of work between two checks of the clock.
 const CLOCK_INTERVAL: usize = 1 << 14;
 
-/// The limits of a check, and a bound on work for a search that the verdict can do without.
-/// A unit of work is about one visit of an edge. Unlike time, work is the same in every run.
+/// The limits of a check, and a bound on the work of an optional search. A unit of work is about
+/// one visit of an edge. Unlike time, work is the same in every run.
 pub(super) struct Effort {
     budget: Budget,
     allowed: usize,
@@ -52,7 +52,8 @@ impl Effort {
     }
 }
 
-/// The work allowed to a search that the verdict can do without, for a history of this size.
+/// The work allowed to an optional search, one that the requested verdict does not depend on, for a
+/// history of this size.
 pub(super) fn modest_work(size: usize) -> usize {
     (1 << 24) + 40 * size
 }

@@ -11,13 +11,14 @@ use std::collections::BinaryHeap;
 
 use super::history::{Map, NONE, narrow};
 
-/// The reason for an edge. A dependency that passes auxiliary nodes has it on one of its edges.
+/// The reason for an edge. A dependency that passes through auxiliary nodes has its label on one of
+/// its edges.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Label {
     Silent,
     Session,
     RealTime,
-    /// A write-write dependency that a list shows, by its index among those.
+    /// A write-write dependency that a list shows, by its index in `Observations::overwrites`.
     Overwrite(u32),
     /// The write-read dependency of the read with this index.
     Seen(u32),
@@ -44,7 +45,7 @@ impl Label {
     pub(super) fn cost(self) -> u64 {
         match self {
             Self::Silent => 0,
-            // A run of these is told as one step.
+            // Consecutive session edges are reported as one step.
             Self::Session => 1,
             Self::Overwrite(_) | Self::Seen(_) | Self::RealTime => 1 << 6,
             Self::Implied(_) | Self::ChosenWrite(_) => 1 << 10,

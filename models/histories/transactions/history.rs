@@ -38,7 +38,7 @@ pub struct Transaction {
     pub client: Option<usize>,
     /// The time of the call, in any unit. A return of another client at that time is concurrent.
     pub called_at: usize,
-    /// The outcome.
+    /// The end of the transaction, as its client saw it.
     pub outcome: Outcome,
 }
 
@@ -47,7 +47,7 @@ pub struct Transaction {
 pub struct Malformed {
     /// The index of the transaction.
     pub transaction: usize,
-    /// The rule that it breaks.
+    /// The rule that the transaction breaks.
     pub expected: &'static str,
 }
 
@@ -65,7 +65,7 @@ impl Error for Malformed {}
 
 pub(super) type Map<K, V> = HashMap<K, V, FixedState>;
 
-/// The index of nothing. Tables hold indices in 32 bits, which halves their size.
+/// The index that stands for "none". Tables hold indices in 32 bits, which halves their size.
 pub(super) const NONE: u32 = u32::MAX;
 
 /// The most transactions and steps together. The nodes and edges made of them then fit 32 bits.
@@ -164,8 +164,9 @@ impl History {
     ///
     /// # Errors
     ///
-    /// If it returns before its call, or uses a list as a register or a register as a list. The
-    /// history then has a part of the transaction, and is of no further use.
+    /// The transaction returns before its call, uses a list as a register or a register as a list,
+    /// or takes the history to 2^28 transactions and steps. The history may then hold a part of the
+    /// transaction, and must not be used further.
     pub fn push(&mut self, transaction: &Transaction) -> Result<(), Malformed> {
         let at = self.headers.len();
         let malformed = |expected| {

@@ -18,9 +18,10 @@ pub enum Isolation {
     ReadCommitted,
     /// Read committed, and the order of commits agrees with each session.
     StrongSessionReadCommitted,
-    /// Read committed, and a transaction that reads a value of another sees all writes of that one,
-    /// or later ones (Cerone, Bernardi & Gotsman, *A framework for transactional consistency models
-    /// with atomic visibility*, CONCUR 2015). A read of a list reads every value in the list.
+    /// Read committed, and a transaction that reads a value of another sees all writes of that
+    /// transaction, or later writes (Cerone, Bernardi & Gotsman, *A framework for transactional
+    /// consistency models with atomic visibility*, CONCUR 2015). A read of a list reads every value
+    /// in the list.
     ReadAtomic,
     /// Read atomic, and a transaction sees the earlier ones of its session. This is "read atomic"
     /// in Biswas & Enea (*On the complexity of checking transactional consistency*, OOPSLA 2019)

@@ -1,8 +1,9 @@
 //! The versions of each key, their order as far as reads show it, and the version of each read.
 //!
 //! A read or a dependency that is to blame for an anomaly is *excused* at the levels that the
-//! anomaly refutes. The check goes on without it, and so finds further anomalies and not the same
-//! one under milder names. Leaving out a constraint never creates an anomaly.
+//! anomaly refutes. The check continues without the excused constraint, so it finds further
+//! anomalies instead of the same anomaly under milder names. Leaving out a constraint never creates
+//! an anomaly.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -49,7 +50,7 @@ impl Excuse {
     }
 }
 
-/// The state of a key after all writes of one transaction, or at first.
+/// The state of a key after all writes of one transaction, or before any write.
 pub(super) struct Version {
     /// [`NONE`] for the initial version.
     pub(super) writer: u32,
@@ -69,9 +70,9 @@ pub(super) struct Read {
     pub(super) reader: u32,
     pub(super) version: u32,
     pub(super) key: u32,
-    /// Leaves out that the reader follows the writer.
+    /// Leaves out the constraint that the reader follows the writer.
     pub(super) excuse_for_seeing: Excuse,
-    /// Leaves out that the reader missed all later versions.
+    /// Leaves out the constraint that the reader missed all later versions.
     pub(super) excuse_for_missing: Excuse,
 }
 

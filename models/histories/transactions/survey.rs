@@ -1,4 +1,4 @@
-//! The check of all levels in one run, with the most effort for the level that was asked.
+//! The check of all levels in one run, with the most effort for the requested level.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::limits::{Budget, Limit, Limits, Verdict};
 /// The result of a check of isolation. Transactions are named by their index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The verdict at the level that was asked.
+    /// The verdict at the requested level.
     pub verdict: Verdict,
     /// If valid, the transactions that took effect, in an order of commits that explains all reads.
     pub order: Vec<usize>,
@@ -23,8 +23,8 @@ pub struct Report {
     pub anomalies: Vec<Anomaly>,
     /// False if a search for further anomalies ended early, so that there may be more.
     pub is_complete: bool,
-    /// The verdict at every level. Those that were not asked get a bounded amount of work, and are
-    /// unknown for [`Limit::Time`] if that was not enough.
+    /// The verdict at every level. Levels other than the requested one get a bounded amount of
+    /// work, and are unknown for [`Limit::Time`] if that was not enough.
     pub levels: BTreeMap<Isolation, Verdict>,
 }
 
@@ -42,7 +42,8 @@ impl Report {
         }
     }
 
-    /// The levels that hold and that no other level that holds implies. There can be several.
+    /// The levels that hold, without those that a stronger one among them implies. There can be
+    /// several, since the levels are only partially ordered.
     pub fn strongest_levels(&self) -> Vec<Isolation> {
         let holds = |level: &Isolation| self.levels[level] == Verdict::Valid;
         let is_implied = |level: Isolation| {
@@ -175,7 +176,7 @@ impl Survey {
         }
     }
 
-    /// Seeks the verdict at a level, and its anomalies if the level that was asked forbids them.
+    /// Seeks the verdict at a level, and its anomalies if the requested level forbids them.
     fn examine(&mut self, all: &Observations<'_>, level: Isolation, work: usize) {
         if !self.asked.implies(level) {
             return self.decide(all, level, work);
@@ -203,7 +204,7 @@ impl Survey {
         }
     }
 
-    /// Searches until the level that was asked holds, or has an anomaly, or a limit is reached.
+    /// Searches until the requested level holds, or has an anomaly, or a limit is reached.
     fn insist(&mut self, all: &Observations<'_>) {
         let asked = self.asked;
         let with_sessions = Isolation::weakest_with(asked.reads(), ClientOrder::Session);

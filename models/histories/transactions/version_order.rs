@@ -52,12 +52,12 @@ impl Pair {
     }
 }
 
-/// The ground of a conclusion.
+/// The premises of a conclusion.
 #[derive(Clone, Default)]
 struct Reason {
-    /// The guesses that it rests on.
+    /// The guesses on which the conclusion rests.
     guesses: BTreeSet<u32>,
-    /// The mildest shape among all the cycles that led to it.
+    /// The mildest shape among all the cycles that led to the conclusion.
     shape: Shape,
 }
 
@@ -85,7 +85,7 @@ struct Conflict {
 
 struct Choice {
     pair: Pair,
-    /// A guess rests on itself.
+    /// The premises of the choice. The only premise of a guess is the guess itself.
     reason: Reason,
     /// False for an order that was forced before the first guess, until a cycle passes through it.
     has_shape: bool,
@@ -293,8 +293,8 @@ impl<'a> Solver<'a> {
         }
     }
 
-    /// Of the cycles that an order closes with the choices before a number, the one that rests on
-    /// the earliest guesses, and then the gravest.
+    /// Picks one of the cycles that an order closes with the choices numbered below `before`.
+    /// Prefers the cycle that rests on the earliest guesses, and then the gravest.
     fn best_cycle(&mut self, pair: Pair, before: u32) -> Option<Obstacle> {
         let edges = self.edges(pair, self.next);
         let Self {

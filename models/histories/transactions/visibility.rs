@@ -73,9 +73,10 @@ struct Rival {
 
 /// The rivals that were found.
 struct Rivals {
-    /// Those whose version is known to be later than the one that was read; one for each read.
+    /// The rivals whose version is known to be later than the one that was read, at most one for
+    /// each read.
     later: Vec<Rival>,
-    /// Those whose version has no known order with the one that was read.
+    /// The rivals whose version has no known order with the one that was read.
     unordered: Vec<Rival>,
     has_later: Vec<bool>,
 }
@@ -164,7 +165,8 @@ impl<'a> Visibility<'a> {
         .graph(effort)
     }
 
-    /// Reports the anomalies of the level, and returns the sorted graph of all else.
+    /// Reports the anomalies of the level, and returns the sorted graph of the remaining
+    /// dependencies.
     pub(super) fn explain(
         mut self,
         effort: &mut Effort,

@@ -23,7 +23,7 @@ struct Attempt {
     failures: usize,
 }
 
-/// The possible writer that has so many likelier ones before it.
+/// The possible writer at this `rank` of likelihood, where rank 0 is the likeliest.
 fn answer(history: &History, level: Isolation, question: &Question, rank: usize) -> Option<u32> {
     let reader = history.header(question.reader);
     let is_possible = |&writer: &u32| match question.place {

@@ -47,8 +47,8 @@ pub fn total(read: &[Balance]) -> Option<i128> {
     amounts.sum()
 }
 
-/// The total that the most reads show; of several such totals, the one that is shown first.
-/// None if every read has a nil balance.
+/// The most frequent total among the reads. In a tie, the total that is shown first wins. None if
+/// every read has a nil balance.
 pub fn usual_total(reads: &[Vec<Balance>]) -> Option<i128> {
     let totals: Vec<i128> = reads.iter().filter_map(|read| total(read)).collect();
     let mut counts = BTreeMap::new();

@@ -8,8 +8,8 @@
 //! *stale* if any read misses it. Equal times overlap.
 //!
 //! Jepsen differs in three ways. It ignores elements that nobody added, or whose add failed. It
-//! takes staleness of less than a millisecond for none. And it calls an element never read if the
-//! last read lacks it without missing it, even if an earlier read has it.
+//! ignores staleness of less than a millisecond. And it calls an element never read if the last
+//! read lacks it without missing it, even if an earlier read has it.
 
 use std::cmp::Reverse;
 

@@ -15,7 +15,7 @@ use crate::report::{Finding, Report};
 use crate::transactions::steps;
 use crate::value::Value;
 
-/// The most initial values that are tried. Each costs a check of the whole history.
+/// The maximum number of initial values to try. Each costs a check of the whole history.
 const INITIALS_MAX: usize = 3;
 
 /// The model that the functions and values in a history suggest.
@@ -77,7 +77,7 @@ fn has_steps(record: &Record) -> bool {
     steps(record).is_ok_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
 }
 
-/// True if a step is one of a register, false if it is one of a list, and none if it may be both.
+/// True if a step accesses a register, false if it accesses a list, and none if it may be either.
 fn shows_register(step: &Value) -> Option<bool> {
     let [function, _, value] = step.tuple("").ok()?;
     match (function.name(), value) {
@@ -170,8 +170,8 @@ fn early_values(report: &Report<'_>) -> Vec<Initial> {
     initials
 }
 
-/// A value that a refuted transaction read and that no transaction wrote to that key. Of a list,
-/// the longest such prefix.
+/// A value that a refuted transaction read and that no transaction wrote to that key. For a list,
+/// the longest prefix of such values.
 fn unwritten_value(report: &Report<'_>, has_lists: bool) -> Option<Initial> {
     let records = &report.history.records;
     let accesses = |at: usize| {
@@ -290,7 +290,8 @@ struct Retrial<'a> {
 }
 
 impl Retrial<'_> {
-    /// Checks the history as `flags` would have it. None if that reading does not fit it at all.
+    /// Checks the history under the reading that the command-line options `flags` stand for. None
+    /// if the model cannot interpret the history.
     fn run<'h>(
         &mut self,
         history: &'h History,
@@ -315,8 +316,8 @@ impl Retrial<'_> {
     }
 }
 
-/// Tries the other readings of a refuted history. If one fits, a guessed refutation becomes a
-/// question, and one that the user's own model gave gets a note.
+/// Tries the other readings of a refuted history. If one of them is not refuted, a refutation by a
+/// guessed model becomes a question, and a refutation by a model that the user chose gets a note.
 pub(super) fn reconsider<'a>(
     mut report: Report<'a>,
     model: Model,

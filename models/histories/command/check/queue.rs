@@ -58,8 +58,9 @@ fn parts_of<'a>(
     Ok(found.chain([dequeue(elements.len(), None)]).collect())
 }
 
-/// The dequeues that stand for the drains of unknown outcome. Those never end, so the first of a
-/// key can do all that later ones can. It takes at most the elements that nobody else returned.
+/// The dequeues that stand for the drains of unknown outcome. Such a drain never returns, so the
+/// first one on a key can do all that later ones can. That drain takes at most the elements that
+/// nobody else returned.
 fn unknown_drains(records: &[Record], parts: &[Part]) -> Vec<Part> {
     let mut balances: HashMap<(&Value, usize), isize> = HashMap::new();
     for part in parts {

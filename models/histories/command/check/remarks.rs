@@ -7,7 +7,8 @@ use crate::history::{Outcome, Record};
 use crate::report::{Finding, listed};
 use crate::value::Value;
 
-/// Adds a remark to the last operation of each conflict, where a value tells more than the list.
+/// Adds a remark to the last operation of each conflict, if a particular value explains the
+/// conflict better than the list of operations does.
 pub(super) fn add(findings: &mut [Finding], records: &[Record], model: Model) {
     let is_computed = |one: &Record| matches!(one.function.name(), "append" | "add" | "increment");
     let stores_values = matches!(

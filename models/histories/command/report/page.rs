@@ -12,7 +12,8 @@ const OPERATIONS_MAX: usize = 20_000;
 /// The most findings on a page.
 const FINDINGS_MAX: usize = 200;
 
-/// Lowers the distance of each of these records to its distance, in this list, from an anchor.
+/// Lowers the distance of each of these records to its distance, in this list, from the nearest
+/// *anchor*: a record whose distance is 0.
 fn spread(distances: &mut [usize], records: &[usize]) {
     let mut sweep = |records: &mut dyn Iterator<Item = &usize>| {
         let mut distance = usize::MAX;
@@ -81,8 +82,8 @@ fn row(record: &Record, first: usize) -> Json {
 }
 
 impl Report<'_> {
-    /// One page that draws the history, and loads nothing else. Of a long history it has the
-    /// neighbourhood of the findings.
+    /// A self-contained HTML page that draws the history. For a long history, the page has only the
+    /// operations near the findings.
     pub fn html(&self) -> String {
         let history = self.history;
         let records = &history.records;
@@ -122,6 +123,7 @@ impl Report<'_> {
         };
         let clock: Map<_, _> = times.chain(fault_times).filter_map(reading).collect();
         data["clock"] = clock.into();
+        // The data stands inside a script element, which a `</script>` in a value would end.
         let data = data.to_string().replace('<', "\\u003c");
         include_str!("../page.html").replace("{{report}}", &data)
     }

@@ -232,7 +232,8 @@ impl Wording<'_> {
         ))
     }
 
-    /// The reason why a transaction precedes the next. The first two letters label it in a picture.
+    /// The reason why a transaction precedes the next. The first two letters become the label of
+    /// the edge on the HTML page.
     fn reason(&self, edge: &Dependency) -> String {
         let Dependency {
             from,

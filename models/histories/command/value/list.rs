@@ -110,7 +110,7 @@ impl Debug for List {
 }
 
 /// The storage of short lists that are no longer needed, for the next ones that are parsed. Packing
-/// frees thousands at once, which is slow in the allocators of the system.
+/// frees thousands at once, which is slow with system allocators.
 #[derive(Default)]
 pub(crate) struct Spares(Vec<Arc<Vec<Value>>>);
 
