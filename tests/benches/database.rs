@@ -4,9 +4,9 @@
 //! cargo bench -p quorate --bench database     # report the load of the machine with the results
 //! ```
 //!
-//! The first two parts measure time: that of clients of processes on loopback, and that of a
-//! function. The last part counts the messages that two machines exchange, and their encoded bytes
-//! without the frames of datagrams.
+//! The first part measures the latency of clients that talk to real processes on loopback. The
+//! second part times the function that places a key. The last part counts the messages that two
+//! machines exchange, and their encoded bytes without the frames of datagrams.
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -160,7 +160,9 @@ fn reconcile(machines: &[Database; 2], tables: [Table; 2]) -> [usize; 3] {
         };
         quorate_machine::boot(&machines[at], durable).state
     });
-    let (mut compares, mut messages, mut bytes) = (0, 0, 0);
+    let mut compares = 0;
+    let mut messages = 0;
+    let mut bytes = 0;
     loop {
         compares += 1;
         let compare = Input::Timer(Timer::Compare(NodeId(0)));

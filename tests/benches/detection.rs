@@ -55,7 +55,7 @@ struct Observed {
 struct Results {
     /// Milliseconds until each remaining member declared the stopped one dead.
     detected: Vec<u128>,
-    /// Milliseconds until the first member of each trial suspected it.
+    /// For each trial, the milliseconds until any member suspected the stopped one.
     suspected: Vec<u128>,
     /// Probes while all members ran.
     probes: u64,
@@ -142,7 +142,7 @@ fn machine(me: NodeId) -> Swim {
     let settings = Settings {
         cluster: Some(1),
         protocol: Some(Membership::NAME.into()),
-        // With the lease authority and the resource.
+        // The two extra members are the lease authority and the resource.
         members: Some((0..MEMBERS + 2).map(member).collect()),
         ..Settings::default()
     };
@@ -186,12 +186,13 @@ fn run_trial(loss: u64, trial: u64, results: &mut Results) -> io::Result<()> {
     }
     over.store(true, Ordering::Relaxed);
     for relay in relays {
-        // It ends by itself.
+        // A relay ends at its next poll, now that `over` is set.
         let _ = relay.join();
     }
     drop(sender);
     let observed: Vec<Observed> = observed.into_iter().collect();
-    // The remaining members continue to probe afterwards. Their earlier probes count.
+    // Only the probes before the victim stopped should count, but the other members continued to
+    // probe. So the total is scaled to the stable share of the time.
     let stable = STABLE.as_millis();
     let whole = stable + u128::from(bound);
     let share = u128::from(probes) * stable / whole;
@@ -242,7 +243,8 @@ fn join(node: JoinHandle<io::Result<u64>>) -> io::Result<u64> {
     node.join().expect("a member does not panic")
 }
 
-/// The address of each member as each other member knows it: that of a relay.
+/// For each member, the addresses at which it reaches the other members. These are the addresses of
+/// relays.
 type Addresses = BTreeMap<NodeId, BTreeMap<NodeId, SocketAddr>>;
 
 fn relays(
@@ -266,7 +268,8 @@ fn relays(
     }
     let mut threads = Vec::new();
     for ((from, to), socket) in &sockets {
-        let (socket, back) = (socket.try_clone()?, sockets[&(*to, *from)].try_clone()?);
+        let socket = socket.try_clone()?;
+        let back = sockets[&(*to, *from)].try_clone()?;
         let receiver = listening[usize::try_from(to.0).unwrap_or(0)];
         let over = Arc::clone(over);
         let mut rng = Rng::with_seed(trial << 32 | loss << 16 | from.0 << 8 | to.0);
@@ -294,11 +297,13 @@ fn run(
     observed: Sender<Observed>,
     stop: &Arc<AtomicBool>,
 ) -> JoinHandle<io::Result<u64>> {
-    let (addresses, stop) = (addresses.clone(), Arc::clone(stop));
+    let addresses = addresses.clone();
+    let stop = Arc::clone(stop);
     thread::spawn(move || {
         let identity = Identity::new(1, "swim/1", &MEMBERS, me);
         let transport = Transport::new(socket, &identity, addresses)?;
-        let (machine, durable) = (machine(me), Durable::default());
+        let machine = machine(me);
+        let durable = Durable::default();
         let booted = BlockingNode::boot(machine, me, durable, NoDisk, transport, seed << 8 | me.0);
         let (mut node, _) = booted.map_err(io::Error::other)?;
         while !stop.load(Ordering::Relaxed) {

@@ -1,5 +1,6 @@
-//! Three members of Raft, alternately with three of etcd and three of an older quorate, on
-//! loopback. Each process flushes a disk of its own before it answers.
+//! The throughput and latency of three Raft members on loopback, measured in turns with three
+//! members of etcd and three of an older quorate. Each process flushes a disk of its own before it
+//! answers.
 //!
 //! ```sh
 //! # With `etcd` on the path: Debian's etcd-server
@@ -15,7 +16,7 @@
 //!
 //! Our members encrypt their messages, and etcd's do not. The clients run on the same machine and
 //! take time from the members. Report the load with the results, and keep temporary files on a
-//! disk: memory has nothing to flush.
+//! disk: a file system in memory has nothing to flush.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -50,7 +51,7 @@ struct Etcd {
 }
 
 impl Etcd {
-    /// Starts them, if etcd is on the path.
+    /// Starts the members, if etcd is on the path.
     fn start() -> Option<Self> {
         let directory = TempDir::new().expect("a temporary directory");
         let sockets: Vec<_> = (0..6)
@@ -86,7 +87,7 @@ impl Etcd {
         let leads = |client: &SocketAddr| {
             let status =
                 connect(*client).and_then(|it| Grpc::new(it, "Maintenance/Status").call(&[]));
-            // The member's id in the header, and the leader's.
+            // The status has the member's own id in its header, and the leader's id in a field.
             status.is_ok_and(|status| field(field(&status, 1), 2) == field(&status, 4))
         };
         let mut leader = None;
@@ -112,7 +113,8 @@ impl Etcd {
 
 fn member(id: usize, client: SocketAddr, peer: SocketAddr, cluster: &str, data: &Path) -> Command {
     let mut command = Command::new("etcd");
-    let (client, peer) = (format!("http://{client}"), format!("http://{peer}"));
+    let client = format!("http://{client}");
+    let peer = format!("http://{peer}");
     command
         .arg("--name")
         .arg(format!("n{id}"))
@@ -211,7 +213,8 @@ fn measure(
     };
     Latencies::measure(clients, MEASURED, |client| {
         let mut stream = connect(servers[client % servers.len()]).expect("a connection");
-        let (mut request, expected) = (Vec::new(), reply.repeat(pipeline.into()));
+        let mut request = Vec::new();
+        let expected = reply.repeat(pipeline.into());
         for key in client..client + usize::from(pipeline) {
             let key = if command == "GET" { key % 16 } else { key };
             write_request(
@@ -263,8 +266,10 @@ fn main() {
     let old = programs.next().map(|it| Quorate::start(&it, 3));
     let program = programs.next();
     let program = program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate"));
-    let (ours, single) = (Quorate::start(program, 3), Quorate::start(program, 1));
-    let (etcd, redis) = (Etcd::start(), redis());
+    let ours = Quorate::start(program, 3);
+    let single = Quorate::start(program, 1);
+    let etcd = Etcd::start();
+    let redis = redis();
     let run = |server, load: Load| match server {
         "ours" => Some(ours.measure(load)),
         "one member" => Some(single.measure(load)),
@@ -272,7 +277,7 @@ fn main() {
         "etcd" => etcd.as_ref().map(|it| it.measure(load.clients)),
         _ => redis.as_ref().map(|it| measure(&[it.1], load)),
     };
-    // The first server is the measure of the others.
+    // The first server of each list is the baseline for the others.
     for (load, servers) in [
         (
             Load {

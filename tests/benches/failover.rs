@@ -55,7 +55,8 @@ fn main() {
         members.kill(leader);
         let (_, outage) = write(&addresses);
         members.serve(leader, "");
-        // It receives the entries that it missed, and the next kill hits a stable leader.
+        // The restarted member receives the entries that it missed, so that the next kill hits a
+        // stable leader.
         thread::sleep(PARTITION / 8);
         leader = write(&addresses).0;
         outage

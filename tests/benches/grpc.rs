@@ -10,11 +10,11 @@ const RESET: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const WINDOW_UPDATE: u8 = 8;
-/// The flag that ends a stream, or acknowledges.
+/// The flag `END_STREAM`, whose bit means `ACK` in settings and pings.
 const END: u8 = 1;
 const END_HEADERS: u8 = 4;
 
-/// The window of flow control with which a connection begins, in bytes.
+/// The flow-control window with which a connection begins, in bytes.
 const WINDOW: usize = 65_535;
 /// The longest frame that every server accepts, in bytes.
 const FRAME_MAX: usize = 16_384;
@@ -155,8 +155,8 @@ fn big_endian(bytes: &[u8]) -> usize {
         .fold(0, |sum, byte| sum << 8 | usize::from(*byte))
 }
 
-/// The bytes of a field of a protocol buffer that has only numbers and strings; none if it is
-/// absent.
+/// The bytes of a field of a protocol buffer that has only numbers and strings. The result is empty
+/// if the field is absent.
 pub(crate) fn field(mut message: &[u8], number: u8) -> &[u8] {
     while let [tag, rest @ ..] = message {
         let (value, after) = postcard::take_from_bytes::<usize>(rest).expect("a varint");

@@ -33,7 +33,7 @@ struct Member(Child);
 
 impl Drop for Member {
     fn drop(&mut self) {
-        // Both fail only if the process is gone already.
+        // Killing and waiting fail only if the process is gone already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -151,7 +151,7 @@ fn main() -> ExitCode {
     let count = arguments.get(1).and_then(|count| count.parse().ok());
     let Some(count) = count.filter(|count| *count > 0) else {
         eprintln!("{USAGE}");
-        // A plain `cargo bench` runs every benchmark, and this one has no default.
+        // A plain `cargo bench` runs every benchmark, and this one has no default arguments.
         return ExitCode::from(u8::from(!arguments.is_empty()));
     };
     println!("| program | processor ms/s | MiB | packets/s | bytes/s, with headers | load |");

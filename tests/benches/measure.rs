@@ -23,7 +23,7 @@ pub(crate) struct Latencies {
 
 impl Latencies {
     /// Measures clients that repeat a request for some time. `client` connects a client, and
-    /// returns its request.
+    /// returns a function that makes one request.
     pub(crate) fn measure<F>(clients: usize, time: Duration, client: impl Fn(usize) -> F) -> Self
     where
         F: FnMut() + Send + 'static,
@@ -67,7 +67,8 @@ impl Latencies {
 
     /// Throughput, median and 99th percentile, as columns.
     pub(crate) fn columns(&self) -> String {
-        let (half, tail) = (self.percentile(50), self.percentile(99));
+        let half = self.percentile(50);
+        let tail = self.percentile(99);
         format!("{:>9.0} {half:>9.1?} {tail:>9.1?}", self.per_second())
     }
 }

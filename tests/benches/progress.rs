@@ -29,7 +29,7 @@ fn time_until(mut holds: impl FnMut() -> bool) -> Option<Duration> {
     None
 }
 
-/// The leader of two refuses to remove itself while the other is down.
+/// The leader of two members refuses to remove itself while the other is down.
 fn removed_leader() -> Option<Duration> {
     let mut members = Members::start("raft", 2, "");
     let leader = members.leader();
@@ -41,7 +41,8 @@ fn removed_leader() -> Option<Duration> {
     time_until(|| members.ask(other, "SET key value") == "OK")
 }
 
-/// One of four is cut off for 20 seconds with a request, and two minutes later another dies.
+/// One of four members is cut off for 20 seconds with a request, and two minutes later another
+/// dies.
 fn isolated_replica() -> Option<Duration> {
     let mut members = Members::start("pbft", 4, "--chaos");
     assert_eq!(members.ask(3, "CHAOS CUT 0 1 2"), "OK");

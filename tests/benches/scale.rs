@@ -25,7 +25,7 @@ const CLIENTS: usize = 64;
 const MEASURED: Duration = Duration::from_secs(4);
 /// The number of keys before the second measurement.
 const MANY: u64 = 100_000;
-/// The time after which it starts in any case.
+/// The time after which the second measurement starts, even with fewer keys.
 const FILLING_MAX: Duration = Duration::from_secs(60);
 
 /// Writes new keys for some time.
@@ -59,7 +59,8 @@ fn main() {
         let measure = || {
             let before = keys.load(Ordering::Relaxed);
             let latencies = write(&members, &keys, MEASURED);
-            let (columns, max) = (latencies.columns(), latencies.max());
+            let columns = latencies.columns();
+            let max = latencies.max();
             println!("{protocol:10} {before:>9} {columns} {max:>9.1?}");
         };
         measure();

@@ -68,7 +68,8 @@ fn main() {
     )];
     for differing in DIFFERING.into_iter().filter(|differing| *differing <= keys) {
         let mut replicas = [booted.clone(), booted.clone()];
-        // Spread over all keys, and newer at either replica in turn.
+        // The differences are spread over all keys, and the value is newer at either replica in
+        // turn.
         for place in 0..differing {
             let key = place * (keys / differing);
             push(&machines[place % 2], &mut replicas[place % 2], key);
@@ -123,7 +124,8 @@ fn push(machine: &Sync<Sha256>, replica: &mut Replica, key: usize) {
 fn everything(entries: &Map<String, Entry>) -> Cost {
     let mut cost = Cost::default();
     for (key, entry) in entries {
-        let (key, entry) = (key.clone(), entry.clone());
+        let key = key.clone();
+        let entry = entry.clone();
         count(&Message::Push { key, entry }, &mut cost);
     }
     cost
@@ -135,8 +137,8 @@ fn count(message: &Message<Sha256Digest>, cost: &mut Cost) {
     cost.bytes += bytes.len();
 }
 
-/// Lets the first replica compare its tree with the second until no message is left. Both are equal
-/// then.
+/// Lets the first replica compare its tree with the second until no message is left. The replicas
+/// are then equal.
 fn reconcile(machines: &[Sync<Sha256>; 2], mut replicas: [Replica; 2]) -> Cost {
     let mut cost = Cost::default();
     let mut out = Outbox::default();

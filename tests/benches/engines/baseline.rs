@@ -1,4 +1,5 @@
-//! `cargo model check` beside that of commit 19c1b0e, the last one without subsumption.
+//! `cargo model check` compared with the same command at 19c1b0e, the last commit without
+//! subsumption.
 //!
 //! Both programs are built in the development profile, as people run them. Each has one worker, and
 //! the two run at the same time, so that a change in the speed of the machine hits both. That needs
@@ -27,7 +28,7 @@ struct Programs {
     new: PathBuf,
 }
 
-/// Prints each ratio beside the most that it was meant to be.
+/// Prints each ratio beside its target, which is an upper bound.
 pub(crate) fn compare(has_whole_check: bool) {
     let programs = Programs::build();
     println!("Beside {COMMIT}; one worker, medians of {REPEATS}");
@@ -112,7 +113,7 @@ fn print_row(name: &str, runs: &[Vec<Run>; 2], figure: impl Fn(&Run) -> f64, aim
 }
 
 impl Programs {
-    /// Builds both, unless `BASELINE` names the earlier program.
+    /// Builds both programs. If `BASELINE` names the earlier program, that one is not built.
     fn build() -> Self {
         let root = Path::new(quorate_models::ROOT);
         let old = std::env::var_os("BASELINE").map_or_else(
@@ -139,8 +140,8 @@ impl Programs {
         Self { old, new }
     }
 
-    /// Checks a world with each program, or the default ones. Returns the runs of the old one
-    /// first.
+    /// Checks one world, or else the default worlds, with each program. The runs of the old program
+    /// come first in the result.
     fn run(&self, old: Option<&str>, new: Option<&str>) -> [Vec<Run>; 2] {
         let mut runs = [Vec::new(), Vec::new()];
         for _ in 0..REPEATS {

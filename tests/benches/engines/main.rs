@@ -2,7 +2,7 @@
 //!
 //! On the reference models each engine has one thread and is measured in CPU time, which a busy
 //! machine disturbs less. Runs of the engines alternate, the median counts, and every run must find
-//! the expected number of states. Then one worker is compared with two, by the clock, and the
+//! the expected number of states. Then one worker is compared with two, in wall-clock time, and the
 //! search by subsumption with an earlier commit (`baseline.rs`).
 //!
 //! - `-- --quick`: small state spaces, once: a test, not a measurement.
@@ -230,10 +230,8 @@ fn compare(space: &Space, repeats: usize) {
         runs.sort_by_key(|run| run.time);
         let Run { unique, time } = runs[repeats / 2];
         let median = time.max(Duration::from_millis(1));
-        let (seconds, rate) = (
-            median.as_secs_f64(),
-            unique as u128 * 1_000 / median.as_millis(),
-        );
+        let seconds = median.as_secs_f64();
+        let rate = unique as u128 * 1_000 / median.as_millis();
         let share = median.div_duration_f64(*baseline.get_or_insert(median));
         let speed = share.recip();
         println!("  {name:22} {unique:>10} {seconds:>9.3} {rate:>10} {share:>6.2} {speed:>6.1}x");

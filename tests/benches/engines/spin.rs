@@ -1,5 +1,5 @@
-//! Spin, if it is installed: it translates `two_phase.pml` to C, and the program `pan` made of that
-//! searches.
+//! Spin, if it is installed: it translates `two_phase.pml` to C, and the compiled program, `pan`,
+//! does the search.
 
 use std::fs;
 use std::path::Path;
@@ -14,8 +14,8 @@ use super::Run;
 pub(crate) struct Pan(TempDir);
 
 impl Pan {
-    /// Compiles the model for so many resource managers: for safety alone and without partial-order
-    /// reduction, the fastest search that visits every state.
+    /// Compiles the model for the given number of resource managers: for safety alone and without
+    /// partial-order reduction, the fastest search that visits every state.
     pub(crate) fn compile(resources: usize) -> Result<Self, String> {
         let folder = TempDir::with_prefix("quorate-spin-").map_err(|error| error.to_string())?;
         let model = folder.path().join("two_phase.pml");
@@ -26,8 +26,8 @@ impl Pan {
         Ok(Self(folder))
     }
 
-    /// Searches with a table of 2^24 places, enough for ten million states. Final states are no
-    /// errors.
+    /// Searches with a table of 2^24 slots, enough for ten million states. Final states do not
+    /// count as errors.
     pub(crate) fn run(&self) -> Result<Run, String> {
         let output = shell(self.0.path(), "./pan -E -w24 && times")?;
         parse(&output).ok_or(output)

@@ -110,7 +110,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let size_mib = history.metadata()?.len() >> 20;
     println!("{transactions} transactions, {size_mib} MiB of EDN, median of {ROUNDS} runs");
     for (name, cost) in [(BASELINE_COMMIT, &old), ("this build", &new)] {
-        let (cpu, peak) = (cost.cpu_seconds, cost.peak_mib);
+        let cpu = cost.cpu_seconds;
+        let peak = cost.peak_mib;
         println!("{name:<12}{cpu:>7.2} CPU s{peak:>7.0} MiB");
     }
     let cpu = new.cpu_seconds / old.cpu_seconds;

@@ -20,7 +20,7 @@ use porcupine_rs::{CheckResult, Model};
 use quorate_histories::transactions::Isolation;
 use quorate_histories::*;
 
-use generate::{Owned, Shape, borrowed, cas_call, make_stale, register_call, run, store_call};
+use generate::{Owned, Size, borrowed, cas_call, make_stale, register_call, run, store_call};
 
 const PATIENCE: Duration = Duration::from_secs(2);
 const LIMITS: Limits = Limits {
@@ -70,25 +70,46 @@ impl<S: Shared> Model for Theirs<S> {
 
 /// The result, and the least CPU seconds of up to 20 runs within 20 ms.
 fn timed<T>(run: impl Fn() -> T) -> (T, f64) {
-    let (all, mut least, mut runs) = (ProcessTime::now(), f64::MAX, 0);
+    let all = ProcessTime::now();
+    let mut least = f64::MAX;
+    let mut runs = 0;
     loop {
         let start = ProcessTime::now();
         let result = run();
-        (least, runs) = (least.min(start.elapsed().as_secs_f64()), runs + 1);
+        least = least.min(start.elapsed().as_secs_f64());
+        runs += 1;
         if runs == 20 || all.elapsed().as_millis() >= 20 {
             return (result, least);
         }
     }
 }
 
-/// Our time as a share of theirs, and whether each came to a verdict.
+/// The numbers of operations and of clients, and the percentage of unknown outcomes, as a column.
+fn column(size: Size, width: usize) -> String {
+    format!(
+        "({:width$}, {:width$}, {:width$})",
+        size.operations, size.clients, size.unknown_percent
+    )
+}
+
+/// The result of both checkers on one history.
+struct Race {
+    /// The CPU time of quorate-histories, as a share of that of porcupine-rs.
+    ratio: f64,
+    /// True if quorate-histories reached a verdict.
+    we_finish: bool,
+    /// True if porcupine-rs reached a verdict.
+    they_finish: bool,
+}
+
+/// Times both checkers on one random history, and prints a row.
 fn race<S: Shared>(
     name: &str,
     rng: &mut Rng,
-    shape: Shape,
+    size: Size,
     call: impl Fn(&mut Rng, usize) -> S::Call,
-) -> (f64, bool, bool) {
-    let mut history = run(&S::default(), rng, shape, call);
+) -> Race {
+    let mut history = run(&S::default(), rng, size, call);
     if rng.bool() {
         make_stale(rng, &mut history);
     }
@@ -103,73 +124,71 @@ fn race<S: Shared>(
         op: (call.1, reply.map(|reply| reply.1)),
         metadata: None,
     };
-    let (operations, converted) = (
-        borrowed(&history),
-        history.iter().cloned().map(convert).collect::<Vec<_>>(),
-    );
+    let operations = borrowed(&history);
+    let converted = history.iter().cloned().map(convert).collect::<Vec<_>>();
     let (verdict, ours) = timed(|| decide(&S::default(), &operations, LIMITS));
-    let patience = if shape.0 < 1000 {
+    let patience = if size.operations < 1000 {
         PATIENCE / 20
     } else {
         PATIENCE
     };
     let (result, mut theirs) =
         timed(|| porcupine_rs::check_operations_timeout(&converted, patience));
-    let (we_finish, they_finish) = (
-        !matches!(verdict, Verdict::Unknown(_)),
-        result != CheckResult::Unknown,
-    );
+    let we_finish = !matches!(verdict, Verdict::Unknown(_));
+    let they_finish = result != CheckResult::Unknown;
     if they_finish && theirs < 0.01 {
-        // Without a timeout it starts no thread for a single key.
+        // Without a timeout, porcupine-rs starts no thread for a single key.
         theirs = theirs.min(timed(|| porcupine_rs::check_operations(&converted)).1);
     }
     assert!(
         !(we_finish && they_finish) || (verdict == Verdict::Valid) == (result == CheckResult::Ok)
     );
+    let size = column(size, 4);
     println!(
-        "{:8.4} {name:8} {shape:4?} {:9.3} ms {verdict:?}, porcupine-rs {:9.3} ms {result:?}",
+        "{:8.4} {name:8} {size} {:9.3} ms {verdict:?}, porcupine-rs {:9.3} ms {result:?}",
         ours / theirs,
         ours * 1e3,
         theirs * 1e3
     );
-    (ours / theirs, we_finish, they_finish)
+    Race {
+        ratio: ours / theirs,
+        we_finish,
+        they_finish,
+    }
 }
 
-fn races(count: u64, shape: impl Fn(&mut Rng) -> Shape) {
+fn races(count: u64, size: impl Fn(&mut Rng) -> Size) {
     let mut results = Vec::new();
     for seed in 0..count {
         let rng = &mut Rng::with_seed(seed);
-        let (shape, keys) = (shape(rng), [1, 3, 10][rng.usize(..3)]);
+        let size = size(rng);
+        let keys = [1, 3, 10][rng.usize(..3)];
         results.push(match seed % 4 {
-            0 => race::<CasRegister<usize>>("register", rng, shape, register_call),
-            1 => race::<CasRegister<usize>>("cas", rng, shape, cas_call),
-            2 => race::<Store<usize>>("mixed", rng, shape, |rng, number| {
+            0 => race::<CasRegister<usize>>("register", rng, size, register_call),
+            1 => race::<CasRegister<usize>>("cas", rng, size, cas_call),
+            2 => race::<Store<usize>>("mixed", rng, size, |rng, number| {
                 (rng.usize(..keys), mixed_call(rng, number))
             }),
-            _ => race::<Store<usize>>(&format!("{keys} keys"), rng, shape, |rng, number| {
+            _ => race::<Store<usize>>(&format!("{keys} keys"), rng, size, |rng, number| {
                 (rng.usize(..keys), store_call(rng, number))
             }),
         });
     }
-    results.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let (decided, median) = (
-        results.iter().filter(|result| result.1).count(),
-        results[results.len() / 2].0,
-    );
+    results.sort_by(|a, b| a.ratio.total_cmp(&b.ratio));
+    let decided = results.iter().filter(|result| result.we_finish).count();
+    let median = results[results.len() / 2].ratio;
     println!("we decide {decided} of {count}; the median ratio is at most {median:.4}");
-    results.retain(|result| result.2);
-    let (count, median, worst) = (
-        results.len(),
-        results[results.len() / 2].0,
-        results[results.len() - 1].0,
-    );
+    results.retain(|result| result.they_finish);
+    let count = results.len();
+    let median = results[results.len() / 2].ratio;
+    let worst = results[results.len() - 1].ratio;
     println!(
         "porcupine-rs decides {count}; of those the median ratio is {median:.4}, the worst \
          {worst:.2}"
     );
 }
 
-/// Adds deletes and increments, also of values that are no numbers.
+/// Adds deletes and increments, also of values that are not numbers.
 fn mixed_call(rng: &mut Rng, number: usize) -> StoreCall {
     match rng.u8(..8) {
         0 => StoreCall::Put(None),
@@ -182,17 +201,22 @@ fn unknown(rng: &mut Rng) -> usize {
     [0, 0, 1, 5, 15, 30][rng.usize(..6)]
 }
 
-/// Times a model alone, with explanations. `forget` takes from a reply what many stores do not
-/// tell.
+/// Times a model alone, with explanations. `forget` removes the part of a reply that many stores do
+/// not return.
 fn model<S: Specification<Key: Clone, Reply: Clone>>(
     name: &str,
     initial: &S,
     call: impl Fn(&mut Rng, usize) -> S::Call,
     forget: impl Fn(&S::Call, &mut S::Reply),
 ) {
-    for shape in [(5000, 5, 2), (5000, 20, 0), (5000, 20, 2), (5000, 20, 30)] {
+    for (clients, unknown_percent) in [(5, 2), (20, 0), (20, 2), (20, 30)] {
+        let size = Size {
+            operations: 5000,
+            clients,
+            unknown_percent,
+        };
         let rng = &mut Rng::with_seed(1);
-        let mut history = run(initial, rng, shape, &call);
+        let mut history = run(initial, rng, size, &call);
         history.iter_mut().for_each(|one| {
             one.reply
                 .iter_mut()
@@ -205,8 +229,9 @@ fn model<S: Specification<Key: Clone, Reply: Clone>>(
             .violations
             .first()
             .map(|one| (one.conflict.len(), one.is_minimal));
+        let size = column(size, 2);
         println!(
-            "{name:8} {shape:2?} {first:.3} s {valid:?}; with a stale reply {second:.3} s {:?}, \
+            "{name:8} {size} {first:.3} s {valid:?}; with a stale reply {second:.3} s {:?}, \
              conflict {conflict:?}",
             stale.verdict()
         );
@@ -283,13 +308,13 @@ fn isolation() {
         ("registers", 100_000),
     ] {
         for (at, &level) in levels.iter().enumerate() {
-            let all = generate::transactions(
-                &mut Rng::with_seed(1),
-                (length, 20, 1),
-                10,
-                name == "lists",
-                level,
-            );
+            let size = Size {
+                operations: length,
+                clients: 20,
+                unknown_percent: 1,
+            };
+            let all =
+                generate::transactions(&mut Rng::with_seed(1), size, 10, name == "lists", level);
             for &asked in levels[at..].iter().take(2) {
                 let (report, time) = timed(|| transactions::check(&all, asked, limits).unwrap());
                 println!(
@@ -303,29 +328,27 @@ fn isolation() {
 
 fn main() {
     match std::env::args().nth(1).as_deref() {
-        Some("long") => races(60, |rng| {
-            (rng.usize(1000..=5000), rng.usize(10..=20), unknown(rng))
+        Some("long") => races(60, |rng| Size {
+            operations: rng.usize(1000..=5000),
+            clients: rng.usize(10..=20),
+            unknown_percent: unknown(rng),
         }),
-        Some("short") => races(2000, |rng| {
-            (
-                [20, 30, 50, 200][rng.usize(..4)],
-                rng.usize(1..=10),
-                unknown(rng),
-            )
+        Some("short") => races(2000, |rng| Size {
+            operations: [20, 30, 50, 200][rng.usize(..4)],
+            clients: rng.usize(1..=10),
+            unknown_percent: unknown(rng),
         }),
         Some("models") => models(),
         Some("transactions") => isolation(),
         Some("million") => {
             let call = |rng: &mut Rng, number| (rng.usize(..1000), store_call(rng, number));
-            print!(
-                "{}",
-                generate::edn(&run(
-                    &Store::default(),
-                    &mut Rng::with_seed(1),
-                    (1_000_000, 20, 1),
-                    call
-                ))
-            );
+            let size = Size {
+                operations: 1_000_000,
+                clients: 20,
+                unknown_percent: 1,
+            };
+            let history = run(&Store::default(), &mut Rng::with_seed(1), size, call);
+            print!("{}", generate::edn(&history));
         }
         _ => eprintln!("give one of long, short, models, transactions, million"),
     }

@@ -60,7 +60,7 @@ impl Writer {
     }
 }
 
-/// As much of the Redis protocol as commands need whose replies are strings.
+/// A minimal client of the Redis protocol, for commands whose replies are strings.
 pub(crate) struct Redis(BufReader<TcpStream>);
 
 impl Redis {

@@ -44,7 +44,7 @@ pub(crate) struct System {
 /// The place where the members run.
 #[derive(Clone, Copy)]
 pub(crate) enum Hosts<'a> {
-    /// Each member has a namespace of the network.
+    /// Each member runs in a network namespace of its own.
     Sites(&'a Network),
     Loopback(&'a Namespace),
 }
@@ -76,7 +76,7 @@ struct Process(Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Both fail only if the process is gone already.
+        // Killing and waiting fail only if the process is gone already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

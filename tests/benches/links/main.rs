@@ -17,8 +17,8 @@
 //! Values are random bytes, which no compression shortens.
 //!
 //! Members, clients and the relay share the processors, so run this on an idle machine. Keep
-//! temporary files on a disk: memory has nothing to flush. No namespace or member outlives the
-//! benchmark, even if it is killed; only its temporary directory then remains.
+//! temporary files on a disk: a file system in memory has nothing to flush. No namespace or member
+//! outlives the benchmark, even if it is killed; only its temporary directory then remains.
 
 mod client;
 mod cluster;

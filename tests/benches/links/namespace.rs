@@ -23,7 +23,8 @@ impl Namespace {
         Ok(namespace)
     }
 
-    /// Does some work inside. The sockets, devices and processes that it creates stay there.
+    /// Runs a function inside the namespace. The sockets, devices and processes that it creates
+    /// stay there.
     pub(crate) fn enter<T>(&self, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let network = Some(LinkNameSpaceType::Network);
         let home = File::open("/proc/thread-self/ns/net")?;
@@ -33,13 +34,13 @@ impl Namespace {
         result
     }
 
-    /// Runs `ip` inside, with arguments that are separated by spaces.
+    /// Runs `ip` inside the namespace, with arguments that are separated by spaces.
     pub(crate) fn ip(&self, arguments: &str) -> io::Result<()> {
         self.enter(|| run(Command::new("ip").args(arguments.split(' '))))
     }
 }
 
-/// Runs a command to its end. If it fails, the error holds what it said.
+/// Runs a command to its end. If the command fails, the error holds its message.
 pub(crate) fn run(command: &mut Command) -> io::Result<()> {
     let output = command.output()?;
     if output.status.success() {

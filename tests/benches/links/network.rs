@@ -47,7 +47,7 @@ pub(crate) struct Bottleneck {
 /// Bytes of IP packets.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Bytes {
-    /// All that reached the link, including those that it dropped.
+    /// All bytes that reached the link, including those that it dropped.
     pub(crate) sent: u64,
     pub(crate) dropped: u64,
 }

@@ -55,7 +55,8 @@ impl Options {
         let mut kinds = Vec::new();
         let mut settings = Settings {
             limit: Duration::from_secs(25),
-            // The default of Linux. That of the machine would make runs incomparable.
+            // Linux's default algorithm. Using the machine's own setting would make runs on
+            // different machines incomparable.
             congestion_control: "cubic".to_owned(),
             queue: Duration::from_millis(40),
         };

@@ -143,7 +143,7 @@ pub(crate) fn small_keys(server: &mut Server, options: &[&[u8]]) -> Outcome<f64>
     if server.ask(&[b"DBSIZE"])? != Value::Number(KEYS.into()) {
         return Err("keys are missing".into());
     }
-    // The time for a snapshot to end, and for the allocator to return what it has freed.
+    // Waits for a snapshot to end, and for the allocator to return what it has freed.
     thread::sleep(Duration::from_secs(5));
     server.resident()
 }

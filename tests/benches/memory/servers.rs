@@ -48,7 +48,7 @@ impl Server {
         command.args(["--bind", &address.ip().to_string()]);
         command.args(["--port", &address.port().to_string()]);
         command.args(["--save", "", "--logfile", "/dev/null"]);
-        // Protected mode takes only 127.0.0.1 for a loopback address.
+        // Protected mode accepts only 127.0.0.1 as a loopback address.
         command.args(["--protected-mode", "no"]);
         Ok(Self {
             process: Process::spawn(&mut command)?,
@@ -58,7 +58,8 @@ impl Server {
         })
     }
 
-    /// Sends commands together, and again until none fails. They must be idempotent.
+    /// Sends commands in one pipeline, and retries until none fails. The commands must be
+    /// idempotent.
     pub(crate) fn ask_all(&mut self, commands: &[&[&[u8]]]) -> Outcome<Vec<Value>> {
         retry(|| {
             let mut remote = match self.connection.take() {
@@ -82,7 +83,7 @@ impl Server {
         Ok(remote)
     }
 
-    /// Sends one command, and again until it succeeds.
+    /// Sends one command, and retries until it succeeds.
     pub(crate) fn ask(&mut self, words: &[&[u8]]) -> Outcome<Value> {
         Ok(self.ask_all(&[words])?.remove(0))
     }
@@ -132,7 +133,7 @@ impl<'a> Cluster<'a> {
         init.args(["init", "--protocol", protocol]);
         init.arg(cluster.path("cluster"));
         for _ in 0..members {
-            // A random loopback address for each, on which the default ports are free.
+            // Each member gets a random loopback address, on which the default ports are free.
             let (address, _) = free_addresses(1)?[0];
             init.arg(format!("--host={}", address.ip()));
         }
@@ -188,7 +189,7 @@ impl<'a> Cluster<'a> {
 
     /// Waits until a member writes no snapshot.
     pub(crate) fn await_snapshot(&self, id: usize) -> Outcome<()> {
-        // The time for a snapshot that is due to begin.
+        // Gives a snapshot that is due the time to begin.
         thread::sleep(Duration::from_secs(1));
         let unfinished = self.path(&format!("cluster/n{id}/snapshot.new"));
         retry(|| {

@@ -100,7 +100,8 @@ impl Model for Lock {
             Step::Retry(_) => _ = next.pending.remove(&(node, step)),
             Step::Expire => next.is_held = false,
             Step::Crash => {
-                (next.down, next.has_crashed) = (Some(node), true);
+                next.down = Some(node);
+                next.has_crashed = true;
                 next.pending
                     .retain(|(at, step)| *at != node || !matches!(step, Step::Retry(_)));
                 for client in next.clients.iter_mut().filter(|it| it.1 == Some(node)) {

@@ -33,7 +33,7 @@ const VALUE_CHOSEN: &str = "value chosen";
 #[derive(Clone, Copy)]
 pub(crate) struct Size {
     pub(crate) servers: usize,
-    /// The number of puts of each client, which gets once after them.
+    /// The number of puts of each client. After its puts, a client makes one get.
     pub(crate) puts: &'static [usize],
     pub(crate) states: usize,
 }
@@ -107,7 +107,8 @@ impl ServerState {
 
     fn record(&mut self, version: Version, value: char) {
         if version > self.version {
-            (self.version, self.value) = (version, value);
+            self.version = version;
+            self.value = value;
         }
     }
 }
@@ -117,7 +118,9 @@ impl Server {
         &self,
         me: Id,
         state: &mut ServerState,
-        (from, version, value): (Id, Version, char),
+        from: Id,
+        version: Version,
+        value: char,
         out: &mut Out<Self>,
     ) {
         let Some(Phase::Query {
@@ -136,9 +139,10 @@ impl Server {
         let Some(&(version, value)) = replies.values().max() else {
             return;
         };
-        let (version, value, read) = match *write {
-            Some(written) => ((version.0 + 1, me), written, None),
-            None => (version, value, Some(value)),
+        let read = write.is_none().then_some(value);
+        let (version, value) = match *write {
+            Some(written) => ((version.0 + 1, me), written),
+            None => (version, value),
         };
         out.broadcast(
             &self.peers,
@@ -224,7 +228,7 @@ impl Actor for Server {
                 );
             }
             Internal(Abd::AckQuery(id, version, value)) if state.is_querying(id) => {
-                self.on_ack_query(me, state.to_mut(), (from, version, value), out);
+                self.on_ack_query(me, state.to_mut(), from, version, value, out);
             }
             Internal(Abd::Record(request, version, value)) => {
                 out.send(from, Internal(Abd::AckRecord(request)));

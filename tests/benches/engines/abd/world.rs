@@ -14,12 +14,12 @@ use stateright::semantics::ConsistencyTester as _;
 use super::{LINEARIZABLE, Message, Server, ServerState, Size, Tester, VALUE_CHOSEN};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Node {
+struct ActorMachine {
     id: Id,
     actor: RegisterActor<Server>,
 }
 
-impl Hash for Node {
+impl Hash for ActorMachine {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.id.hash(state);
     }
@@ -59,7 +59,7 @@ fn id(node: NodeId) -> Id {
     Id::from(usize::try_from(node.0).expect("nodes are numbered from 0"))
 }
 
-impl Node {
+impl ActorMachine {
     /// Emits what a client sends and receives: its invocations and returns.
     fn observe(&self, message: &Message, out: &mut Outbox<Self>) {
         if matches!(self.actor, RegisterActor::Client { .. }) {
@@ -77,7 +77,7 @@ impl Node {
     }
 }
 
-impl Machine for Node {
+impl Machine for ActorMachine {
     type Call = Never;
     type Message = Message;
     type Timer = Never;
@@ -104,8 +104,10 @@ impl Machine for Node {
         out: &mut Outbox<Self>,
     ) {
         let last = ActorState::from(state.volatile.clone());
-        let (mut next, mut commands) = (Cow::Borrowed(&last), Out::new());
-        let (actor, from) = (&self.actor, id(from));
+        let mut next = Cow::Borrowed(&last);
+        let mut commands = Out::new();
+        let actor = &self.actor;
+        let from = id(from);
         actor.on_msg(self.id, &mut next, from, message.clone(), &mut commands);
         if !is_no_op(&next, &commands) {
             self.observe(&message, out);
@@ -129,7 +131,7 @@ struct History(Tester);
 /// The tester is not `Eq` only because stateright's `Register` is not.
 impl Eq for History {}
 
-impl Ghost<Node> for History {
+impl Ghost<ActorMachine> for History {
     fn call_id(call: &Never) -> Option<CallId> {
         match *call {}
     }
@@ -139,8 +141,11 @@ impl Ghost<Node> for History {
     }
 
     fn on_event(&mut self, client: NodeId, message: &Message) {
-        let (src, dst, msg) = (id(client), id(client), message);
-        let envelope = Envelope { src, dst, msg };
+        let envelope = Envelope {
+            src: id(client),
+            dst: id(client),
+            msg: message,
+        };
         let next = RegisterMsg::record_returns(&(), &self.0, envelope)
             .or_else(|| RegisterMsg::record_invocations(&(), &self.0, envelope));
         self.0 = next.expect("clients send and receive nothing else");
@@ -150,7 +155,7 @@ impl Ghost<Node> for History {
 /// The same system in our world.
 pub(crate) fn world(size: Size) -> AnyWorld {
     let nodes = super::actors(size).enumerate();
-    let nodes = nodes.map(|(id, actor)| Node {
+    let nodes = nodes.map(|(id, actor)| ActorMachine {
         id: id.into(),
         actor,
     });
