@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use crate::journal::{BATCHES_IN_FLIGHT_MAX, Flush, JournalError};
 use crate::net::{Received, Socket, Transport};
-use crate::node::{Effect, InvariantViolation, Node};
 use crate::recording::Recorder;
+use crate::runner::{Effect, InvariantViolation, Runner};
 use crate::statistics::{Histogram, type_of};
 use quorate_machine::{Input, Machine, NodeId, Sealed, State};
 use std::io;
@@ -64,7 +64,7 @@ pub struct Io<F, S> {
 /// A node with its I/O.
 #[derive(Debug)]
 pub struct EventLoop<M: Machine, F, S> {
-    node: Node<M>,
+    runner: Runner<M>,
     io: Io<F, S>,
     /// True of a short message that is worth repeating while the disk or the link holds back new
     /// ones. By default no message is.
@@ -97,12 +97,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         if let Some(recorder) = &mut io.recorder {
             recorder.boot::<M>(&durable).map_err(Stop::Recording)?;
         }
-        let (mut node, sealed) = Node::boot(machine, me, durable, seed)?;
+        let (mut runner, sealed) = Runner::boot(machine, me, durable, seed)?;
         if io.recorder.is_some() {
-            node.keep_inputs();
+            runner.keep_inputs();
         }
         let mut event_loop = Self {
-            node,
+            runner,
             io,
             is_heartbeat: |_| false,
             heartbeats: BTreeMap::new(),
@@ -148,9 +148,9 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
             self.io.transport.flush();
             return Ok(events);
         }
-        let ran = self.node.run_batch(now, inputs);
+        let ran = self.runner.run_batch(now, inputs);
         if let Some(recorder) = &mut self.io.recorder {
-            let inputs = self.node.take_inputs();
+            let inputs = self.runner.take_inputs();
             recorder.inputs(now, inputs).map_err(Stop::Recording)?;
         }
         if let Some(sealed) = ran? {
@@ -182,10 +182,10 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     pub fn restart(&mut self, now: Duration) -> Result<(), Stop> {
         if let Some(recorder) = &mut self.io.recorder {
             recorder
-                .boot::<M>(&self.node.state().durable)
+                .boot::<M>(&self.runner.state().durable)
                 .map_err(Stop::Recording)?;
         }
-        let sealed = self.node.restart(now);
+        let sealed = self.runner.restart(now);
         self.submit(sealed)
     }
 
@@ -197,27 +197,27 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     /// The time of the next timer of the machine or of the transport, if any.
     pub fn wakes_at(&self) -> Option<Duration> {
         let transport = self.io.transport.wakes_at();
-        self.node.wakes_at().into_iter().chain(transport).min()
+        self.runner.wakes_at().into_iter().chain(transport).min()
     }
 
     /// The state in memory, which may be ahead of the disk.
     pub fn state(&self) -> &State<M> {
-        self.node.state()
+        self.runner.state()
     }
 
     /// The node's id.
     pub fn node_id(&self) -> NodeId {
-        self.node.id()
+        self.runner.id()
     }
 
     /// The machine.
     pub fn machine(&self) -> &M {
-        self.node.machine()
+        self.runner.machine()
     }
 
     /// Delays between a timer's deadline and the batch in which it fired.
     pub fn timer_lateness(&self) -> &Histogram {
-        self.node.timer_lateness()
+        self.runner.timer_lateness()
     }
 
     /// The I/O.
@@ -255,7 +255,7 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         let counters = &mut self.io.transport.counters;
         counters.batches += 1;
         counters.commits += u64::from(!sealed.is_clean());
-        let durable = &self.node.state().durable;
+        let durable = &self.runner.state().durable;
         self.io.flush.submit(sealed, durable)?;
         Ok(())
     }
@@ -282,7 +282,7 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
             recorder.outputs(now, &outputs).map_err(Stop::Recording)?;
         }
         let mut events = Vec::new();
-        for effect in self.node.release(outputs) {
+        for effect in self.runner.release(outputs) {
             match effect {
                 Effect::Send { to, message } if (self.is_heartbeat)(&message) => {
                     self.io.transport.send_heartbeat(to, &message);

@@ -6,8 +6,8 @@ pub mod files;
 mod identity;
 pub mod journal;
 pub mod net;
-mod node;
 pub mod recording;
+mod runner;
 mod statistics;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,8 +18,8 @@ pub use embedded::{
 };
 pub use event_loop::{DATAGRAMS_PER_BATCH_MAX, EventLoop, Io, Stop};
 pub use identity::Identity;
-pub use node::{Effect, InvariantViolation, Node, SELF_MESSAGES_MAX, TIMERS_PER_BATCH_MAX};
 pub use quorate_machine::NodeId;
+pub use runner::{Effect, InvariantViolation, Runner, SELF_MESSAGES_MAX, TIMERS_PER_BATCH_MAX};
 pub use statistics::{Histogram, TypeCounts};
 
 /// A random number from the operating system.

@@ -59,7 +59,7 @@ use quorate_protocols::clients::service::{
     RetryLimits, Service, Tenant, Timeouts, Work,
 };
 use quorate_protocols::values::bytes::Bytes;
-use quorate_runtime::{Effect, Node};
+use quorate_runtime::{Effect, Runner};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, sync_channel};
 use std::{io, thread};
 
@@ -372,12 +372,12 @@ impl Caller {
             share: policy.share,
             timeouts: Timeouts::DEFAULT,
         };
-        let (node, _) = Node::boot(machine, ME, Durable::default(), random()?)
+        let (runner, _) = Runner::boot(machine, ME, Durable::default(), random()?)
             .map_err(|broken| io::Error::other(broken.to_string()))?;
         let (sender, receiver) = channel();
         let router = Arc::new(Router::new(cluster, password, policy));
         let calls = CallLoop {
-            node,
+            runner,
             started: Instant::now(),
             next_call_id: 0,
             waiting: BTreeMap::new(),
@@ -776,7 +776,7 @@ impl Waiting {
 
 /// The event loop: the machine, and the waiting clients.
 struct CallLoop {
-    node: Node<CallerMachine>,
+    runner: Runner<CallerMachine>,
     started: Instant,
     next_call_id: u64,
     waiting: BTreeMap<u64, Waiting>,
@@ -788,7 +788,7 @@ struct CallLoop {
 impl CallLoop {
     fn run(mut self, commands: &Receiver<Command>) {
         loop {
-            let due = self.node.wakes_at();
+            let due = self.runner.wakes_at();
             let due = due.map(|due| due.saturating_sub(self.started.elapsed()));
             let ends = self.waiting.values().filter_map(Waiting::ends);
             let ends = ends.map(|until| until.saturating_duration_since(Instant::now()));
@@ -809,7 +809,7 @@ impl CallLoop {
             self.expire();
             // A violated invariant is a bug. Returning tells all waiting clients that the caller
             // has stopped.
-            let Ok(turn) = self.node.run_batch(now, inputs.into_iter().flatten()) else {
+            let Ok(turn) = self.runner.run_batch(now, inputs.into_iter().flatten()) else {
                 return;
             };
             let Some(sealed) = turn else {
@@ -819,7 +819,7 @@ impl CallLoop {
             let Ok(outputs) = sealed.persist(|_| Ok::<(), ()>(())) else {
                 return;
             };
-            for effect in self.node.release(outputs) {
+            for effect in self.runner.release(outputs) {
                 match effect {
                     Effect::Send { message, .. } => self.send(message),
                     Effect::Event(event) => self.on_event(event),

@@ -194,7 +194,7 @@ impl Options {
         &self,
         names: &NodeNames,
         machine: fn(&Cluster, NodeId) -> M,
-    ) -> Result<Box<dyn Node>, Failure> {
+    ) -> Result<Box<dyn InitializedNode>, Failure> {
         Ok(Box::new(MachineNode::boot(
             Stored(self.clone(), machine),
             names,
@@ -203,7 +203,7 @@ impl Options {
     }
 
     /// Starts the node that `names` describes, at time zero.
-    fn node(&self, names: &NodeNames) -> Result<Box<dyn Node>, Failure> {
+    fn node(&self, names: &NodeNames) -> Result<Box<dyn InitializedNode>, Failure> {
         let data = self.data.as_deref();
         Ok(match self.workload {
             Workload::LinKv | Workload::TxnListAppend | Workload::TxnRwRegister => {
@@ -254,10 +254,10 @@ pub enum MaelstromError {
 
 /// A node that has received its `init` message. The times that are passed to its methods never
 /// decrease.
-trait Node {
+trait InitializedNode {
     /// Receives a datagram from another node.
     fn receive(&mut self, from: NodeId, datagram: Vec<u8>);
-    /// Handles a client's request. The next [`Node::take_output`] returns any immediate answer.
+    /// Handles a client's request. The next [`Self::take_output`] returns any immediate answer.
     fn handle_request(
         &mut self,
         now: Duration,
@@ -312,7 +312,7 @@ pub fn run(
 struct Process<W> {
     options: Options,
     started: Instant,
-    initialized: Option<(NodeNames, Box<dyn Node>)>,
+    initialized: Option<(NodeNames, Box<dyn InitializedNode>)>,
     output: W,
 }
 

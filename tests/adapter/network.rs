@@ -70,10 +70,15 @@ impl Socket for SimulatedSocket {
     }
 }
 
-pub(crate) type Node = Transport<SimulatedSocket>;
+pub(crate) type SimulatedTransport = Transport<SimulatedSocket>;
 
 /// Gives a transport the roster of the journal in `data`.
-pub(crate) fn with_roster(node: Node, id: u64, data: &Path, start: Start) -> Node {
+pub(crate) fn with_roster(
+    node: SimulatedTransport,
+    id: u64,
+    data: &Path,
+    start: Start,
+) -> SimulatedTransport {
     let (_, _, roster) = open_journal::<u64>(data, &identity(id), start).unwrap();
     node.with_roster(roster)
 }
@@ -117,7 +122,7 @@ pub(crate) struct Delivery {
 }
 
 struct Running {
-    transport: Node,
+    transport: SimulatedTransport,
     started_at: Duration,
     /// The time at which the node's link has sent all that waits for it.
     link_free_at: Duration,
@@ -163,20 +168,24 @@ impl Network {
     }
 
     /// A transport without keys.
-    pub(crate) fn transport(&mut self, identity: &Identity) -> Node {
+    pub(crate) fn transport(&mut self, identity: &Identity) -> SimulatedTransport {
         let members = (0..self.members).map(|id| (NodeId(id), address(id)));
         let socket = SimulatedSocket::default();
         Transport::with_socket(socket, identity, members.collect(), self.rng.u64(..))
     }
 
     /// A transport that knows the public keys of all members.
-    pub(crate) fn transport_with_key(&mut self, identity: &Identity, own: SecretKey) -> Node {
+    pub(crate) fn transport_with_key(
+        &mut self,
+        identity: &Identity,
+        own: SecretKey,
+    ) -> SimulatedTransport {
         let public = (0..self.members).map(|id| (NodeId(id), secret(id).public()));
         self.transport(identity).with_keys(own, public.collect())
     }
 
     /// Runs a transport at the address of `id`, in place of any that ran there.
-    pub(crate) fn start(&mut self, id: u64, transport: Node) {
+    pub(crate) fn start(&mut self, id: u64, transport: SimulatedTransport) {
         let running = Running {
             transport,
             started_at: self.now,
@@ -199,7 +208,7 @@ impl Network {
         self.running.remove(&id);
     }
 
-    pub(crate) fn node(&mut self, id: u64) -> &mut Node {
+    pub(crate) fn node(&mut self, id: u64) -> &mut SimulatedTransport {
         let running = self.running.get_mut(&id).unwrap();
         running
             .transport

@@ -4,7 +4,7 @@ use quorate_machine::NodeId;
 use quorate_runtime::Identity;
 use quorate_runtime::net::{DATAGRAM_BYTES_MAX, Refusal, Wire};
 
-use crate::network::{Network, Node, SECOND, identity, ms, secret, text};
+use crate::network::{Network, SECOND, SimulatedTransport, identity, ms, secret, text};
 use crate::wire::mutated;
 
 /// The handshakes per second that a member answers for one address.
@@ -12,7 +12,7 @@ const ANSWERS_PER_SECOND_MAX: u64 = 16;
 
 /// Runs `impostor` at the address of n0 beside n1, which has keys. No message may pass either way.
 #[track_caller]
-fn assert_refused(refusal: Refusal, impostor: impl Fn(&mut Network) -> Node) {
+fn assert_refused(refusal: Refusal, impostor: impl Fn(&mut Network) -> SimulatedTransport) {
     for (from, to) in [(0, 1), (1, 0)] {
         let mut network = Network::new(3, 1);
         let node = impostor(&mut network);

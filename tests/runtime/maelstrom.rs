@@ -15,7 +15,9 @@ use quorate_checker::histories::{Limits, Verdict};
 use quorate_server::maelstrom::LINE_BYTES_MAX;
 use serde_json::{Value, json};
 
-use network::{Faults, Network, Node, Operation, Outcome, TIMEOUT, many, name, run_clients, text};
+use network::{
+    Faults, Network, NodeProcess, Operation, Outcome, TIMEOUT, many, name, run_clients, text,
+};
 
 mod network;
 
@@ -471,7 +473,7 @@ fn an_echo_returns_its_content() {
 /// Sends these lines to a node, and returns everything that it prints.
 fn replies(workload: &str, lines: &[Vec<u8>]) -> Vec<Value> {
     let (sender, output) = channel();
-    let mut node = Node::start(workload, None, 0, sender);
+    let mut node = NodeProcess::start(workload, None, 0, sender);
     lines.iter().for_each(|line| node.send(line));
     node.end();
     let lines = output.iter().map(|(_, line)| line);

@@ -12,7 +12,7 @@ use quorate_runtime::journal::{BATCHES_IN_FLIGHT_MAX, Flush as _, Writer};
 use quorate_runtime::journal::{Disk, Journal, JournalError, Problem};
 use quorate_runtime::net::Transport;
 use quorate_runtime::net::{Refusal, Wire};
-use quorate_runtime::{Effect, Node, SELF_MESSAGES_MAX, Stop};
+use quorate_runtime::{Effect, Runner, SELF_MESSAGES_MAX, Stop};
 use quorate_server::inline_disk::NoDisk;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -116,15 +116,19 @@ fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-fn boot(seed: u64) -> Node<Scripted> {
-    let (mut node, sealed) = Node::boot(Scripted, ME, Largest::default(), seed).unwrap();
+fn boot(seed: u64) -> Runner<Scripted> {
+    let (mut node, sealed) = Runner::boot(Scripted, ME, Largest::default(), seed).unwrap();
     assert!(sealed.is_clean());
     node.release(Vec::new());
     node
 }
 
 /// Runs a batch with a disk that never fails.
-fn run_batch(node: &mut Node<Scripted>, now: Duration, calls: Vec<Call>) -> Vec<Effect<Scripted>> {
+fn run_batch(
+    node: &mut Runner<Scripted>,
+    now: Duration,
+    calls: Vec<Call>,
+) -> Vec<Effect<Scripted>> {
     let sealed = node.run_batch(now, calls.into_iter().map(Input::Call));
     let outputs = sealed.unwrap().map_or_else(Vec::new, |sealed| {
         sealed.persist(|_| Ok::<(), ()>(())).unwrap()
@@ -333,7 +337,7 @@ fn a_violated_invariant_stops_the_node_before_it_persists() {
 }
 
 /// Runs a batch with a message from the other member, and submits it to the disk.
-fn submit(node: &mut Node<Scripted>, writer: &mut Writer<Scripted>, message: Message) {
+fn submit(node: &mut Runner<Scripted>, writer: &mut Writer<Scripted>, message: Message) {
     let from = NodeId(1);
     let sealed = node.run_batch(ms(0), [Input::Message { from, message }]);
     let sealed = sealed.unwrap().unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::message::{Code, Failure, Message, Reply, Requester};
 use super::socket::{MaelstromSocket, NodeNames};
-use super::{Node, Output};
+use super::{InitializedNode, Output};
 use crate::advice::ForOperators;
 use crate::configuration::Cluster;
 use crate::inline_disk::{Inline, NoDisk};
@@ -261,7 +261,7 @@ impl<W: MachineWorkload> MachineNode<W> {
     }
 }
 
-impl<W: MachineWorkload> Node for MachineNode<W> {
+impl<W: MachineWorkload> InitializedNode for MachineNode<W> {
     fn receive(&mut self, from: NodeId, datagram: Vec<u8>) {
         let transport = &mut self.member.event_loop_mut().io_mut().transport;
         transport.socket_mut().deliver(from, datagram);

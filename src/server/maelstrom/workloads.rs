@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::machine_node::{MachineWorkload, Started, done};
 use super::message::{Code, Failure, Message, Reply, Requester};
-use super::{Node, Output};
+use super::{InitializedNode, Output};
 use crate::clock::now;
 use crate::served::{Answer, Command};
 use quorate_machine::{NodeId, State};
@@ -178,7 +178,7 @@ impl Ids {
     }
 }
 
-impl Node for Ids {
+impl InitializedNode for Ids {
     /// Nodes of this workload exchange no datagrams.
     fn receive(&mut self, _: NodeId, _: Vec<u8>) {}
 
@@ -222,7 +222,7 @@ impl Echo {
     }
 }
 
-impl Node for Echo {
+impl InitializedNode for Echo {
     /// Nodes of this workload exchange no datagrams.
     fn receive(&mut self, _: NodeId, _: Vec<u8>) {}
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_machine::{Input, NodeId};
 use quorate_runtime::net::{self, Form, Received, SecretKey, Socket, Transport, Wire};
-use quorate_runtime::{Effect, Identity, Node};
+use quorate_runtime::{Effect, Identity, Runner};
 use quorate_server::configuration::{Cluster, ServedProtocol};
 use quorate_server::served::{Command, Served, ServedVisitor, visit};
 use tempfile::TempDir;
@@ -187,11 +187,11 @@ impl Socket for Inbox {
 /// The payloads that members send in two simulated seconds, as far as each fits in a datagram.
 fn payloads<M: Served>(machines: Vec<M>) -> Vec<(Form, Vec<u8>)> {
     let boot = |(id, machine)| {
-        Node::boot(machine, NodeId(id), M::Durable::default(), id)
+        Runner::boot(machine, NodeId(id), M::Durable::default(), id)
             .unwrap()
             .0
     };
-    let mut nodes: Vec<Node<M>> = (0..).zip(machines).map(boot).collect();
+    let mut nodes: Vec<Runner<M>> = (0..).zip(machines).map(boot).collect();
     let mut inboxes = vec![Vec::new(); nodes.len()];
     let mut payloads = BTreeSet::new();
     for tick in 0..100 {

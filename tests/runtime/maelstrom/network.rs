@@ -22,9 +22,9 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 const DURATION_MAX: Duration = Duration::from_secs(60);
 
 /// The process of a node, which prints one message per line.
-pub(super) struct Node(Process);
+pub(super) struct NodeProcess(Process);
 
-impl Node {
+impl NodeProcess {
     /// Starts node `index`. Its lines go to `output`.
     pub(super) fn start(
         workload: &str,
@@ -77,7 +77,7 @@ pub(super) struct Network {
     workload: &'static str,
     /// The directory of the journals, if nodes have them.
     data: Option<TempDir>,
-    pub(super) nodes: Vec<Node>,
+    pub(super) nodes: Vec<NodeProcess>,
     output: (Sender<(usize, String)>, Receiver<(usize, String)>),
     rng: Rng,
     faults: Faults,
@@ -151,9 +151,9 @@ impl Network {
         network
     }
 
-    fn start_node(&self, index: usize) -> Node {
+    fn start_node(&self, index: usize) -> NodeProcess {
         let output = self.output.0.clone();
-        Node::start(self.workload, self.data.as_ref(), index, output)
+        NodeProcess::start(self.workload, self.data.as_ref(), index, output)
     }
 
     fn init(&self, index: usize) -> Value {
@@ -291,7 +291,7 @@ impl Network {
 
     /// Ends all nodes, which have to exit with status 0.
     pub(super) fn end(mut self) {
-        self.nodes.iter_mut().for_each(Node::end);
+        self.nodes.iter_mut().for_each(NodeProcess::end);
     }
 }
 

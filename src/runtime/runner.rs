@@ -21,7 +21,7 @@ pub const TIMERS_PER_BATCH_MAX: usize = 64;
 
 /// A running machine with its state and its timers. The caller does all I/O.
 #[derive(Debug)]
-pub struct Node<M: Machine> {
+pub struct Runner<M: Machine> {
     machine: M,
     me: NodeId,
     state: State<M>,
@@ -66,9 +66,9 @@ impl fmt::Display for InvariantViolation {
 
 impl std::error::Error for InvariantViolation {}
 
-impl<M: Machine> Node<M> {
+impl<M: Machine> Runner<M> {
     /// Boots the node from the durable state on its disk. As with any batch, persist the sealed
-    /// step and hand its outputs to [`Node::release`].
+    /// step and hand its outputs to [`Runner::release`].
     ///
     /// # Errors
     ///
@@ -80,7 +80,7 @@ impl<M: Machine> Node<M> {
         seed: u64,
     ) -> Result<(Self, Sealed<M>), InvariantViolation> {
         let Step { state, sealed } = quorate_machine::boot(&machine, durable);
-        let mut node = Self {
+        let mut runner = Self {
             machine,
             me,
             state,
@@ -91,11 +91,11 @@ impl<M: Machine> Node<M> {
             timer_lateness: Histogram::default(),
         };
         // The whole state is checked here, and later only what a batch changed.
-        if !node.machine.holds(&node.state) {
-            return Err(node.violation(&node.state));
+        if !runner.machine.holds(&runner.state) {
+            return Err(runner.violation(&runner.state));
         }
-        node.set_timers(Duration::ZERO, &sealed);
-        Ok((node, sealed))
+        runner.set_timers(Duration::ZERO, &sealed);
+        Ok((runner, sealed))
     }
 
     /// Boots again from the durable state, at the time `now`.
@@ -138,13 +138,13 @@ impl<M: Machine> Node<M> {
         &self.timer_lateness
     }
 
-    /// Keeps the inputs of each batch from now on, for [`Node::take_inputs`].
+    /// Keeps the inputs of each batch from now on, for [`Runner::take_inputs`].
     pub(crate) fn keep_inputs(&mut self) {
         self.recorded_inputs = Some(Vec::new());
     }
 
     /// The inputs since the last call, in the order of the steps; empty unless
-    /// [`Node::keep_inputs`] was called.
+    /// [`Runner::keep_inputs`] was called.
     pub(crate) fn take_inputs(&mut self) -> Vec<Input<M>> {
         self.recorded_inputs
             .as_mut()
