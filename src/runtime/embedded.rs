@@ -260,7 +260,11 @@ pub fn start<M: Machine>(
     // journal.
     let socket = UdpSocket::bind(address).map_err(|error| StartError::Listen { address, error })?;
     let identity = Identity::new(options.cluster, name, parameters, options.node);
-    let (journal, durable, roster) = open_journal(&options.data, &identity, options.start)?;
+    let OpenedJournal {
+        journal,
+        durable,
+        roster,
+    } = open_journal(&options.data, &identity, options.start)?;
     let mut transport = Transport::new(socket, &identity, options.members)?.with_roster(roster);
     if let Security::Keys { secret, public } = options.security {
         transport = transport.with_keys(secret, public);
@@ -279,9 +283,18 @@ pub fn start<M: Machine>(
     )?)
 }
 
-/// Opens or creates the journal in the directory `data`. Returns the journal, the durable state
-/// that it contains, and the roster, in which the node records what it knows of its peers'
-/// journals.
+/// The result of [`open_journal`].
+#[derive(Debug)]
+pub struct OpenedJournal<D> {
+    /// The journal, ready for further commits.
+    pub journal: Journal,
+    /// The durable state that the journal contains.
+    pub durable: D,
+    /// The node's record of what it knows of its peers' journals.
+    pub roster: Roster,
+}
+
+/// Opens or creates the journal in the directory `data`, together with its roster.
 ///
 /// # Errors
 ///
@@ -291,7 +304,7 @@ pub fn open_journal<D: Durable>(
     data: &Path,
     identity: &Identity,
     start: Start,
-) -> Result<(Journal, D, Roster), JournalError> {
+) -> Result<OpenedJournal<D>, JournalError> {
     let (journal, durable) = match start {
         Start::Bootstrap => {
             let journal = Journal::create(data, identity)?;
@@ -314,5 +327,9 @@ pub fn open_journal<D: Durable>(
         }
     };
     let roster = Roster::open(&journal)?;
-    Ok((journal, durable, roster))
+    Ok(OpenedJournal {
+        journal,
+        durable,
+        roster,
+    })
 }

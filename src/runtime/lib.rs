@@ -13,8 +13,8 @@ mod statistics;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use embedded::{
-    CallError, Calls, Events, EventsError, Handle, Options, Security, Start, StartError,
-    open_journal, start, start_protocol,
+    CallError, Calls, Events, EventsError, Handle, OpenedJournal, Options, Security, Start,
+    StartError, open_journal, start, start_protocol,
 };
 pub use event_loop::{DATAGRAMS_PER_BATCH_MAX, EventLoop, Io, Stop};
 pub use identity::Identity;

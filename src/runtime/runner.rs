@@ -102,7 +102,8 @@ impl<M: Machine> Runner<M> {
     pub(crate) fn restart(&mut self, now: Duration) -> Sealed<M> {
         let Step { state, sealed } =
             quorate_machine::boot(&self.machine, self.state.durable.clone());
-        (self.state, self.timers) = (state, Timers::default());
+        self.state = state;
+        self.timers = Timers::default();
         self.self_messages.clear();
         self.set_timers(now, &sealed);
         sealed

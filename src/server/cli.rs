@@ -613,6 +613,7 @@ pub fn fail(status: u8, what: &str) -> ExitCode {
 /// Prints a line to standard error.
 pub fn print_error(what: &str) {
     // One write per line, so that the lines of several processes do not mix.
-    let (program, what) = (PROGRAM.get().unwrap_or(&"quorate"), with_program(what));
+    let program = PROGRAM.get().unwrap_or(&"quorate");
+    let what = with_program(what);
     let _ = io::stderr().write_all(format!("{program}: {what}\n").as_bytes());
 }

@@ -87,7 +87,8 @@ impl StepGuard {
         self.doubted.take_if(|(doubted, _)| !is_near(*doubted));
         let (_, end) = *self.doubted.get_or_insert((lead, uptime + PROBATION));
         if is_near(self.believed) || end <= uptime {
-            (self.believed, self.doubted) = (lead, None);
+            self.believed = lead;
+            self.doubted = None;
         }
     }
 

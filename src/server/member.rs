@@ -151,7 +151,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         requests: impl Iterator<Item = Request>,
         clock: impl Fn() -> Duration,
     ) -> Result<Option<Chaos>, Stop> {
-        let (exclusion, membership) = (self.exclusion(), M::membership(self.state()));
+        let exclusion = self.exclusion();
+        let membership = M::membership(self.state());
         let transport = &mut self.event_loop.io_mut().transport;
         transport.is_muted = exclusion.is_some();
         transport.is_rejected = matches!(exclusion, Some(Exclusion::Rejected(_)));
@@ -360,7 +361,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
 
     /// The reason why this member takes no part, by the reports of the others.
     pub(crate) fn exclusion(&self) -> Option<Exclusion> {
-        let (me, roster) = (self.event_loop.node_id(), self.roster()?);
+        let me = self.event_loop.node_id();
+        let roster = self.roster()?;
         let own = M::membership(self.state());
         let reported = roster
             .reported_membership()
@@ -377,7 +379,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn unreadiness(&self) -> Option<String> {
         let all = || (0..MEMBERS_MAX).map(NodeId).collect::<NodeSet>();
         let reachable = self.roster().map_or_else(all, Roster::reachable);
-        let (machine, state) = (self.event_loop.machine(), self.state());
+        let machine = self.event_loop.machine();
+        let state = self.state();
         let is_ready = machine.is_ready(state, reachable)
             || (self.roster())
                 .is_some_and(|it| machine.is_ready_through(state, &it.reachable_from_others()));
@@ -411,7 +414,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let Command::Members(MemberChange::AddLearner(node)) = command else {
             return None;
         };
-        let (roster, members) = (self.roster()?, M::membership(self.state())?.nodes);
+        let roster = self.roster()?;
+        let members = M::membership(self.state())?.nodes;
         let rejected = roster.rejected_by(*node).intersection(members);
         let silenced: NodeSet = rejected.iter().filter(|it| !roster.rejects(*it)).collect();
         (!silenced.is_empty()).then(|| {
@@ -432,7 +436,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     fn forget(&mut self, node: NodeId) -> Value {
-        let (me, machine) = (self.event_loop.node_id(), self.event_loop.machine());
+        let me = self.event_loop.node_id();
+        let machine = self.event_loop.machine();
         // A spare counts no votes, and is then like a new node that never met the old journal.
         let is_spare =
             M::membership(self.state()).is_some_and(|it| it.is_committed && !it.nodes.contains(me));
@@ -745,7 +750,8 @@ fn usage(keyspace: &Keyspace) -> [(&'static str, String); 6] {
 
 /// Keys, each followed by its value, or by its value and deadline.
 fn page(keyspace: &Keyspace, after: Option<Bytes>) -> Value {
-    let (mut page, mut bytes) = (Vec::new(), 0);
+    let mut page = Vec::new();
+    let mut bytes = 0;
     let first = after.map_or_else(Bytes::default, |key| Bytes::from(&[&*key, &[0]].concat()));
     for (key, value) in keyspace.entries(&first) {
         bytes += key.len() + value.len() + 64;

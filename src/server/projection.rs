@@ -13,17 +13,31 @@ fn text(bytes: &[u8]) -> String {
     bytes.escape_ascii().to_string()
 }
 
-/// Each step with a call id of its own, the index of its transaction, and its index there.
-fn steps(
-    call_id: CallId,
-    batch: &Batch,
-) -> impl Iterator<Item = (CallId, (usize, (usize, &Step)))> {
+/// A step of a batch, with its position in the batch.
+struct NumberedStep<'a> {
+    /// The call id under which the step is recorded.
+    id: CallId,
+    /// The index of the step's transaction in the batch.
+    transaction: usize,
+    /// The index of the step in its transaction.
+    index: usize,
+    step: &'a Step,
+}
+
+/// The steps of the batch with this `call_id`, each with a call id of its own.
+fn steps(call_id: CallId, batch: &Batch) -> impl Iterator<Item = NumberedStep<'_>> {
     let transactions = batch.transactions.iter().enumerate();
     let steps =
         transactions.flat_map(|(at, steps)| std::iter::repeat(at).zip(steps.iter().enumerate()));
-    (1_u64..)
-        .map(move |number| call_id.wrapping_add(number << 42))
-        .zip(steps)
+    // Batches have consecutive call ids, so the number of a step goes into the high bits.
+    let ids = (1_u64..).map(move |number| call_id.wrapping_add(number << 42));
+    ids.zip(steps)
+        .map(|(id, (transaction, (index, step)))| NumberedStep {
+            id,
+            transaction,
+            index,
+            step,
+        })
 }
 
 fn command((key, action): &Step) -> Option<Command> {
@@ -70,7 +84,7 @@ pub(crate) fn requests(call_id: CallId, asked: &Command) -> Vec<(CallId, Command
         return vec![(call_id, asked.clone())];
     };
     let mut requests = Vec::new();
-    for (id, (_, (_, step))) in steps(call_id, batch) {
+    for NumberedStep { id, step, .. } in steps(call_id, batch) {
         requests.extend(command(step).map(|command| (id, command)));
         if let (key, Action::Set(.., expiry) | Action::Expire(_, expiry)) = step
             && !matches!(expiry, Expiry::Never | Expiry::Keep)
@@ -90,7 +104,13 @@ pub(crate) fn replies(
     let Some(batch) = batch else {
         return vec![(call_id, answer.clone())];
     };
-    let replies = steps(call_id, batch).filter_map(|(id, (transaction, (at, step)))| {
+    let replies = steps(call_id, batch).filter_map(|numbered| {
+        let NumberedStep {
+            id,
+            transaction,
+            index,
+            step,
+        } = numbered;
         let command = command(step)?;
         let Answer::Batch(verdicts) = answer else {
             return Some((id, answer.clone()));
@@ -99,7 +119,7 @@ pub(crate) fn replies(
             command,
             verdicts
                 .get(transaction)
-                .and_then(|it| it.as_ref().ok()?.get(at)),
+                .and_then(|it| it.as_ref().ok()?.get(index)),
         ) {
             (Command::Call(_), Some(_)) => Answer::Done,
             (_, Some(Outcome::Nil)) => Answer::Value(None),

@@ -265,7 +265,8 @@ pub fn replay<M: Machine>(
         });
     };
     let mut state = take_step(quorate_machine::boot(machine, durable), &mut unsent);
-    let (mut steps, mut outputs) = (0, 0);
+    let mut steps = 0;
+    let mut outputs = 0;
     while let Some(entry) = recording.entry_from::<M, (), ()>(..3)? {
         match entry {
             AnyEntry::Inputs { inputs, .. } => {

@@ -20,7 +20,7 @@ use quorate_machine::NodeId;
 pub use quorate_runtime::Start;
 use quorate_runtime::journal::{Flush as _, JournalError, Writer};
 use quorate_runtime::net::Transport;
-use quorate_runtime::{Io, Stop};
+use quorate_runtime::{Io, OpenedJournal, Stop};
 use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local};
 
@@ -416,9 +416,12 @@ impl Serving<'_> {
             timer_delays: random().map_err(ServeError::System)?,
             client_ids: random().map_err(ServeError::System)?,
         };
-        let (journal, durable, roster) =
-            quorate_runtime::open_journal(&local.data, &identity, self.options.start)
-                .map_err(ServeError::Journal)?;
+        let OpenedJournal {
+            journal,
+            durable,
+            roster,
+        } = quorate_runtime::open_journal(&local.data, &identity, self.options.start)
+            .map_err(ServeError::Journal)?;
         let mut transport = transport.with_roster(roster);
         if let Some(secret) = secret {
             transport = transport.with_keys(secret.clone(), cluster.public_keys.clone());

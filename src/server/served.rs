@@ -45,7 +45,7 @@ mod register;
 pub(crate) mod request_ids;
 mod store;
 
-pub use operated::{Entries, Operated, Rebuilder, Requests};
+pub use operated::{Entries, Operated, Rebuilder, RememberedRequest, Requests};
 
 /// A machine that a cluster runs for clients outside the cluster.
 pub trait Served: Operated {
@@ -491,7 +491,8 @@ fn format_vector(vector: &Vector) -> String {
 
 /// The answer to a command that the protocol does not support.
 fn unsupported<M: Served>(command: &Command, why: &str) -> Answer {
-    let (name, what) = (M::NAME, command.name());
+    let name = M::NAME;
+    let what = command.name();
     let why = match what {
         "log" => "use log",
         "CALL" => "that is for protocols of your own",

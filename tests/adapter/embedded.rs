@@ -258,7 +258,8 @@ fn each_wrong_option_has_its_error() {
     let found = error(&|it| it.security = cluster.options(1).security);
     assert!(matches!(found, StartError::WrongKey(NodeId(0))));
     let found = error(&|it| {
-        let (secret, public) = (secret(0), BTreeMap::new());
+        let secret = secret(0);
+        let public = BTreeMap::new();
         it.security = Security::Keys { secret, public };
     });
     assert!(matches!(found, StartError::MissingKey(NodeId(0))));

@@ -79,7 +79,9 @@ pub(crate) fn with_roster(
     data: &Path,
     start: Start,
 ) -> SimulatedTransport {
-    let (_, _, roster) = open_journal::<u64>(data, &identity(id), start).unwrap();
+    let roster = open_journal::<u64>(data, &identity(id), start)
+        .unwrap()
+        .roster;
     node.with_roster(roster)
 }
 

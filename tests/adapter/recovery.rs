@@ -26,7 +26,8 @@ fn start_with_roster(network: &mut Network, id: u64, data: &Path, start: Start, 
 
 /// Two members with new journals in the subdirectories `0` and `1`.
 fn pair_with_rosters(has_keys: bool) -> (Network, TempDir) {
-    let (mut network, directory) = (Network::new(2, 1), TempDir::new().unwrap());
+    let mut network = Network::new(2, 1);
+    let directory = TempDir::new().unwrap();
     for id in 0..2 {
         let data = directory.path().join(id.to_string());
         start_with_roster(&mut network, id, &data, Start::Bootstrap, has_keys);
@@ -216,7 +217,8 @@ fn a_member_with_a_known_journal_does_not_pass_without_a_roster() {
 
 #[test]
 fn a_plain_datagram_that_needs_a_session_opens_one() {
-    let (mut network, directory) = (Network::new(100, 1), TempDir::new().unwrap());
+    let mut network = Network::new(100, 1);
+    let directory = TempDir::new().unwrap();
     for id in [0, 99] {
         let data = directory.path().join(id.to_string());
         start_with_roster(&mut network, id, &data, Start::Bootstrap, false);

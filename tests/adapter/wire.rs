@@ -242,7 +242,8 @@ fn expansion_is_bounded() {
     assert_eq!(open(&block(65_536)), Err(Refusal::TooLong));
     assert_eq!(open(&block(EXPANDED_BYTES_MAX + 1)), Err(Refusal::TooLong));
     assert_eq!(open(&block(PLAIN_BYTES_MAX)), Err(Refusal::NotCanonical));
-    let (mut rng, valid) = (Rng::with_seed(1), block(EXPANDED_BYTES_MAX));
+    let mut rng = Rng::with_seed(1);
+    let valid = block(EXPANDED_BYTES_MAX);
     assert!(open(&valid).is_ok());
     for _ in 0..5000 {
         if let Ok((_, message)) = open(&mutated(&mut rng, &valid)) {

@@ -45,7 +45,8 @@ impl FakeMember {
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 streams.lock().unwrap().push(stream.try_clone().unwrap());
-                let (handler, log) = (Arc::clone(&handler), Arc::clone(&log));
+                let handler = Arc::clone(&handler);
+                let log = Arc::clone(&log);
                 thread::spawn(move || {
                     serve(&stream, &handler, &log);
                     let _ = stream.shutdown(Shutdown::Both);
@@ -327,7 +328,8 @@ fn the_circuit_breaker_opens_and_closes() {
 fn a_tenant_that_exceeds_its_share_does_not_affect_others() {
     let member = FakeMember::new(|_| Some(bulk("green")));
     let mut slow = policy(Deduplication::None);
-    (slow.retry.wait_ms, slow.retry.wait_ms_max) = (2_000, 2_000);
+    slow.retry.wait_ms = 2_000;
+    slow.retry.wait_ms_max = 2_000;
     let caller = caller(&[&member], slow);
     let get = |tenant, key| {
         let mut client = caller.client(Tenant(tenant));

@@ -117,7 +117,8 @@ impl Client<'_> {
 #[test]
 fn histories_are_causally_convergent_while_members_are_partitioned_and_restart() {
     let mut members = Members::start("causal", 3, "--chaos");
-    let (addresses, stop) = (members.addresses(), AtomicBool::new(false));
+    let addresses = members.addresses();
+    let stop = AtomicBool::new(false);
     let sessions: Vec<Session> = thread::scope(|scope| {
         let start = |name: usize| {
             let client = Client {

@@ -69,7 +69,8 @@ impl<M: Served> Cluster<M> {
 
     /// Gives an input to a node and delivers all messages. Returns the event that answers a call.
     fn give(&mut self, node: usize, input: Input<M>) -> Option<M::Event> {
-        let (mut inputs, mut answer) = (VecDeque::from([(node, input)]), None);
+        let mut inputs = VecDeque::from([(node, input)]);
+        let mut answer = None;
         while let Some((node, input)) = inputs.pop_front() {
             let taken = step(&self.machines[node], self.states[node].clone(), input);
             self.states[node] = taken.state;
@@ -94,7 +95,8 @@ impl<M: Served> Cluster<M> {
     }
 
     fn writes(&mut self) -> bool {
-        let (key, value) = ("k".into(), "v".into());
+        let key = "k".into();
+        let value = "v".into();
         self.ask(Command::Set { key, value }) == Some(Answer::Done)
     }
 }
@@ -178,7 +180,8 @@ fn counts_of_boots_saturate() {
     let worker = &Cluster::<Membership>::boot("membership", 0, |_| {}).machines[0];
     boots(worker, |disk| &mut disk.lease.incarnation);
     boots(worker, |disk| &mut disk.swim.next);
-    let (me, members) = (NodeId(0), NodeSet::first(3));
+    let me = NodeId(0);
+    let members = NodeSet::first(3);
     boots(
         &Commit {
             me,
@@ -232,7 +235,8 @@ fn the_counter_of_a_stamp_carries_until_its_48_bits_of_time_end() {
     for counter in [65_533, 66_000, u32::MAX] {
         let mut cluster = at(end - 1, counter);
         for count in 1..5 {
-            let (key, by) = ("n".into(), 1);
+            let key = "n".into();
+            let by = 1;
             assert_eq!(
                 cluster.ask(Command::Add { key, by }),
                 Some(Answer::Number(count))

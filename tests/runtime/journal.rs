@@ -157,7 +157,8 @@ fn a_record_never_fills_its_segment() {
 #[test]
 fn a_last_record_without_any_of_its_sectors_is_removed() {
     let closed = written([1, 2500]);
-    let (start, end) = (closed.ends[1], closed.ends[2]);
+    let start = closed.ends[1];
+    let end = closed.ends[2];
     let sectors: Vec<usize> = (start / 512..end.div_ceil(512)).collect();
     assert_eq!(sectors.len(), 6);
     let mut before = closed.bytes.clone();
@@ -194,7 +195,8 @@ fn a_journal_without_its_last_segment_is_refused() {
 #[test]
 fn zeros_are_damage_unless_they_begin_at_a_sector_of_the_last_record() {
     let closed = written([1, 700]);
-    let (start, end) = (closed.ends[1], closed.ends[2]);
+    let start = closed.ends[1];
+    let end = closed.ends[2];
     let sector = start.next_multiple_of(512);
     assert!(sector + 100 < end && end < sector + 512);
     let mut damaged = closed.bytes.clone();
@@ -253,7 +255,8 @@ fn every_flipped_byte_of_any_record_is_refused() {
 #[test]
 fn missing_and_repeated_records_and_incomplete_headers_are_refused() {
     let closed = written(1..=4);
-    let (bytes, ends) = (&closed.bytes, &closed.ends);
+    let bytes = &closed.bytes;
+    let ends = &closed.ends;
     closed.assert_damaged(&[&bytes[..ends[1]], &bytes[ends[2]..]].concat());
     closed.assert_damaged(&[&bytes[..ends[2]], &bytes[ends[1]..]].concat());
     for end in 0..ends[0] {

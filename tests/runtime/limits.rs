@@ -94,7 +94,8 @@ fn a_member_at_the_limit_of_a_file_says_so() {
     let mut members = Members::prepare("register", 1, "");
     members.limit = Some("-f 160");
     members.serve(0, "--bootstrap");
-    let (mut client, value) = (members.connect(0), "v".repeat(768));
+    let mut client = members.connect(0);
+    let value = "v".repeat(768);
     eventually("a stop", || client.ask(&["SET", "key", &value]).is_err());
     assert_eq!(members.process(0).0.wait().unwrap().code(), Some(1));
     assert!(members.log(0).contains("raise `ulimit -f`"));
@@ -128,7 +129,8 @@ fn a_silent_connection_is_probed_within_ten_seconds() {
 #[test]
 fn without_descriptors_accepting_backs_off_and_the_journal_names_the_cause() {
     let mut members = Members::start("register", 1, "");
-    let (pid, mut client) = (members.process(0).0.id(), members.connect(0));
+    let pid = members.process(0).0.id();
+    let mut client = members.connect(0);
     let limit = |count: u32| {
         let arguments = [format!("--pid={pid}"), format!("--nofile={count}:")];
         assert_eq!(

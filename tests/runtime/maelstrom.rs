@@ -107,7 +107,8 @@ fn lin_kv_is_linearizable_under_faults() {
         // change in the middle of a round, so that they have values when all nodes are killed.
         let round = (at.as_millis() + ROUND_MS / 2) / ROUND_MS;
         let key = u64::try_from(round).unwrap() * 3 + rng.u64(..3);
-        let (one, other) = (rng.u8(..4), rng.u8(..4));
+        let one = rng.u8(..4);
+        let other = rng.u8(..4);
         match rng.u8(..4) {
             0 | 1 => json!({ "type": "read", "key": key }),
             2 => json!({ "type": "write", "key": key, "value": one }),
@@ -174,10 +175,8 @@ fn partitioned(
 #[test]
 fn lin_kv_is_linearizable_with_other_protocols() {
     let request = |rng: &mut Rng, at: Duration| {
-        let (kind, key) = (
-            ["read", "write", "cas"][rng.usize(..3)],
-            at.as_secs() + rng.u64(..4),
-        );
+        let kind = ["read", "write", "cas"][rng.usize(..3)];
+        let key = at.as_secs() + rng.u64(..4);
         json!({
             "type": kind,
             "key": key,
@@ -231,10 +230,8 @@ fn transactions_are_strictly_serializable() {
         let mut values = 1..;
         let operations = partitioned(workload, |rng, at| {
             let steps = [(); 3].map(|()| {
-                let (key, value) = (
-                    at.as_secs() + rng.u64(..4),
-                    values.next().filter(|_| rng.bool()),
-                );
+                let key = at.as_secs() + rng.u64(..4);
+                let value = values.next().filter(|_| rng.bool());
                 json!([value.map_or("r", |_| write), key, value])
             });
             json!({ "type": "txn", "txn": steps })
@@ -376,7 +373,8 @@ fn broadcasts_reach_25_nodes() {
         let mut network = Network::start("broadcast", 25, faults);
         let (messages, mut stale) = network.broadcast(rate);
         stale.sort_unstable();
-        let (median, worst) = (stale[stale.len() / 2], stale[stale.len() - 1]);
+        let median = stale[stale.len() / 2];
+        let worst = stale[stale.len() - 1];
         let each = f64::from(messages) / f64::from(5 * rate);
         println!("{rate} operations a second: {each} messages each; {median:.0?}, {worst:.0?}");
         await_reads(&mut network, "messages", |read| {
@@ -402,7 +400,9 @@ fn check_counter() {
     let time = Duration::from_millis(2500);
     let operations = run_clients(&mut network, time, request, chaos, many);
     network.partition.clear();
-    let (mut least, mut most, mut unknown) = (0, 0, 0);
+    let mut least = 0;
+    let mut most = 0;
+    let mut unknown = 0;
     for operation in operations.iter().filter(|it| it.request["type"] == "add") {
         let delta = operation.request["delta"].as_i64().unwrap();
         match operation.outcome {

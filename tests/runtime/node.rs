@@ -347,11 +347,14 @@ fn submit(node: &mut Runner<Scripted>, writer: &mut Writer<Scripted>, message: M
 #[test]
 fn the_writer_releases_durable_outputs_in_order_and_groups_commits() {
     const BATCHES: u64 = 500;
-    let (directory, copy) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let directory = TempDir::new().unwrap();
+    let copy = TempDir::new().unwrap();
     let journal = Journal::create(directory.path(), &identity(0)).unwrap();
     let mut writer: Writer<Scripted> = Writer::start(journal, || {}).unwrap();
     let mut node = boot(1);
-    let (mut submitted, mut released, mut copies) = (0, 0, 0);
+    let mut submitted = 0;
+    let mut released = 0;
+    let mut copies = 0;
     while released < BATCHES {
         while submitted < BATCHES && writer.in_flight() < BATCHES_IN_FLIGHT_MAX {
             submitted += 1;

@@ -409,7 +409,8 @@ fn a_large_gossip_cluster_replaces_a_disk_and_survives_the_death_of_half() {
         mut members,
         count,
     } = large("gossip");
-    let (all, last) = ((0..count).collect::<Vec<_>>(), count - 1);
+    let all = (0..count).collect::<Vec<_>>();
+    let last = count - 1;
     members.ask(last, "SET colour green");
     everywhere(&members, &all, "a write", |id| {
         members.ask(id, "GET colour") == "green"
@@ -449,7 +450,8 @@ fn a_large_membership_cluster_detects_deaths_and_replaces_a_worker() {
         mut members,
         count,
     } = large("membership");
-    let (workers, last) = ((1..count - 3).collect::<Vec<_>>(), count - 3);
+    let workers = (1..count - 3).collect::<Vec<_>>();
+    let last = count - 3;
     let holds = |members: &Members, id, status: &str| {
         let view = members.info(id, "view");
         [0, last]
@@ -490,7 +492,8 @@ fn only_members_without_the_one_copy_of_the_data_are_replaced() {
 
 #[test]
 fn a_command_that_is_retried_after_an_import_takes_effect_once() {
-    let (mut export, mut tokens) = (None, Vec::<[String; 2]>::new());
+    let mut export = None;
+    let mut tokens = Vec::<[String; 2]>::new();
     for protocol in ["raft", "store", "cap-cp", "database", "pbft", "gossip"] {
         let members = Members::start(protocol, if protocol == "pbft" { 4 } else { 1 }, "");
         let file = |name| members.directory.path().join(name);

@@ -66,7 +66,8 @@ fn deliver(
     from: u64,
     message: &Message,
 ) -> (State<Machine>, Vec<Output<Machine>>) {
-    let (from, message) = (NodeId(from), message.clone());
+    let from = NodeId(from);
+    let message = message.clone();
     let Step { state, sealed } = step(machine, state.clone(), Input::Message { from, message });
     let outputs = sealed.persist(|_| Ok::<(), ()>(()));
     (state, outputs.unwrap())

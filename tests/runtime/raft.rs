@@ -25,7 +25,8 @@ fn a_partitioned_leader_resigns() {
 fn the_status_command_reports_each_member() {
     let mut members = Members::start("raft", 3, "");
     let leader = members.leader();
-    let (down, follower) = ((leader + 1) % 3, (leader + 2) % 3);
+    let down = (leader + 1) % 3;
+    let follower = (leader + 2) % 3;
     members.kill(down);
     let mut command = quorate("status --config");
     let Finished { status, output, .. } = run(command.arg(&members.settings[0]));

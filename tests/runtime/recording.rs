@@ -69,9 +69,12 @@ fn kill_leaders(kills: usize, options: &str) -> String {
         .bootstrapped();
     let addresses = members.addresses();
     let keys = ["n0", "n1", "n2", "n3"];
-    let (done, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let done = AtomicUsize::new(0);
+    let stop = AtomicBool::new(false);
     let increments = thread::scope(|scope| {
-        let (addresses, done, stop) = (&addresses, &done, &stop);
+        let addresses = &addresses;
+        let done = &done;
+        let stop = &stop;
         let clients = [0, 1, 2, 3].map(|client| {
             let keys = [keys[client], keys[(client + 1) % 4]];
             scope.spawn(move || increment(addresses, keys, done, stop))
@@ -149,9 +152,11 @@ fn run_clients(
     mut fault: impl FnMut(&mut Members),
 ) {
     let addresses = &members.addresses()[..servers];
-    let (done, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let done = AtomicUsize::new(0);
+    let stop = AtomicBool::new(false);
     thread::scope(|scope| {
-        let (done, stop) = (&done, &stop);
+        let done = &done;
+        let stop = &stop;
         for client in 0..8 {
             scope.spawn(move || write_and_read(addresses, client, done, stop));
         }

@@ -54,7 +54,8 @@ fn without_a_quorum_reads_are_unanswered_and_writes_have_an_unknown_outcome() {
         // Other clients do not wait for them.
         assert_eq!(members.ask(0, "PING"), "PONG");
         assert!(!set.is_finished() && !get.is_finished());
-        let (set, get) = (set.join().unwrap(), get.join().unwrap());
+        let set = set.join().unwrap();
+        let get = get.join().unwrap();
         assert!(get.starts_with("UNANSWERED "), "{get}");
         assert!(set.starts_with("UNKNOWN outcome: "), "{set}");
     });
@@ -150,7 +151,8 @@ fn an_invalid_request_closes_only_its_own_connection() {
 fn pipelined_requests_are_answered_in_order() {
     let members = Members::start("register", 1, "");
     let mut stream = stream(&members);
-    let (mut requests, mut expected) = (String::new(), String::new());
+    let mut requests = String::new();
+    let mut expected = String::new();
     for number in 10..60 {
         requests += &format!("SET key {number}\r\nGET key\r\nECHO {number}\r\n");
         expected += &format!("+OK\r\n$2\r\n{number}\r\n$2\r\n{number}\r\n");

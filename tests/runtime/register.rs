@@ -101,10 +101,14 @@ fn the_register_is_linearizable_while_members_restart() {
     let mut members = start();
     let caller = caller(&members);
     let history = Mutex::default();
-    let (done, stop) = (AtomicU32::new(0), AtomicBool::new(false));
+    let done = AtomicU32::new(0);
+    let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         for number in 0..4 {
-            let (caller, history, done, stop) = (&caller, &history, &done, &stop);
+            let caller = &caller;
+            let history = &history;
+            let done = &done;
+            let stop = &stop;
             scope.spawn(move || run_client(number, caller, history, done, stop));
         }
         let _stopper = SetOnDrop(&stop);

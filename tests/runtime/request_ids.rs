@@ -184,7 +184,8 @@ fn the_store_executes_a_repeated_command_once() {
 #[test]
 fn the_database_executes_a_repeated_command_once() {
     let members = Members::start("database", 3, "");
-    let (mut one, mut two) = (members.connect(0), members.connect(1));
+    let mut one = members.connect(0);
+    let mut two = members.connect(1);
     let session = ask(&mut one, "SESSION KEY n");
     assert_eq!(ask(&mut one, "INCR n"), "1");
     assert_eq!(ask(&mut two, &format!("SESSION {session}")), "OK");

@@ -77,10 +77,8 @@ fn a_step_of_the_clock_is_believed_after_a_minute_in_either_direction() {
         (244, 5, Some(true)),
     ] {
         with_clock_at(seconds * 1000, hours * 3_600_000, || {
-            let (now, write) = (
-                Duration::from_secs(seconds),
-                Command::Delete { key: "key".into() },
-            );
+            let now = Duration::from_secs(seconds);
+            let write = Command::Delete { key: "key".into() };
             requests.watch_clock(now);
             let call = is_taken
                 .map(|_| requests.begin((&machine, &state), now, 1, write, sync_channel(1).0));

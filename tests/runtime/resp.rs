@@ -80,7 +80,9 @@ fn a_long_request_is_skipped_without_being_kept() {
         written(&["PING"]),
     ]
     .concat();
-    let (mut parser, mut kept, mut requests) = (Parser::default(), Vec::new(), Vec::new());
+    let mut parser = Parser::default();
+    let mut kept = Vec::new();
+    let mut requests = Vec::new();
     for piece in bytes.chunks(999) {
         kept.extend(piece);
         let mut rest = &kept[..];

@@ -132,7 +132,8 @@ pub(super) fn restore<D: Durable>(
     header_bytes: usize,
     durable: &mut D,
 ) -> Result<(), Problem> {
-    let (mut offset, mut left) = (header_bytes, None);
+    let mut offset = header_bytes;
+    let mut left = None;
     while left != Some(0) {
         let checked = check_record(file, offset).map_err(Problem::Unusable)?;
         let record = checked.map_err(|fault| damaged(offset, fault.how))?;

@@ -147,13 +147,21 @@ impl Roster {
             path: path.clone(),
             problem,
         };
-        let (number, marks, rejecting) = match fs::read(&path) {
+        let Content {
+            number,
+            marks,
+            rejecting,
+        } = match fs::read(&path) {
             Ok(bytes) => decode(&bytes).ok_or(Problem::Damaged {
                 offset: 0,
                 how: "its checksum or its version is wrong",
             }),
             Err(error) if error.kind() == ErrorKind::NotFound => random()
-                .map(|number| (number, BTreeMap::new(), Vec::new()))
+                .map(|number| Content {
+                    number,
+                    marks: BTreeMap::new(),
+                    rejecting: Vec::new(),
+                })
                 .map_err(Problem::Unusable),
             Err(error) => Err(Problem::Unusable(error)),
         }
@@ -201,7 +209,12 @@ impl Roster {
         marks: Vec<(NodeId, Mark)>,
     ) -> Result<(), JournalError> {
         let path = directory.join(FILE);
-        let written = write(&path, &(number, marks.into_iter().collect(), Vec::new()));
+        let content = Content {
+            number,
+            marks: marks.into_iter().collect(),
+            rejecting: Vec::new(),
+        };
+        let written = write(&path, &content);
         written.map_err(|error| JournalError {
             path,
             problem: Problem::Unwritable(error),
@@ -432,15 +445,13 @@ impl Roster {
     /// admitted.
     pub(crate) fn forget(&mut self, node: NodeId, next: Option<u64>) -> io::Result<()> {
         self.marks.remove(&node);
-        self.marks.extend(next.map(|journal| {
-            (
-                node,
-                Mark {
-                    journal,
-                    commits: 0,
-                },
-            )
-        }));
+        if let Some(journal) = next {
+            let mark = Mark {
+                journal,
+                commits: 0,
+            };
+            self.marks.insert(node, mark);
+        }
         self.heard.remove(&node);
         self.contacts.remove(&node);
         self.rejected.remove(&node);
@@ -470,11 +481,11 @@ impl Roster {
 
     /// Returns a closure that writes a copy of the current roster to its file.
     fn writer(&self) -> impl FnOnce() -> io::Result<()> + use<> {
-        let content = (
-            self.own.journal,
-            self.marks.clone(),
-            self.rejecting().collect(),
-        );
+        let content = Content {
+            number: self.own.journal,
+            marks: self.marks.clone(),
+            rejecting: self.rejecting().collect(),
+        };
         let path = self.path.clone();
         move || write(&path, &content)
     }
@@ -490,7 +501,16 @@ impl Drop for Roster {
     }
 }
 
-type Content = (u64, BTreeMap<NodeId, Mark>, Vec<NodeId>);
+/// The content of the roster's file. The order of the fields is part of the file's format.
+#[derive(Serialize, Deserialize)]
+struct Content {
+    /// The number of this member's journal.
+    number: u64,
+    /// The marks of the other members' journals.
+    marks: BTreeMap<NodeId, Mark>,
+    /// The members that reject this one.
+    rejecting: Vec<NodeId>,
+}
 
 fn write(path: &Path, content: &Content) -> io::Result<()> {
     let bytes = postcard::to_extend(content, MAGIC.to_vec());

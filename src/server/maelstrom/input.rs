@@ -36,7 +36,8 @@ pub(super) fn read(input: impl Read, lines: &SyncSender<Input>) {
 
 /// The next line, or `None` at the end. A line that is too long is not kept in memory.
 fn next(input: &mut impl BufRead) -> io::Result<Option<Input>> {
-    let (mut line, mut length) = (Vec::new(), 0);
+    let mut line = Vec::new();
+    let mut length = 0;
     loop {
         let there = match input.fill_buf() {
             Ok(there) => there,

@@ -113,7 +113,8 @@ impl Message {
             Some(Value::String(text)) => Ok(text),
             Some(_) | None => Err(format!("`{field}` is missing or not a string")),
         };
-        let (src, dest) = (text("src")?, text("dest")?);
+        let src = text("src")?;
+        let dest = text("dest")?;
         match fields.remove("body") {
             Some(Value::Object(body)) if body.get("type").is_some_and(Value::is_string) => {
                 Ok(Self { src, dest, body })

@@ -217,10 +217,8 @@ fn requests(
                 .insert(node);
         }
     }
-    let (protocol, majority) = (
-        operator.cluster.protocol,
-        operator.cluster.quorums.members().majority(),
-    );
+    let protocol = operator.cluster.protocol;
+    let majority = operator.cluster.quorums.members().majority();
     let quorum = if protocol == ServedProtocol::Raft {
         1
     } else if protocol == ServedProtocol::Database {
@@ -231,7 +229,7 @@ fn requests(
     holders.retain(|_, nodes| quorum <= nodes.len());
     Ok(holders
         .keys()
-        .filter_map(|(client, last, _)| imported::entry(*client, last))
+        .filter_map(|request| imported::entry(request.client, &request.record))
         .collect())
 }
 
@@ -356,7 +354,9 @@ fn list_all(
     needed: Needed,
 ) -> Result<(BTreeSet<Bytes>, Group), OperatorError> {
     let cluster = operator.cluster;
-    let (mut keys, mut sources, mut ring) = (BTreeSet::new(), Vec::new(), NodeSet::EMPTY);
+    let mut keys = BTreeSet::new();
+    let mut sources = Vec::new();
+    let mut ring = NodeSet::EMPTY;
     let mut reasons = vec![format!("too few members answer ({NO_QUORUM})")];
     for node in cluster.clients.keys().copied() {
         match list(operator, node) {
@@ -378,7 +378,8 @@ fn list_all(
         ring.into()
     };
     let sources = Group::from_iter(sources);
-    let (missing, members) = (members.without(&sources).ids().len(), members.ids());
+    let missing = members.without(&sources).ids().len();
+    let members = members.ids();
     let are_enough = if needed == Needed::AnyMember {
         !sources.ids().is_empty()
     } else if cluster.protocol == ServedProtocol::Database {

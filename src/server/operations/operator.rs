@@ -255,7 +255,8 @@ impl<'a> Operator<'a> {
     /// Checks that `node` admits the members that the leader reaches. Once it is a member, its
     /// rejection would silence them.
     fn check_admission(&mut self, node: NodeId) -> Result<(), OperatorError> {
-        let (leader, own) = (self.leader()?, self.info(node)?);
+        let leader = self.leader()?;
+        let own = self.info(node)?;
         let members = leader.members().difference(leader.nodes("rejected"));
         let rejected = members.intersection(own.nodes("rejected"));
         if !rejected.is_empty() {
@@ -310,7 +311,8 @@ impl<'a> Operator<'a> {
                 .filter(|_| info.get("role") == Some("leader"))
                 .map(String::from)
         };
-        let (clients, first) = (&self.cluster.clients, self.preferred);
+        let clients = &self.cluster.clients;
+        let first = self.preferred;
         let mut reasons = vec![format!("no member leads ({NO_QUORUM})")];
         for (&node, _) in clients.range(first..).chain(clients.range(..first)) {
             match self.info(node).map(|info| term(&info)) {
@@ -345,7 +347,8 @@ impl<'a> Operator<'a> {
 
     /// The bytes that a `FETCH` command begins, page after page.
     pub(crate) fn fetch(&mut self, node: NodeId, words: &[&str]) -> Result<Vec<u8>, OperatorError> {
-        let (mut bytes, mut reply) = (Vec::new(), self.ask(node, words)?);
+        let mut bytes = Vec::new();
+        let mut reply = self.ask(node, words)?;
         while let Value::Bulk(page) = reply {
             bytes.extend(hex::decode(page).map_err(|error| Invalid(format!("{node}: {error}")))?);
             reply = self.ask(node, &["FETCH", "NEXT"])?;
@@ -375,7 +378,8 @@ impl<'a> Operator<'a> {
     /// Sends a command that may be repeated to one member after the other, and prefers the one that
     /// answers.
     pub(crate) fn at_any(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, OperatorError> {
-        let (clients, first) = (&self.cluster.clients, self.preferred);
+        let clients = &self.cluster.clients;
+        let first = self.preferred;
         let mut reasons = Vec::new();
         for (node, _) in clients.range(first..).chain(clients.range(..first)) {
             match self.ask(*node, words) {

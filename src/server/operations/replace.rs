@@ -53,7 +53,8 @@ fn run<M: Served>(
     settings: &Settings,
     gone: NodeSet,
 ) -> Result<String, OperatorError> {
-    let (cluster, Some(rebuild)) = (operator.cluster, M::REBUILD) else {
+    let cluster = operator.cluster;
+    let Some(rebuild) = M::REBUILD else {
         return operator.readmit(node);
     };
     let data = directory(operator, node, settings)?;
@@ -81,7 +82,8 @@ fn run<M: Served>(
         }
     }
     let number = random().map_err(invalid)?;
-    let (mut marks, mut copies) = (Vec::new(), Vec::new());
+    let mut marks = Vec::new();
+    let mut copies = Vec::new();
     for (other, bytes) in fence_and_copy(operator, node, number, others)? {
         let (mark, disk): (Mark, M::Durable) = postcard::from_bytes(&bytes).map_err(|_| {
             Invalid(format!(
@@ -170,7 +172,8 @@ fn fence_and_copy(
     number: u64,
     others: &Group,
 ) -> Result<Vec<(NodeId, Vec<u8>)>, OperatorError> {
-    let (id, number) = (node.0.to_string(), number.to_string());
+    let id = node.0.to_string();
+    let number = number.to_string();
 
     for &other in others.ids() {
         operator.retry(&format!("fencing {node}"), |it| {

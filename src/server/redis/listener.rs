@@ -653,7 +653,9 @@ impl Connection {
     /// `SET` with options: repeats read and compare-and-swap until no other write interferes.
     async fn set(&mut self, key: &str, value: &str, options: &[&str]) -> Value {
         let has = |name: &str| (options.iter()).any(|option| option.eq_ignore_ascii_case(name));
-        let (absent, present, get) = (has("NX"), has("XX"), has("GET"));
+        let absent = has("NX");
+        let present = has("XX");
+        let get = has("GET");
         let known = [absent, present, get].into_iter().filter(|it| *it).count();
         if known != options.len() || absent && present {
             return error("ERR SET supports the options NX, XX and GET, and not NX with XX");

@@ -114,11 +114,14 @@ impl Parser {
                 return Ok(None);
             };
             self.words_left = length(count, LENGTH_MAX)?.unwrap_or(0);
-            (self.words, self.bytes, *input) = (Some(Vec::new()), 0, &input[taken..]);
+            self.words = Some(Vec::new());
+            self.bytes = 0;
+            *input = &input[taken..];
         }
         loop {
             let skipped = self.bytes_to_skip.min(input.len());
-            (self.bytes_to_skip, *input) = (self.bytes_to_skip - skipped, &input[skipped..]);
+            self.bytes_to_skip = self.bytes_to_skip - skipped;
+            *input = &input[skipped..];
             if self.words_left + self.bytes_to_skip == 0 {
                 return Ok(Some(self.words.take()));
             } else if input.first().is_some_and(|sign| *sign != b'$') {
@@ -141,7 +144,8 @@ impl Parser {
                 words.extend(word.map(Bytes::from));
                 self.bytes += count + 8;
             }
-            (self.words_left, self.bytes_to_skip) = (self.words_left - 1, head + count + 2);
+            self.words_left = self.words_left - 1;
+            self.bytes_to_skip = head + count + 2;
         }
     }
 }
@@ -155,7 +159,8 @@ fn inline(input: &mut &[u8]) -> Result<Option<Vec<Bytes>>, Malformed> {
             Err(Malformed::TooLong)
         };
     };
-    let (mut line, mut words) = (input[..end].trim_ascii(), Vec::new());
+    let mut line = input[..end].trim_ascii();
+    let mut words = Vec::new();
     *input = &input[end + 1..];
     while !line.is_empty() {
         words.push(Bytes::from(&word(&mut line)?));
@@ -170,7 +175,8 @@ fn inline(input: &mut &[u8]) -> Result<Option<Vec<Bytes>>, Malformed> {
 
 /// Takes a word from a line, with the quotes and escapes of redis-cli.
 fn word(line: &mut &[u8]) -> Result<Vec<u8>, Malformed> {
-    let (mut word, mut quote) = (Vec::new(), None);
+    let mut word = Vec::new();
+    let mut quote = None;
     let ends = |rest: &[u8]| rest.first().is_none_or(u8::is_ascii_whitespace);
     loop {
         let mut coded = [0];
@@ -178,7 +184,8 @@ fn word(line: &mut &[u8]) -> Result<Vec<u8>, Malformed> {
             (None, rest) if ends(rest) => return Ok(word),
             (_, []) => return Err(Malformed::Quotes),
             (None, [opens @ (b'"' | b'\''), rest @ ..]) => {
-                (quote, *line) = (Some(*opens), rest);
+                quote = Some(*opens);
+                *line = rest;
                 continue;
             }
             (Some(quote), [closes, rest @ ..]) if quote == *closes => {

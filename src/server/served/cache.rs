@@ -88,18 +88,32 @@ fn too_long() -> Answer {
     ))
 }
 
+/// The settings on which all members must agree. Journals and datagrams carry a digest of the
+/// encoded fields, so their order must not change.
+#[derive(Debug, Serialize)]
+pub struct ClusterParameters {
+    members: NodeSet,
+    /// The default length of a tick. The configured length may differ between members, because
+    /// each cache counts and reports ages in its own ticks.
+    default_tick_ms: u32,
+    lifetime_ticks: u32,
+    kept_ticks: u32,
+}
+
 impl Served for Cache {
     const NAME: &'static str = "cache";
     const VERSION: &'static str = "cache/1";
-    /// The members, the default tick length in milliseconds, and the lifetime and retention of
-    /// cached values in ticks. The configured tick length may differ between members, because each
-    /// cache counts and reports ages in its own ticks.
-    type ClusterParameters = (NodeSet, u32, u32, u32);
+    type ClusterParameters = ClusterParameters;
     type Session = Client;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
         let members = cluster.quorums.members();
-        (members, TICK_MS, LIFETIME_TICKS, KEPT_TICKS)
+        ClusterParameters {
+            members,
+            default_tick_ms: TICK_MS,
+            lifetime_ticks: LIFETIME_TICKS,
+            kept_ticks: KEPT_TICKS,
+        }
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
@@ -222,7 +236,8 @@ impl Served for Cache {
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let (durable, volatile) = (&state.durable, &state.volatile);
+        let durable = &state.durable;
+        let volatile = &state.volatile;
         std::vec![
             ("keys", durable.values.len().to_string()),
             ("cached", volatile.entries.len().to_string()),

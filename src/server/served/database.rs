@@ -95,7 +95,8 @@ impl Client {
         let request_id = self.keyed.issue(&operation, self.known(state));
         // The ballot must be later than the request id, and this member's clock may be behind that
         // of the member that assigned the id.
-        let (now, named) = (now(), physical(request_id.since));
+        let now = now();
+        let named = physical(request_id.since);
         let is_early = now <= named && moment(state.durable.database.time) < request_id.since;
         let now = if is_early && named < now.max(state.durable.database.time.physical) + LEEWAY_MS {
             named + 1
@@ -122,16 +123,30 @@ impl Client {
     }
 }
 
+/// The settings on which all members must agree. Journals and datagrams carry a digest of the
+/// encoded fields, so their order must not change.
+#[derive(Debug, Serialize)]
+pub struct ClusterParameters {
+    members: NodeSet,
+    spares: NodeSet,
+    replication_factor: u32,
+    virtual_nodes_per_member: u32,
+}
+
 impl Served for Rebalance {
     const NAME: &'static str = "database";
     const VERSION: &'static str = "database/3";
-    /// The members, the spares, the replication factor and the number of virtual nodes per member.
-    type ClusterParameters = (NodeSet, NodeSet, u32, u32);
+    type ClusterParameters = ClusterParameters;
     type Session = Client;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
         let members = cluster.quorums.members();
-        (members, cluster.spares, FACTOR, VIRTUAL_NODES)
+        ClusterParameters {
+            members,
+            spares: cluster.spares,
+            replication_factor: FACTOR,
+            virtual_nodes_per_member: VIRTUAL_NODES,
+        }
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {

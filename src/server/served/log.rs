@@ -4,6 +4,8 @@
 //! `RPUSH log item`, at any member but the first, appends an item and returns the new length.
 //! `LRANGE log 0 99`, at the first member, returns the first hundred items.
 
+use serde::Serialize;
+
 use super::{Answer, Command, Served, Stored, unsupported};
 use crate::configuration::Cluster;
 use quorate_machine::{CallId, NodeId, NodeSet, State};
@@ -15,16 +17,30 @@ use quorate_protocols::timeouts::Timeout;
 /// The name of the log. There is only one.
 const LOG: &str = "log";
 
+/// The settings on which all members must agree. Journals and datagrams carry a digest of the
+/// encoded fields, so their order must not change.
+#[derive(Debug, Serialize)]
+pub struct ClusterParameters {
+    members: NodeSet,
+    batch_items_max: u32,
+    batch_bytes_max: u32,
+    item_bytes_max: u32,
+}
+
 impl Served for Batch {
     const NAME: &'static str = "log";
     const VERSION: &'static str = "log/1";
-    /// The members, the maximum items and bytes of a batch, and the maximum bytes of an item.
-    type ClusterParameters = (NodeSet, u32, u32, u32);
+    type ClusterParameters = ClusterParameters;
     type Session = ();
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
         let members = cluster.quorums.members();
-        (members, ITEMS_MAX, BYTES_MAX, ITEM_BYTES_MAX)
+        ClusterParameters {
+            members,
+            batch_items_max: ITEMS_MAX,
+            batch_bytes_max: BYTES_MAX,
+            item_bytes_max: ITEM_BYTES_MAX,
+        }
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
@@ -110,7 +126,8 @@ impl Served for Batch {
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let (durable, volatile) = (&state.durable, &state.volatile);
+        let durable = &state.durable;
+        let volatile = &state.volatile;
         std::vec![
             ("items", durable.log.len().to_string()),
             ("batchers", durable.batchers.len().to_string()),

@@ -147,7 +147,8 @@ impl Served for Membership {
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let (swim, service) = (&state.volatile.swim, &state.volatile.singleton);
+        let swim = &state.volatile.swim;
+        let service = &state.volatile.singleton;
         let lease = &state.durable.lease;
         if swim.view.is_empty() {
             let grant = lease.authority.grant.as_ref();

@@ -18,6 +18,7 @@ use quorate_protocols::values::kv::{Record, Records};
 
 use quorate_runtime::net::MEMBERS_MAX;
 use quorate_runtime::net::Membership;
+use serde::{Deserialize, Serialize};
 
 /// The maximum number of keys in one page of an export.
 const PAGE_KEYS: usize = 48;
@@ -25,9 +26,21 @@ const PAGE_KEYS: usize = 48;
 /// One page of keys, in sorted order.
 pub type Entries = Vec<String>;
 
-/// The remembered request ids of a member. Each element has a client id, the record of that
-/// client's last command, and the ballot under which the member stores the record.
-pub type Requests = Vec<(u64, Record, (u64, Option<NodeId>))>;
+/// The request ids that a member remembers.
+pub type Requests = Vec<RememberedRequest>;
+
+/// A client's last command, as one member remembers it. `quorate export` receives these values
+/// from running members, so the order of the fields must not change.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RememberedRequest {
+    /// The client's id.
+    pub client: u64,
+    /// The serial number, digest and reply of the command.
+    pub record: Record,
+    /// The ballot under which the member stores the record: its number, and its leader if the
+    /// protocol's ballots name one. A protocol that needs no ballot here gives `(0, None)`.
+    pub ballot: (u64, Option<NodeId>),
+}
 
 /// A function that rebuilds a node's durable state from copies of the other members' states.
 pub type Rebuilder<M> = fn(&M, &Copies<M>) -> Result<<M as Machine>::Durable, Refusal>;
@@ -95,7 +108,11 @@ fn keys<V: Element>(map: &Map<String, V>, start: Bound<String>) -> Entries {
 fn requests(records: &Records<u64>, ballot: (u64, Option<NodeId>)) -> Requests {
     records
         .range(..)
-        .map(|(client, last)| (*client, last.clone(), ballot))
+        .map(|(client, last)| RememberedRequest {
+            client: *client,
+            record: last.clone(),
+            ballot,
+        })
         .collect()
 }
 
@@ -154,7 +171,11 @@ impl<K: Keys> Operated for Pbft<K> {
     fn requests(state: &State<Self>) -> Requests {
         let sessions = state.durable.service.sessions.range(..);
         sessions
-            .map(|((_, client), last)| (*client, last.clone(), (0, None)))
+            .map(|((_, client), last)| RememberedRequest {
+                client: *client,
+                record: last.clone(),
+                ballot: (0, None),
+            })
             .collect()
     }
 

@@ -327,7 +327,8 @@ impl<K: MemberKeys> Served for Pbft<K> {
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let (durable, volatile) = (&state.durable, &state.volatile);
+        let durable = &state.durable;
+        let volatile = &state.volatile;
         let status = match durable.status {
             ViewStatus::Active => "active",
             ViewStatus::Changing => "changing",

@@ -17,17 +17,26 @@ use quorate_protocols::values::{keyspace::Keyspace, transaction::BYTES_MAX};
 
 /// The settings on which a lease rests: a leader relies on the others not to vote for this long.
 #[derive(Debug, Serialize)]
-pub struct LeaseParameters {
+struct LeaseParameters {
     drift_ms: u32,
     election_ms: u32,
+}
+
+/// The settings on which all members must agree. Journals and datagrams carry a digest of the
+/// encoded fields, so their order must not change.
+#[derive(Debug, Serialize)]
+pub struct ClusterParameters {
+    initial_members: NodeSet,
+    spares: NodeSet,
+    /// `None` if the cluster has no lease reads.
+    lease: Option<LeaseParameters>,
 }
 
 impl Served for Server {
     const NAME: &'static str = "raft";
     const VERSION: &'static str = "raft/5";
     const UNIQUE_CALL_IDS: bool = true;
-    /// The initial members, the spares, and the settings of leases, if there are any.
-    type ClusterParameters = (NodeSet, NodeSet, Option<LeaseParameters>);
+    type ClusterParameters = ClusterParameters;
     type Session = ClientSession;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
@@ -37,7 +46,11 @@ impl Served for Server {
             drift_ms,
             election_ms: election_ms.unwrap_or(raft::ELECTION_MIN_MS),
         });
-        (members, cluster.spares, lease)
+        ClusterParameters {
+            initial_members: members,
+            spares: cluster.spares,
+            lease,
+        }
     }
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
@@ -227,7 +240,8 @@ impl Served for Server {
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let (durable, volatile) = (&state.durable, &state.volatile.raft);
+        let durable = &state.durable;
+        let volatile = &state.volatile.raft;
         let role = role_name(&volatile.role);
         let mut status = std::vec![
             ("role", role.into()),
@@ -245,7 +259,8 @@ impl Served for Server {
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {
-        let (log, memory) = (&state.durable.log, &state.volatile);
+        let log = &state.durable.log;
+        let memory = &state.volatile;
         let entries = log.last().index.0 - log.base().index.0;
         let entries = usize::try_from(entries).unwrap_or(usize::MAX);
         let mut leader_calls = usize::from(memory.poll.is_some());
@@ -305,10 +320,8 @@ fn lags(state: &State<Server>) -> Vec<(&'static str, String)> {
 
 /// Explains why the leader finds a change of the members invalid.
 fn misfit(state: &State<Server>) -> String {
-    let (members, commit) = (
-        state.volatile.raft.members.membership,
-        state.volatile.raft.commit,
-    );
+    let members = state.volatile.raft.members.membership;
+    let commit = state.volatile.raft.commit;
     let mut why = format!(
         "that change does not fit the voters {} and the learners {}: a node is added, then \
          promoted, and only then can lead; the last voter stays",

@@ -47,7 +47,8 @@ impl ServedVisitor for Cases {
             identity: M::identity(&cluster, node),
             cluster: cluster.clone(),
         };
-        let (receiver, sender) = (member(RECEIVER), member(SENDER));
+        let receiver = member(RECEIVER);
+        let sender = member(SENDER);
         let wire = Wire::new(&sender.identity);
         let mut opener = sender.transport_with_keys(local(1).secret(&cluster).unwrap());
         opener.send(RECEIVER, &());
@@ -196,7 +197,8 @@ fn payloads<M: Served>(machines: Vec<M>) -> Vec<(Form, Vec<u8>)> {
     let mut payloads = BTreeSet::new();
     for tick in 0..100 {
         for (id, node) in nodes.iter_mut().enumerate() {
-            let (key, value) = (String::from("log"), "v".repeat(1 + 200 * id));
+            let key = String::from("log");
+            let value = "v".repeat(1 + 200 * id);
             let command = match tick {
                 30 => Some(Command::Set { key, value }),
                 45 => Some(Command::Get { key }),

@@ -195,7 +195,8 @@ impl Network {
 
     /// Puts a message in flight, or loses it.
     fn post(&mut self, message: Value) {
-        let (src, dest) = (text(&message, "src"), text(&message, "dest"));
+        let src = text(&message, "src");
+        let dest = text(&message, "dest");
         let is_internal = src.starts_with('n') && dest.starts_with('n');
         self.sent += u32::from(is_internal);
         let is_lost = if is_internal {
@@ -262,14 +263,17 @@ impl Network {
     /// Returns the messages between nodes, and for each element the time until the last read that
     /// lacked it.
     pub(super) fn broadcast(&mut self, per_second: u32) -> (u32, Vec<Duration>) {
-        (self.latency_ms, self.sent) = (100, 0);
+        self.latency_ms = 100;
+        self.sent = 0;
         let started = Instant::now();
-        let (mut written, mut stale) = (Vec::new(), Vec::new());
+        let mut written = Vec::new();
+        let mut stale = Vec::new();
         for operation in 0..5 * per_second {
             while started.elapsed() < Duration::from_secs(operation.into()) / per_second {
                 self.step();
             }
-            let (node, now) = (self.rng.usize(..self.nodes.len()), Instant::now());
+            let node = self.rng.usize(..self.nodes.len());
+            let now = Instant::now();
             if operation % 2 == 0 {
                 self.ask(
                     node,

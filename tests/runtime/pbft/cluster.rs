@@ -122,7 +122,9 @@ fn run(
     calls: &Receiver<(Call, Sender<Reply>)>,
     stop: &AtomicBool,
 ) -> Ran {
-    let (cluster, node, secret) = (&members.cluster, NodeId(id as u64), secret(members, id));
+    let cluster = &members.cluster;
+    let node = NodeId(id as u64);
+    let secret = secret(members, id);
     let socket = UdpSocket::bind(cluster.members[&node]).unwrap();
     let identity = Machine::identity(cluster, node);
     let transport = Transport::new(socket, &identity, cluster.members.clone());
@@ -175,7 +177,8 @@ fn a_replica_that_was_down_receives_a_state_of_many_pages() {
     let interval = watermarks(&Sizes::of(4)).interval;
     let large = 2 * interval + 5;
     thread::scope(|scope| {
-        let (members, stop) = (&members, &stop);
+        let members = &members;
+        let stop = &stop;
         let stopper = SetOnDrop(stop);
         let start = |id| {
             let (sender, calls) = channel();

@@ -82,7 +82,8 @@ fn altered_pages(message: &Message) -> Vec<Message> {
 #[test]
 fn a_large_state_is_transferred_page_by_page() {
     let keys = key_rings();
-    let (mut sender, mut receiver) = (machine(&keys[0], 0), machine(&keys[1], 1));
+    let mut sender = machine(&keys[0], 0);
+    let mut receiver = machine(&keys[1], 1);
     sender.page_bytes_max = SMALL_PAGE_BYTES;
     receiver.page_bytes_max = SMALL_PAGE_BYTES;
     let snapshot = Snapshot::of(&keys[0], large_service(200, 1_000), SMALL_PAGE_BYTES);
@@ -101,7 +102,8 @@ fn a_large_state_is_transferred_page_by_page() {
         executed: Sequence(0),
         long_batches: Vec::new(),
     });
-    let (mut pages, mut altered) = (0, 0);
+    let mut pages = 0;
+    let mut altered = 0;
     while let Some(message) = request.take() {
         let (next, outputs) = deliver(&sender, &sender_state, 1, &message);
         sender_state = next;

@@ -168,7 +168,8 @@ fn signed_messages(keys: &[KeyRing]) -> Backup {
         sequence: Sequence(2),
         digest: Digest([7; 32]),
     };
-    let (two, three) = (NodeId(2), NodeId(3));
+    let two = NodeId(2);
+    let three = NodeId(3);
     let messages = vec![
         (2, Message::Request(put(&keys[2], 2, 9, "C"))),
         (0, second),

@@ -234,7 +234,9 @@ fn expiry(unit: &str, time: i64) -> Result<Expiry, &'static str> {
 }
 
 fn set(key: &Bytes, value: &Bytes, options: &[Bytes]) -> Result<Plan, &'static str> {
-    let (mut condition, mut deadline, mut gets) = (Always, Never, false);
+    let mut condition = Always;
+    let mut deadline = Never;
+    let mut gets = false;
     let mut options = options.iter();
     let mut last_unit = String::new();
     while let Some(option) = options.next() {
@@ -317,7 +319,9 @@ fn scan(cursor: &Bytes, options: &[Bytes], cursors: Cursors) -> Result<Plan, &'s
     let first = known.or_else(|| (cursor == Some(0)).then(Bytes::default));
     let first = first
         .ok_or("ERR invalid cursor: it is too old, or of another member; begin again with 0")?;
-    let (mut count, mut pattern, mut has_type) = (10, "*".into(), true);
+    let mut count = 10;
+    let mut pattern = "*".into();
+    let mut has_type = true;
     for option in options.chunks(2) {
         match (upper(&option[0]).as_str(), option.get(1).ok_or(SYNTAX)?) {
             ("MATCH", word) => pattern = word.clone(),

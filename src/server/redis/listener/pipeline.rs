@@ -96,7 +96,8 @@ impl Pipeline {
 impl Connection {
     /// The plan of a command, unless it is one that the connection handles alone.
     pub(super) async fn plan(&mut self, name: &str, words: &[Bytes]) -> Option<Plan> {
-        let (pipeline, has_keyspace) = (&mut self.pipeline, self.shared.has_keyspace.get());
+        let pipeline = &mut self.pipeline;
+        let has_keyspace = self.shared.has_keyspace.get();
         let reply = match (name, words, pipeline.open.queued.is_some()) {
             ("QUIT", ..) => return None,
             ("EXEC" | "DISCARD", [], false) => error(&format!("ERR {name} without MULTI")),
