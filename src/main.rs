@@ -329,7 +329,7 @@ fn main() -> ExitCode {
             Err(error) => fail_with(INVALID, &error),
             Ok(executable) => match demo(show, &executable) {
                 Ok(()) => ExitCode::SUCCESS,
-                Err(error) => fail(FAILURE, &error),
+                Err(error) => fail_with(FAILURE, &error),
             },
         },
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use std::{env, fmt, fs, io, process, thread};
 
 use crate::configuration::ServedProtocol;
-use crate::local_cluster::LocalCluster;
+use crate::local_cluster::{LocalCluster, LocalClusterError};
 use crate::loopback::free_addresses;
 use crate::random;
 use crate::redis::remote::{Remote, display};
@@ -61,23 +61,49 @@ pub enum Demonstration {
     Cap,
 }
 
+/// The reason why a demonstration did not finish.
+#[derive(Debug, thiserror::Error)]
+pub enum DemoError {
+    /// The operating system refused a resource that the demonstration needs.
+    #[error("cannot {action}: {error}")]
+    System {
+        /// The action that failed, such as `find free addresses`.
+        action: &'static str,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// The settings and keys of a cluster could not be created.
+    #[error("cannot create a cluster: {0}")]
+    Cluster(#[from] LocalClusterError),
+    /// A signal asked the process to stop.
+    #[error("the demo was interrupted; its processes and files are removed")]
+    Interrupted,
+    /// A step of the demonstration failed, or had another result than the expected one.
+    #[error("the demo failed: {reason}")]
+    Failed {
+        /// A sentence that names the step and its result.
+        reason: String,
+    },
+}
+
 /// Runs a demonstration, with `executable` as the members' program.
 ///
 /// # Errors
 ///
 /// At the first result that differs from the expected one. The processes are then stopped and their
 /// files removed.
-pub fn demo(show: Demonstration, executable: &Path) -> Result {
+pub fn demo(show: Demonstration, executable: &Path) -> Result<(), DemoError> {
+    let refused = |action| move |error| DemoError::System { action, error };
     let stop = Arc::new(AtomicBool::new(false));
-    stop_on_signals(&stop).map_err(cannot("handle signals"))?;
-    let directory = Directory::make().map_err(cannot("create a temporary directory"))?;
+    stop_on_signals(&stop).map_err(refused("handle signals"))?;
+    let directory = Directory::make().map_err(refused("create a temporary directory"))?;
     let cluster = |protocol: ServedProtocol, place: PathBuf| {
-        fs::create_dir_all(&place).map_err(cannot("create a directory"))?;
-        let id = random().map_err(cannot("generate a random number"))?;
-        let addresses = free_addresses(MEMBERS).map_err(cannot("find free addresses"))?;
+        fs::create_dir_all(&place).map_err(refused("create a directory"))?;
+        let id = random().map_err(refused("generate a random number"))?;
+        let addresses = free_addresses(MEMBERS).map_err(refused("find free addresses"))?;
         let members = LocalCluster::create(executable, &place, id, protocol.name(), &addresses);
-        Result::<_>::Ok(DemoCluster {
-            members: members.map_err(cannot("create a cluster"))?,
+        Ok::<_, DemoError>(DemoCluster {
+            members: members?,
             directory: place,
             stop: Arc::clone(&stop),
         })
@@ -92,9 +118,9 @@ pub fn demo(show: Demonstration, executable: &Path) -> Result {
     };
     // An interrupt at the terminal also reaches the members, which then causes other errors.
     if outcome.is_err() && stop.load(Ordering::Relaxed) {
-        return Err("the demo was interrupted; its processes and files are removed".into());
+        return Err(DemoError::Interrupted);
     }
-    outcome.map_err(|why| format!("the demo failed: {why}"))?;
+    outcome.map_err(|reason| DemoError::Failed { reason })?;
     say!("\nAll guarantees held. See `quorate serve --help` to run your own cluster.");
     Ok(())
 }

@@ -4,7 +4,6 @@
 //! procedure that was interrupted can be run again.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -26,24 +25,17 @@ pub(crate) const NO_QUORUM: &str =
     "start the members that are down, or see \"A lost majority\" in quorate's book";
 
 /// The reason why a procedure did not finish.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OperatorError {
     /// The request is not valid. Repeating it does not help.
+    #[error("{0}")]
     Invalid(String),
     /// Members did not answer, or a step did not finish in time. The procedure can be run again.
+    #[error("{0}")]
     Unavailable(String),
 }
 
 use OperatorError::{Invalid, Unavailable};
-
-impl fmt::Display for OperatorError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Invalid(why) | Unavailable(why)) = self;
-        f.write_str(why)
-    }
-}
-
-impl std::error::Error for OperatorError {}
 
 /// The reply to `INFO`.
 pub(crate) struct Info(String);
