@@ -68,16 +68,16 @@ struct Cli {
 enum Commands {
     #[command(flatten)]
     Member(cli::Command),
-    /// List one more member of raft in the settings that init made
+    /// Add a member of raft to the settings files that `init` created
     #[command(after_help = "Example:\n  quorate extend prod --host 10.0.0.4")]
     Extend {
-        /// The directory that init made; comments in its settings are lost
+        /// The directory that `init` created; comments in its settings files are lost
         directory: PathBuf,
         /// Name or IP address of the member's host [default: this machine]
         #[arg(long)]
         host: Option<String>,
     },
-    /// Make a running node a voter of raft, once it has the log
+    /// Make a running node a voter of raft, after it has received the log
     #[command(after_help = "Example:\n  quorate join 3 --config n0.toml")]
     Join {
         /// The node's id
@@ -85,7 +85,7 @@ enum Commands {
         #[command(flatten)]
         operator: OperatorArguments,
     },
-    /// Take back a member that lost its disk, while all others run
+    /// Readmit a member that lost its disk; all other members must be running
     #[command(
         after_help = "Example, for raft and pbft:\n  quorate serve --config n1.toml --bootstrap\n  \
             quorate replace 1 --config n1.toml\nFor the other stores, on the member's host:\n  \
@@ -94,7 +94,8 @@ enum Commands {
     Replace {
         /// The member's id
         id: u64,
-        /// A node outside the ring of database that will never run again; repeat for each
+        /// For database: a node that is not in the hash ring and will never run again; repeat for
+        /// each
         #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(..64))]
         gone: Vec<u64>,
         #[command(flatten)]
@@ -103,7 +104,7 @@ enum Commands {
     /// Back up the keys and values of a running cluster
     #[command(after_help = "Example:\n  quorate export monday.jsonl --config n0.toml")]
     Export {
-        /// A new file
+        /// The file to create, which must not exist
         file: PathBuf,
         /// Export from the members that answer, however few; for cap-ap, gossip and causal
         #[arg(long)]
@@ -111,17 +112,17 @@ enum Commands {
         #[command(flatten)]
         operator: OperatorArguments,
     },
-    /// Export the disk of a stopped member whose cluster has lost its majority
+    /// Export the data of a stopped member whose cluster has lost its majority
     ///
     /// For raft and pbft. The disk is only read. Import the file into a new cluster.
     #[command(after_help = "Example:\n  quorate salvage rescued.jsonl --config n0.toml")]
     Salvage {
-        /// A new file
+        /// The file to create, which must not exist
         file: PathBuf,
         #[command(flatten)]
         member: MemberArguments,
     },
-    /// Write an export to a new cluster, of any size and protocol
+    /// Load an exported file into a new cluster, of any size and protocol
     #[command(after_help = "Example:\n  quorate import monday.jsonl --config n0.toml")]
     Import {
         /// A file made by `export` or `salvage`
@@ -161,7 +162,7 @@ enum Commands {
 struct ClientArguments {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// Time to try, in seconds
+    /// Time after which to give up, in seconds
     #[arg(global = true, long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     timeout: Duration,
     #[command(subcommand)]
@@ -172,7 +173,7 @@ struct ClientArguments {
 struct OperatorArguments {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// Time to try each step, in seconds
+    /// Time after which to give up a step, in seconds
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     timeout: Duration,
 }
@@ -222,13 +223,13 @@ enum Operation {
         #[arg(allow_negative_numbers = true)]
         value: String,
     },
-    /// Delete a key; not with the register
+    /// Delete a key; the protocol register does not support this
     #[command(after_help = "Example:\n  quorate client delete colour --config n0.toml")]
     Delete {
         /// The key
         key: String,
     },
-    /// Write a key if it has the expected value; not with the register
+    /// Write a key if it has the expected value; the protocol register does not support this
     #[command(after_help = "Example:\n  quorate client cas colour green blue --config n0.toml")]
     Cas {
         /// The key
@@ -240,7 +241,7 @@ enum Operation {
         #[arg(allow_negative_numbers = true)]
         new: String,
     },
-    /// Add to a number, and print the new one; with raft, pbft, store, cap-cp and database
+    /// Add to the number in a key, and print the sum; with raft, pbft, store, cap-cp and database
     #[command(after_help = "Example:\n  quorate client incr visits --config n0.toml")]
     Incr {
         /// The key
@@ -371,7 +372,7 @@ fn run_client(arguments: ClientArguments) -> ExitCode {
     call_members(&cluster, &arguments.operation, timeout)
 }
 
-/// Sends a command over TCP, with retries that take effect once.
+/// Sends a command over TCP. It is retried only where it cannot take effect twice.
 fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> ExitCode {
     let number = match operation {
         Operation::Members { id, .. } | Operation::Transfer { id } => id.to_string(),
@@ -447,8 +448,8 @@ fn no_stale_reads(protocol: ServedProtocol) -> ExitCode {
     )
 }
 
-/// Reads the current value, or an older one if that is not available. `None` if the protocol has no
-/// such reads.
+/// Reads the current value, or an older value if the current one is not available. Returns `None`
+/// if the protocol has no stale reads.
 fn read_stale(
     protocol: ServedProtocol,
     client: &mut Client<'_>,

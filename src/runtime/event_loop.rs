@@ -1,7 +1,7 @@
 //! The event loop of a node, on any socket, disk and clock.
 //!
-//! [`start`](crate::start) runs it on real ones, and the simulator of `quorate-simulator` on
-//! simulated ones.
+//! [`start`](crate::start) runs the loop on a real socket, disk and clock, and `quorate-simulator`
+//! runs it on simulated ones.
 //!
 //! # The disk before the network
 //!
@@ -9,8 +9,9 @@
 //! cannot be read before its changes are persisted. Only [`EventLoop::release`] sends messages, and
 //! only those of batches that [`Flush::finished`] returned as durable.
 //!
-//! So a long write silences a node, and the others would take it for dead. It repeats its last
-//! heartbeats meanwhile, as any network may.
+//! A long write therefore silences a node, and the other members could mistake it for a dead one.
+//! To prevent that, the node repeats its last heartbeats while it waits. This is safe, because
+//! machines tolerate duplicated messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,17 +24,17 @@ use crate::statistics::{Histogram, type_of};
 use quorate_machine::{Input, Machine, NodeId, Sealed, State};
 use std::io;
 
-/// Datagrams that one batch takes at most: enough to be worth one flush, and few enough not to
-/// delay timers.
-pub const DATAGRAMS_PER_BATCH_MAX: usize = 256;
+/// The maximum number of datagrams in one batch: enough to be worth one flush, and few enough not
+/// to delay timers.
+const DATAGRAMS_PER_BATCH_MAX: usize = 256;
 
-/// The silence after which a node that waits for its disk repeats a heartbeat.
+/// The interval at which a node that waits for its disk repeats a heartbeat.
 const REPEAT: Duration = Duration::from_millis(50);
 /// The age at which a heartbeat is no longer repeated: a node whose disk hangs has to be replaced.
 const REPEAT_MAX: Duration = Duration::from_secs(2);
 
-/// The reason why a node stopped by itself. Everything sent before rests on durable state. After a
-/// restart the node goes on from its disk.
+/// The reason why a node stopped by itself. Every message that the node sent before depends only on
+/// durable state, so a restart can safely continue from the disk.
 #[derive(Debug, thiserror::Error)]
 pub enum Stop {
     /// A write or flush of the journal failed.
@@ -66,8 +67,8 @@ pub struct Io<F, S> {
 pub struct EventLoop<M: Machine, F, S> {
     runner: Runner<M>,
     io: Io<F, S>,
-    /// True of a short message that is worth repeating while the disk or the link holds back new
-    /// ones. By default no message is.
+    /// Returns true for a heartbeat: a short message that is worth repeating while the disk or the
+    /// link holds back new messages. By default, no message is a heartbeat.
     pub is_heartbeat: fn(&M::Message) -> bool,
     heartbeats: BTreeMap<NodeId, Heartbeat<M::Message>>,
 }
@@ -118,7 +119,7 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     ///
     /// # Errors
     ///
-    /// If the node must stop. Do not call it again.
+    /// If the node must stop. Do not run another batch after an error.
     pub fn run_batch(
         &mut self,
         now: Duration,
@@ -127,12 +128,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         self.run_batch_admitting(now, calls, |_, _, _| true)
     }
 
-    /// As [`EventLoop::run_batch`], but a message is lost unless `admits` is true of it, given the
-    /// machine and the state before the batch.
+    /// Like [`EventLoop::run_batch`], but drops each received message for which `admits` returns
+    /// false. `admits` gets the machine, the state before the batch, and the message.
     ///
     /// # Errors
     ///
-    /// If the node must stop. Do not call it again.
+    /// If the node must stop. Do not run another batch after an error.
     pub fn run_batch_admitting(
         &mut self,
         now: Duration,
@@ -148,6 +149,8 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
             self.io.transport.flush();
             return Ok(events);
         }
+        // An error is returned only after the inputs are recorded, so that a recording includes the
+        // batch that violated the invariant.
         let ran = self.runner.run_batch(now, inputs);
         if let Some(recorder) = &mut self.io.recorder {
             let inputs = self.runner.take_inputs();
@@ -189,7 +192,7 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         self.submit(sealed)
     }
 
-    /// False while so many batches wait for the disk that the node takes no new input.
+    /// Returns false while so many batches wait for the disk that the node takes no new input.
     pub fn has_room(&self) -> bool {
         self.io.flush.in_flight() < BATCHES_IN_FLIGHT_MAX
     }
@@ -220,12 +223,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         self.runner.timer_lateness()
     }
 
-    /// The I/O.
+    /// The node's transport, disk and recorder.
     pub fn io(&self) -> &Io<F, S> {
         &self.io
     }
 
-    /// The I/O, mutably.
+    /// The node's transport, disk and recorder, for changing them.
     pub fn io_mut(&mut self) -> &mut Io<F, S> {
         &mut self.io
     }
@@ -264,12 +267,13 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     ///
     /// # Errors
     ///
-    /// If a write has failed. None of the outputs that wait is ever sent.
+    /// If a write has failed. The outputs that are still waiting for the disk are then never sent.
     pub fn release(&mut self, now: Duration) -> Result<Vec<M::Event>, Stop> {
         let transport = &mut self.io.transport;
         transport.advance(now);
         let outputs = self.io.flush.finished()?;
-        // The commits of a rejected member must not pass for those that it lost.
+        // A rejected member stops reporting new commits. Its count would otherwise grow past the
+        // count that it had before, and hide the loss.
         if !transport.is_rejected
             && let (Some(roster), Some(commits)) = (transport.roster_mut(), self.io.flush.commits())
         {
@@ -296,7 +300,8 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
                 Effect::Send { to, message } => self.io.transport.send(to, &message),
                 Effect::Event(event) => {
                     self.io.transport.counters.events.count(&event);
-                    // Events may hold keys and values, which belong in no log above this level.
+                    // Events may hold the keys and values of clients, so they are logged only at
+                    // the debug level.
                     tracing::debug!(
                         target: "quorate_runtime::events",
                         node = %self.node_id(),

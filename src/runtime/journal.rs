@@ -5,11 +5,10 @@
 //! records to an empty state.
 //!
 //! When the segments have outgrown the snapshot, a new segment begins, and the state before it is
-//! written as the next snapshot. Commits go on in the new segment meanwhile. Once the snapshot is
-//! durable, all older files are removed.
+//! written as the next snapshot. Meanwhile, commits continue in the new segment. Once the snapshot
+//! is durable, all older files are removed.
 //!
-//! Snapshots and segments have the same format. `snapshot.3` stands for everything before
-//! `journal.3`.
+//! Snapshots and segments have the same format. `snapshot.3` replaces all files before `journal.3`.
 //!
 //! | header, bytes | content |
 //! |---|---|
@@ -43,7 +42,7 @@
 //!
 //! To tell the two apart, records are *whitened*: each word of 8 bytes is XORed with a number
 //! derived from its offset. A written word is then zero with a probability of 2^-64, so a sector of
-//! zeros was never written. An invalid record is torn if both hold:
+//! zeros was never written. An invalid record counts as torn if both of these conditions hold:
 //!
 //! - One of its sectors is all zeros where the record is invalid.
 //! - No valid record follows, as the next one is written only after this one is acknowledged.
@@ -52,8 +51,8 @@
 //!
 //! The zeros are durable before a record overwrites them, and one word of them always remains. So
 //! no crash makes the last segment end within a record or right after one: such a file was cut
-//! short, and is refused. A segment loses its zeros once it has a successor, so the loss of that
-//! successor is refused likewise.
+//! short, and is refused. The zeros of a segment are trimmed once it has a successor. If that
+//! successor is lost, the segment therefore looks cut short, and is refused too.
 //!
 //! Files are written under another name, flushed and renamed, so no snapshot and no header is ever
 //! torn.
@@ -81,12 +80,9 @@ mod format;
 mod storage;
 mod stream;
 
-pub use directory::{Directory, ReadLock};
+pub use directory::Directory;
 use directory::{make_directory, write_zeros};
-pub use flush::{
-    BATCHES_IN_FLIGHT_MAX, CommitQueue, Flush, Group, JournalStatistics, PendingBatch, Writer,
-    write_group,
-};
+pub use flush::{BATCHES_IN_FLIGHT_MAX, Flush, JournalStatistics, Writer};
 use format::{
     HEADER_BYTES_MAX, VERSION, WORD_BYTES, check_header, encode_header, encode_record, measure,
     record_bytes, replay, restore, write_record,
@@ -94,18 +90,27 @@ use format::{
 pub use storage::{FileName, Storage};
 use stream::{Window, blocks};
 
+// Public only for the simulator, which runs group commit without a thread, and for
+// `quorate salvage`, which reads a journal without changing it.
+#[doc(hidden)]
+pub use {
+    directory::ReadLock,
+    flush::{CommitQueue, Group, PendingBatch, write_group},
+};
+
 /// A snapshot is due when the segments exceed this plus four times the last snapshot, in bytes.
 pub const GROWTH_BYTES_MIN: u64 = 1 << 20;
 /// The longest record that is encoded in memory and appended to a segment, in bytes. A longer one
 /// begins a new segment, which costs two more flushes but needs neither a buffer nor zeros.
 pub const RECORD_BYTES_MAX: usize = 8 << 20;
-/// Zeros written ahead, at least and at most, in bytes. More would delay a commit.
+/// The least and the greatest number of zero bytes that are written ahead of the last record.
+/// Writing more at once would delay a commit.
 const AHEAD_BYTES_MIN: u64 = 1 << 16;
 const AHEAD_BYTES_MAX: u64 = 1 << 22;
-/// Changes in one record of a snapshot, at most.
+/// The maximum number of changes in one record of a snapshot.
 const CHANGES_MAX: usize = 4096;
 
-/// The advice for a journal that lacks something.
+/// The advice for a journal that is missing, incomplete or damaged.
 const REPLACE: &str = "put the original back; with less than it acknowledged, the node must not \
     take part under its id";
 
@@ -116,26 +121,29 @@ pub trait Disk<D: Durable> {
     ///
     /// # Errors
     ///
-    /// If they may not be durable. The content of the disk is then unknown, and the node must stop.
+    /// If the changes may not be durable. The content of the disk is then unknown, and the node
+    /// must stop.
     fn commit(&mut self, changes: &[D::Change]) -> Result<(), JournalError>;
 
     /// Compacts the disk if that is due. `durable` is the state after all commits.
     ///
     /// # Errors
     ///
-    /// As [`Disk::commit`].
+    /// The same as for [`Disk::commit`].
     fn tidy(&mut self, durable: &D) -> Result<(), JournalError>;
 }
 
-/// An open journal. In a directory it is also locked.
+/// An open journal. A journal in a [`Directory`] is locked for as long as it is open.
 #[derive(Debug)]
 pub struct Journal<S = Directory> {
     storage: S,
     place: PathBuf,
     identity: Identity,
-    /// The segment written to, the end of its last record, and the length of its file.
+    /// The number of the segment that is being written.
     segment: u64,
+    /// The end of the last record in that segment.
     end: u64,
+    /// The length of that segment's file, including the zeros ahead.
     length: u64,
     commits: u64,
     /// Length of the earlier segments that no snapshot covers.
@@ -162,7 +170,8 @@ pub struct Recovered<D, S = Directory> {
     pub torn_bytes: usize,
 }
 
-/// A snapshot to be written by any thread. Without it the journal only grows.
+/// A snapshot that has yet to be written, which any thread may do. The journal keeps growing until
+/// a snapshot is written.
 #[must_use = "the journal grows until one is written"]
 #[derive(Debug)]
 pub struct Snapshot<D, S = Directory> {
@@ -190,20 +199,21 @@ pub struct JournalError {
     pub problem: Problem,
 }
 
-/// The problem with a journal. Those found on opening one have changed nothing.
+/// The problem with a journal. If the problem is found while the journal is read, the files are
+/// left unchanged.
 #[derive(Debug)]
 pub enum Problem {
-    /// There is none, and the node was not started as a new one.
+    /// There is no journal, and the node was not started as a new one.
     Missing,
     /// One of the journal's files is missing.
     MissingFile,
-    /// A new journal was to be created where there is one.
+    /// A new journal was to be created, but one exists already.
     Exists,
-    /// Another process has it open.
+    /// Another process has the journal open.
     Locked,
     /// The file has another format.
     NotAJournal,
-    /// The format is from an earlier version. No such format is read.
+    /// The format is from an earlier version. Earlier formats cannot be read.
     OlderFormat,
     /// The format is from a later version.
     NewerFormat(u32),
@@ -350,13 +360,14 @@ impl Journal {
     ///
     /// # Errors
     ///
-    /// If there is none, if it belongs to another node, or if it is damaged. It is then left
+    /// If the journal is missing, belongs to another node, or is damaged. Its files are then left
     /// unchanged.
     pub fn open<D: Durable>(
         directory: &Path,
         identity: &Identity,
     ) -> Result<Recovered<D>, JournalError> {
-        // Before locking, which creates a file: a wrong directory is left unchanged.
+        // This check comes before the lock, because locking creates a file, and a directory that
+        // was named by mistake must be left unchanged.
         if directory::checked_names(directory)
             .map_err(fails(directory))?
             .is_empty()
@@ -374,7 +385,7 @@ impl Journal {
     ///
     /// # Errors
     ///
-    /// If there is one already, or if it cannot be written.
+    /// If the directory has a journal already, or the copy cannot be written.
     pub fn copy_to<D: Durable>(&self, directory: &Path, durable: &D) -> Result<(), JournalError> {
         let place = PathBuf::from(directory);
         let mut copy = Self::begin(make(directory)?, place, &self.identity, self.commits)?;
@@ -405,10 +416,11 @@ struct Found<D> {
     snapshot_bytes: u64,
     /// Length of all segments but the last.
     earlier_bytes: u64,
-    /// In the last segment: the end of its last valid record, the bytes of a torn one after it, and
-    /// the file's length.
+    /// The end of the last valid record in the last segment.
     end: usize,
+    /// The length of the torn record after `end`, or 0 if there is none.
     torn_bytes: usize,
+    /// The length of the last segment's file.
     length: usize,
 }
 
@@ -528,7 +540,7 @@ impl<S: Storage> Journal<S> {
     ///
     /// # Errors
     ///
-    /// If there is none, if it belongs to another node, or if it is damaged. It is then left
+    /// If the journal is missing, belongs to another node, or is damaged. Its files are then left
     /// unchanged.
     pub fn open_on<D: Durable>(
         mut storage: S,
@@ -584,12 +596,12 @@ impl<S: Storage> Journal<S> {
         &self.place
     }
 
-    /// The file written to.
+    /// The path of the segment that is being written.
     pub fn path(&self) -> PathBuf {
         self.place.join(FileName::Segment(self.segment).to_string())
     }
 
-    /// Commits since the node was bootstrapped.
+    /// The number of commits since the node was bootstrapped.
     pub fn commits(&self) -> u64 {
         self.commits
     }
@@ -613,7 +625,7 @@ impl<S: Storage> Journal<S> {
     }
 
     /// Begins a new segment, and returns the snapshot that covers everything before it: `durable`,
-    /// the state after all commits. Commits go on whether or not it is written.
+    /// the state after all commits. Commits may continue whether or not the snapshot is written.
     ///
     /// # Errors
     ///
@@ -686,16 +698,16 @@ impl<S: Storage> Journal<S> {
     ///
     /// # Errors
     ///
-    /// If it cannot be written.
+    /// If the new segment or the snapshot cannot be written.
     pub fn compact<D: Durable>(&mut self, durable: &D) -> Result<(), JournalError> {
         let taken = self.begin_snapshot(durable.clone())?.write()?;
         self.snapshot_written(taken);
         Ok(())
     }
 
-    /// Writes, and never again after a failure. A failed flush may mark the pages as clean, so that
-    /// the next flush succeeds without writing them (Rebello et al., *Can Applications Recover from
-    /// fsync Failures?*, USENIX ATC 2020).
+    /// Runs `write`, unless an earlier write has failed. A failed flush may mark the pages as
+    /// clean, so that the next flush succeeds without writing them (Rebello et al., *Can
+    /// Applications Recover from fsync Failures?*, USENIX ATC 2020).
     fn guarded(
         &mut self,
         write: impl FnOnce(&mut Self) -> io::Result<()>,
@@ -721,7 +733,7 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
     ///
     /// # Errors
     ///
-    /// If it may not be durable. The segments still hold everything: see
+    /// If the snapshot may not be durable. The segments still hold everything: see
     /// [`Journal::snapshot_failed`].
     pub fn write(self) -> Result<WrittenSnapshot, JournalError> {
         let Self {
@@ -734,8 +746,9 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
         } = self;
         let name = FileName::Snapshot(number);
         let changes = durable.changes_since(&D::default());
-        // The node goes on changing its state. What it replaces meanwhile is freed as soon as
-        // nothing here refers to it, so each change is dropped once it is written.
+        // The node keeps changing its state, which shares memory with this copy. A value that the
+        // node replaces is freed only once nothing here refers to it. So the copy is dropped now,
+        // and each change as soon as it is written.
         drop(durable);
         // An empty snapshot has a record too, which shows that it is complete.
         let records = changes.len().div_ceil(CHANGES_MAX).max(1) as u64;
@@ -845,7 +858,7 @@ fn damaged(offset: usize, how: &'static str) -> Problem {
     Problem::Damaged { offset, how }
 }
 
-/// The length of a file that holds `bytes` and is expected to hold `more`.
+/// The length to give a file that holds `bytes` bytes, and is expected to grow by `more` bytes.
 fn ahead(bytes: u64, more: u64) -> u64 {
     bytes + more.clamp(AHEAD_BYTES_MIN, AHEAD_BYTES_MAX)
 }

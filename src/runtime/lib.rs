@@ -2,7 +2,6 @@
 
 mod embedded;
 mod event_loop;
-pub mod files;
 mod identity;
 pub mod journal;
 pub mod net;
@@ -10,17 +9,25 @@ pub mod recording;
 mod runner;
 mod statistics;
 
+// Public only so that `quorate-server` can write its files with the same permissions.
+#[doc(hidden)]
+pub mod files;
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use embedded::{
     CallError, Calls, Events, EventsError, Handle, OpenedJournal, Options, Security, Start,
     StartError, open_journal, start, start_protocol,
 };
-pub use event_loop::{DATAGRAMS_PER_BATCH_MAX, EventLoop, Io, Stop};
+pub use event_loop::{EventLoop, Io, Stop};
 pub use identity::Identity;
 pub use quorate_machine::NodeId;
-pub use runner::{Effect, InvariantViolation, Runner, SELF_MESSAGES_MAX, TIMERS_PER_BATCH_MAX};
+pub use runner::{Effect, InvariantViolation, Runner};
 pub use statistics::{Histogram, TypeCounts};
+
+// Public only for the tests of this repository.
+#[doc(hidden)]
+pub use runner::SELF_MESSAGES_MAX;
 
 /// A random number from the operating system.
 fn random() -> std::io::Result<u64> {

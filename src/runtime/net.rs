@@ -51,13 +51,17 @@ mod wire;
 
 pub use counters::Counters;
 pub use faults::Chaos;
-pub use keys::{KeyError, PublicKey, SecretKey, read_secret, write_secret};
+pub use keys::{KeyError, PublicKey, SecretKey};
 pub use refusal::Refusal;
 pub use roster::{Membership, Roster};
 pub use sessions::PEERS_MAX;
 pub use socket::{Socket, SystemSocket, Udp};
 pub use transport::{MEMBERS_MAX, Received, Transport};
-pub use wire::{
-    DATAGRAM_BYTES_MAX, FRAME_BYTES, Form, MESSAGE_BYTES_MAX, Unsendable, Wire, decode, is_plain,
-    pack,
+pub use wire::{DATAGRAM_BYTES_MAX, Form, MESSAGE_BYTES_MAX, Unsendable, Wire};
+
+// Public only for `quorate-server` and for the tests of this repository.
+#[doc(hidden)]
+pub use {
+    keys::{read_secret, write_secret},
+    wire::{FRAME_BYTES, decode, is_plain, pack},
 };

@@ -17,7 +17,7 @@ use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State, Step};
 pub const SELF_MESSAGES_MAX: usize = 1024;
 /// The maximum number of timers that fire in one batch, so that timers without delay do not starve
 /// other inputs.
-pub const TIMERS_PER_BATCH_MAX: usize = 64;
+const TIMERS_PER_BATCH_MAX: usize = 64;
 
 /// A running machine with its state and its timers. The caller does all I/O.
 #[derive(Debug)]
@@ -135,7 +135,7 @@ impl<M: Machine> Runner<M> {
     }
 
     /// Delays between a timer's deadline and the batch in which it fired.
-    pub fn timer_lateness(&self) -> &Histogram {
+    pub(crate) fn timer_lateness(&self) -> &Histogram {
         &self.timer_lateness
     }
 
@@ -220,7 +220,7 @@ impl<M: Machine> Runner<M> {
                     self.timers.set(timer.clone(), now.saturating_add(delay));
                 }
                 Output::CancelTimer(timer) => self.timers.cancel(timer),
-                // These wait for the disk.
+                // Messages and events stay sealed until the batch is durable.
                 Output::Send { .. } | Output::Event(_) => {}
             }
         }

@@ -27,13 +27,13 @@ use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::connections::{self, Connections, Place, Role, WRITE_TIMEOUT};
+use crate::connections::{self, Connections, Role, Slot, WRITE_TIMEOUT};
 use crate::metrics::CommandMetrics;
 use crate::redis::resp::Value;
 use crate::requests::{Reply, Request, RequestKind};
 
 /// The maximum number of requests that are answered at the same time.
-pub const REQUESTS_MAX: usize = 16;
+pub(crate) const REQUESTS_MAX: usize = 16;
 /// The maximum length of a request's head, in bytes.
 pub const HEAD_BYTES_MAX: usize = 8192;
 /// The longest time that a request's head may take to arrive.
@@ -120,10 +120,10 @@ impl Admin {
             connections::register(port)?
         };
         let admin = Arc::new(self);
-        let accept = Connections::new(node, "admin", REQUESTS_MAX).accept(port, move |place| {
+        let accept = Connections::new(node, "admin", REQUESTS_MAX).accept(port, move |slot| {
             let admin = Arc::clone(&admin);
             // An error ends only its connection.
-            tokio::spawn(async move { admin.serve(&place).await });
+            tokio::spawn(async move { admin.serve(&slot).await });
         });
         let stop = Arc::new(Notify::new());
         let stopped = Arc::clone(&stop);
@@ -135,10 +135,10 @@ impl Admin {
         Ok(AdminThread { stop, thread })
     }
 
-    async fn serve(&self, place: &Place) -> io::Result<()> {
+    async fn serve(&self, slot: &Slot) -> io::Result<()> {
         let mut head = vec![0; HEAD_BYTES_MAX];
-        let route = timeout(HEAD_TIMEOUT, read_head(&place.stream, &mut head)).await??;
-        let (status, text) = if place.admit(Role::Client) {
+        let route = timeout(HEAD_TIMEOUT, read_head(&slot.stream, &mut head)).await??;
+        let (status, text) = if slot.admit(Role::Client) {
             self.answer(route).await
         } else {
             (UNAVAILABLE, "too many requests at once\n".into())
@@ -153,7 +153,7 @@ impl Admin {
              Content-Length: {}\r\nAllow: GET, HEAD\r\nConnection: close\r\n\r\n{body}",
             text.len()
         );
-        timeout(WRITE_TIMEOUT, write_all(&place.stream, response.as_bytes())).await?
+        timeout(WRITE_TIMEOUT, write_all(&slot.stream, response.as_bytes())).await?
     }
 
     async fn answer(&self, route: Route) -> (&'static str, String) {

@@ -117,7 +117,7 @@ pub struct ClusterReply {
 /// The service type for the retry machine. It executes nothing locally, because the cluster
 /// executes the commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct RemoteWork;
+struct RemoteWork;
 
 impl Work for RemoteWork {
     type Operation = ClusterRequest;
@@ -204,7 +204,8 @@ impl Policy {
             ServedProtocol::Database => Deduplication::PerAgreedKey,
         };
         let half_ms = u64::try_from(timeout.as_millis() / 2).unwrap_or(u64::MAX);
-        // A command that must not be sent twice has one attempt, with all the time.
+        // If the cluster recognises no retries, there is only one attempt, so that attempt gets a
+        // long timeout.
         let (attempts_max, wait_ms) = match deduplication {
             Deduplication::PerClient | Deduplication::PerKey => (4, half_ms.min(150)),
             // A retry shows whether the first member is still waiting for other members. A command
@@ -310,7 +311,7 @@ pub enum CallError {
     Stopped,
 }
 
-/// An input of the event loop.
+/// An input of the caller's event loop.
 enum Command {
     /// A client's call.
     Call {
@@ -755,8 +756,9 @@ struct Waiting {
     answer: SyncSender<Result<Answered, CallError>>,
     /// The call's deadline.
     until: Option<Instant>,
-    /// The number of attempts so far. `open` counts those that may have taken effect.
+    /// The number of attempts so far.
     attempts: u32,
+    /// The number of attempts that may have taken effect.
     open: u32,
     /// The first member that the last attempt contacted.
     first: NodeId,

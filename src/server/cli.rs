@@ -67,17 +67,18 @@ Examples:
 
 static PROGRAM: OnceLock<&str> = OnceLock::new();
 
-/// Prepares the process, whose messages then call it `program`.
+/// Prepares the process for running commands. Error messages name the program as `program` from now
+/// on.
 pub fn begin(program: &'static str) {
     PROGRAM.get_or_init(|| program);
-    // With a handler, a write beyond `ulimit -f` fails with an error, and does not end the process
-    // silently.
+    // By default, SIGXFSZ ends the process silently. With a handler, a write beyond `ulimit -f`
+    // fails with an error that can be reported.
     #[cfg(unix)]
     let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default());
 }
 
 /// Puts the name of this program into the commands that a text suggests.
-pub fn with_program(text: &str) -> String {
+fn with_program(text: &str) -> String {
     let program = PROGRAM.get().unwrap_or(&"quorate");
     text.replace("  quorate ", &format!("  {program} "))
         .replace("`quorate ", &format!("`{program} "))
@@ -85,7 +86,6 @@ pub fn with_program(text: &str) -> String {
 
 /// Runs and inspects members
 #[derive(Debug, Subcommand)]
-#[expect(missing_docs, reason = "flattened arguments have their own")]
 pub enum Command {
     /// Run one member of a cluster
     #[command(after_help = SERVE_EXAMPLE)]
@@ -110,10 +110,10 @@ pub enum Command {
         #[arg(long = "host", value_name = "HOST")]
         hosts: Vec<String>,
     },
-    /// Give a member a new key, and perhaps a new host, in the settings that init made
+    /// Give a member a new key, and optionally a new host, in the settings that `init` created
     #[command(after_help = "Example:\n  quorate rekey prod 1 --host 10.0.0.9")]
     Rekey {
-        /// The directory that init made; comments in its settings are lost
+        /// The directory that `init` created; comments in its settings files are lost
         directory: PathBuf,
         /// The member's id
         id: u64,
@@ -198,7 +198,7 @@ pub struct ClusterArguments {
     /// Read settings from this TOML file
     #[arg(global = true, long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The cluster's number, unique among your clusters
+    /// The cluster id: a number that is unique among your clusters
     #[arg(global = true, long, value_name = "NUMBER")]
     cluster: Option<u64>,
     /// The protocol [default: register]
@@ -213,7 +213,7 @@ pub struct ClusterArguments {
         value_parser = member
     )]
     members: Vec<Member>,
-    /// A listed member that joins later; repeat for each; for raft and database
+    /// For raft and database: a listed member that joins the cluster later; repeat for each
     #[arg(global = true, long = "spare", value_name = "ID")]
     spares: Vec<u64>,
     /// Number of members that a read needs [default: a majority]
@@ -240,12 +240,12 @@ pub struct ClusterArguments {
     /// Number of log entries between raft's snapshots [default: 10000]
     #[arg(global = true, long, value_name = "COUNT")]
     snapshot_entries: Option<u32>,
-    /// Stored bytes beyond which raft and pbft refuse writes; the leader's setting counts
+    /// Stored bytes beyond which raft and pbft refuse writes; the leader's setting applies
     /// [default: 2147483648]
     #[arg(global = true, long, value_name = "BYTES")]
     quota_bytes: Option<u64>,
-    /// Let raft's leader answer reads under a lease, if no clock loses more than this in
-    /// `election_ms` [default: contact a majority]
+    /// Let raft's leader answer reads under a lease, assuming that no clock falls behind by more
+    /// than this during `election_ms` [default: each read contacts a majority]
     #[arg(global = true, long, value_name = "MILLISECONDS")]
     lease_drift_ms: Option<u32>,
     /// Let a member of raft or pbft refuse commands while its clock differs from the clocks of the
@@ -337,8 +337,8 @@ pub struct Serve {
     /// Check the settings and keys, and start nothing
     #[arg(long)]
     check_config: bool,
-    /// Create the journal of a new member. The others reject one that ran before, until
-    /// `quorate replace`
+    /// Create the journal of a new member. If the member ran before, the others reject it until you
+    /// run `quorate replace`
     #[arg(long)]
     bootstrap: bool,
     /// Let clients inject faults, for demonstrations and tests
@@ -364,7 +364,7 @@ pub struct StatusArguments {
     timeout: Duration,
 }
 
-/// Make a call at the first member that takes it, and print the reply
+/// Make a call at the first member that accepts it, and print the reply
 #[derive(Debug, Args)]
 pub struct Call {
     /// The name of a call and its fields, or JSON
@@ -373,7 +373,7 @@ pub struct Call {
     /// Call this member only
     #[arg(long, value_name = "ID")]
     at: Option<u64>,
-    /// Time to try, in seconds
+    /// Time after which to give up, in seconds
     #[arg(long, value_name = "SECONDS", default_value = "6", value_parser = seconds)]
     timeout: Duration,
     #[command(flatten)]
@@ -381,7 +381,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Makes the call. It is made again only where it is known to have had no effect.
+    /// Makes the call, and retries it only if it is known to have had no effect.
     pub fn run(self) -> ExitCode {
         let cluster = self.cluster.settings().and_then(|it| it.cluster());
         let (password, mut members) = match cluster.and_then(|it| Ok((it.password()?, it.clients)))
@@ -499,7 +499,8 @@ fn serve_as_process(
 ) -> Result<(), ServeError> {
     reload_on_hangup(&control.reload).map_err(ServeError::System)?;
     serve(settings, options, control, |ready: Ready| {
-        // Until now a signal ends the process at once, however long its recovery takes.
+        // The handlers are installed only now, so that a signal during a long recovery ends the
+        // process at once.
         stop_on_signals(&control.stop)?;
         print(&ready.summary);
         Ok(())
@@ -511,7 +512,8 @@ fn run_status(arguments: StatusArguments) -> ExitCode {
         Ok(cluster) => cluster,
         Err(error) => return fail_with(INVALID, &error),
     };
-    // Operators get a place even if clients have taken all of theirs.
+    // The operators' password is preferred, because operators can connect even when the limit on
+    // client connections is reached.
     let operators = cluster.for_operators().password().ok().flatten();
     let password = match operators.map_or_else(|| cluster.password(), |it| Ok(Some(it))) {
         Ok(password) => password,
@@ -582,7 +584,7 @@ fn named_timeout(text: &str) -> Result<(String, u32), String> {
 ///
 /// # Errors
 ///
-/// If it is none, or negative.
+/// If the text is not a number, or the number is negative or too large.
 pub fn seconds(text: &str) -> Result<Duration, ParseError> {
     let seconds = text.parse().ok();
     seconds
@@ -590,12 +592,13 @@ pub fn seconds(text: &str) -> Result<Duration, ParseError> {
         .ok_or(ParseError::Seconds)
 }
 
-/// As [`fail`], with the text of an error.
+/// Like [`fail`], but prints the text of an error.
 pub fn fail_with(status: u8, error: &dyn Error) -> ExitCode {
     fail(status, &error.to_string())
 }
 
-/// As [`fail_with`], for a command that has installed a log, which may have to stay JSON.
+/// Like [`fail_with`], but if the log is in JSON, the error is written as a log event, so that
+/// every line on standard error is JSON.
 pub fn fail_in_log(log: LogOptions, status: u8, error: &dyn Error) -> ExitCode {
     if !log.is_json() {
         return fail_with(status, error);
@@ -604,7 +607,7 @@ pub fn fail_in_log(log: LogOptions, status: u8, error: &dyn Error) -> ExitCode {
     ExitCode::from(status)
 }
 
-/// Prints an error on one line.
+/// Prints an error on one line, and returns `status` as the exit code.
 pub fn fail(status: u8, what: &str) -> ExitCode {
     print_error(what);
     ExitCode::from(status)

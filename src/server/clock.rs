@@ -1,18 +1,18 @@
-//! The wall clock of a member, and a guard against its steps.
+//! The wall clock of a member, and a guard against its steps (sudden jumps).
 //!
-//! One stamp from the future carries the hybrid clocks of all members along. They go on as logical
-//! clocks, but until real time has caught up, a write may lose to an earlier one that its
-//! coordinator has not seen. So a member whose clock steps far ahead of its monotonic clock refuses
-//! writes until the step is undone or has lasted. A clock that is wrong from the start is not
-//! noticed. Only `database` uses this guard. Members of `raft` and `pbft` compare their clocks
-//! instead: see [`quorate_protocols::values::wall_clock`].
+//! One timestamp from the future pushes the hybrid clocks of all members forward. They keep working
+//! as logical clocks, but until real time has caught up, a write may lose to an earlier one that
+//! its coordinator has not seen. So a member whose clock steps far ahead of its monotonic clock
+//! refuses writes until the step is undone or has lasted for a minute. A clock that is wrong from
+//! the start is not noticed. Only `database` uses this guard. Members of `raft` and `pbft` compare
+//! their clocks instead: see [`quorate_protocols::values::wall_clock`].
 
 use std::cell::Cell;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// The largest step that is believed at once, in milliseconds.
+/// The largest step that is accepted at once, in milliseconds.
 const STEP_MS_MAX: i128 = 120_000;
 /// The time after which a larger step counts as a correction.
 const PROBATION: Duration = Duration::from_secs(60);
@@ -65,7 +65,8 @@ fn lead() -> i128 {
 /// Notices steps of the clock.
 #[derive(Debug)]
 pub(super) struct StepGuard {
-    /// The last [`lead`] that was believed: to return from a short step back is no step ahead.
+    /// The last [`lead`] that was accepted. A large step back is not accepted at once either, so
+    /// undoing it soon afterwards does not count as a step ahead.
     believed: i128,
     /// The lead after a large step, and the end of its probation.
     doubted: Option<(i128, Duration)>,

@@ -23,7 +23,7 @@ pub(crate) struct ClockGuard {
     node: NodeId,
     comparison: Comparison,
     probed_at: Option<Duration>,
-    /// The inputs of the last verdict.
+    /// The reading of the clock on which the last verdict was based, in milliseconds.
     clock: u64,
     uptime: u64,
     witnesses: Witnesses,
@@ -97,13 +97,14 @@ impl ClockGuard {
         self.verdict = verdict;
     }
 
-    /// The time for the batches that the member takes now. It is the very reading that was judged,
-    /// so a step of the clock after the verdict cannot slip into the log.
+    /// The time to put into the batches that the member accepts now. This is the same reading of
+    /// the clock that was judged, so a step of the clock after the verdict cannot slip into the
+    /// log.
     pub(crate) fn stamp(&self) -> Result<u64, Doubt> {
         self.verdict.map(|()| self.clock)
     }
 
-    /// True if the member may take a message that proposes this time.
+    /// True if the member may accept a message that proposes this time.
     pub(crate) fn admits(&self, proposal: Proposal) -> bool {
         (self.comparison).admits(proposal, self.clock, self.uptime, self.witnesses)
     }

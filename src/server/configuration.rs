@@ -36,9 +36,9 @@
 //! retry_ms = 100
 //! ```
 //!
-//! A member with a `clients` address serves Redis clients there: see [`crate::redis::listener`].
-//! Relative paths are relative to the file's directory. `quorate init` writes such files and the
-//! keys: see [`crate::operations::init`].
+//! A member with a `clients` address serves Redis clients there: see "Redis commands" in quorate's
+//! book. Relative paths are relative to the file's directory. `quorate init` writes such files and
+//! the keys.
 
 use std::collections::BTreeMap;
 
@@ -69,9 +69,9 @@ pub enum Network {
     Trusted,
 }
 
-/// The address of a host name that has none at the moment. Nothing can be sent there, so its member
-/// is down.
-pub const UNRESOLVED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+/// The placeholder address of a host name that does not resolve at the moment. Nothing can be sent
+/// there, so the member with that name counts as down.
+pub(crate) const UNRESOLVED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// The default of [`Settings::snapshot_entries`].
 const SNAPSHOT_ENTRIES: u32 = 10_000;
@@ -85,17 +85,18 @@ const QUOTA_BYTES_MIN: u64 = 1 << 20;
 /// The greatest [`Settings::quota_bytes`]. The keyspace would refuse more data anyway.
 const QUOTA_BYTES_MAX: u64 = Limits::DEPLOYED.ceiling_bytes;
 
-/// The settings in a file or in flags. Each may leave out any of them.
+/// The settings as a file or the flags give them, before validation. Every setting is optional
+/// here, so that [`Settings::or`] can combine two sources.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
-    /// The cluster's number.
+    /// The cluster id: a number that is unique among your clusters.
     pub cluster: Option<u64>,
     /// The name of a [`ServedProtocol`].
     pub protocol: Option<String>,
     /// This node's id.
     pub id: Option<u64>,
-    /// The address to listen on.
+    /// The address to bind for datagrams, if it is not this node's address in `members`.
     pub listen: Option<String>,
     /// The address for metrics and health over HTTP.
     pub admin: Option<String>,
@@ -108,23 +109,25 @@ pub struct Settings {
     /// Raft only: the ids of nodes that were added to `members` after the cluster first started.
     /// Unlike `spares`, this list may change.
     pub added: Option<Vec<u64>>,
-    /// The number of members that a read needs.
+    /// The number of members that a read needs. The default is a majority.
     pub read_quorum: Option<usize>,
-    /// The number of members that a write needs.
+    /// The number of members that a write needs. The default is a majority.
     pub write_quorum: Option<usize>,
-    /// The consistency of reads: `atomic` or `regular`.
+    /// The consistency of the register's reads: `atomic`, which is the default, or `regular`. A
+    /// regular read is faster, but may return an older value after a newer one.
     pub reads: Option<String>,
     /// The file of this node's secret key.
     pub key: Option<PathBuf>,
     /// The public keys of all members.
     pub public_keys: Option<Vec<PublicKeyOf>>,
-    /// The file of the password that clients must send first. It is sent unencrypted.
+    /// The file with the password that clients must send first. The password travels unencrypted.
     pub password: Option<PathBuf>,
-    /// The file of the password that operators' commands need. Without one they are refused.
+    /// The file with the password for operators. Without this setting, all commands of operators
+    /// are refused.
     pub operator_password: Option<PathBuf>,
     /// True to run without keys, on a network that only the members can reach.
     pub insecure: Option<bool>,
-    /// The number of log entries between Raft's snapshots.
+    /// The number of log entries between Raft's snapshots. The default is 10,000.
     pub snapshot_entries: Option<u32>,
     /// The bytes of keys, values, deadlines and remembered replies beyond which `raft` and `pbft`
     /// refuse writes with `OOM`: 2 GiB by default, and at least 1 MiB. The leader puts its own
@@ -132,9 +135,10 @@ pub struct Settings {
     /// memory: see "Capacity" in quorate's book.
     pub quota_bytes: Option<u64>,
     /// Lets Raft's leader answer reads under a lease, without contacting a quorum. This is the
-    /// maximum time that a clock loses in `election_ms`, in milliseconds. If a clock loses more, or
-    /// a process is paused past its timers, a read may return an older value. Without it, each read
-    /// contacts a majority and does not depend on clocks.
+    /// maximum time by which a clock may fall behind during `election_ms`, in milliseconds. If a
+    /// clock falls further behind, or a process is paused past its timers, a read may return an
+    /// older value. Without this setting, each read contacts a majority and does not depend on
+    /// clocks.
     pub lease_drift_ms: Option<u32>,
     /// With `raft` and `pbft`, the largest difference between two members' clocks that counts as
     /// agreement, in milliseconds. A member whose clock differs more refuses commands. A key can
@@ -159,7 +163,7 @@ pub struct PublicKeyOf {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// The member's id, from 0 to 63; with gossip and membership, to 999.
+    /// The member's id, from 0 to 63. The protocols `gossip` and `membership` allow ids up to 999.
     pub id: u64,
     /// The host name or IP address, and the port, where the member receives datagrams.
     pub address: String,
@@ -172,7 +176,7 @@ pub struct Member {
 /// The validated configuration that all members and clients of a cluster share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
-    /// The cluster's number.
+    /// The cluster id: a number that is unique among your clusters.
     pub id: u64,
     /// The protocol.
     pub protocol: ServedProtocol,
@@ -180,7 +184,8 @@ pub struct Cluster {
     pub members: BTreeMap<NodeId, SocketAddr>,
     /// The members' addresses for Redis clients.
     pub clients: BTreeMap<NodeId, SocketAddr>,
-    /// The quorums of the initial members; of a [large](Self::is_large) cluster, of the first 64.
+    /// The quorums of the initial members. In a [large](Self::is_large) cluster, they cover only
+    /// the first 64 members.
     pub quorums: Quorums,
     /// The nodes that can become members later.
     pub spares: NodeSet,
@@ -227,8 +232,8 @@ impl Cluster {
         self.members.keys().copied().collect()
     }
 
-    /// True if it has more than 64 members. Their ids are consecutive, and their sessions opened on
-    /// demand.
+    /// True if the cluster has more than 64 members. Their ids are then consecutive, and the
+    /// sessions between them are opened on demand.
     pub fn is_large(&self) -> bool {
         self.members.len() as u64 > MEMBERS_MAX
     }
@@ -258,7 +263,7 @@ impl LocalMember {
     ///
     /// # Errors
     ///
-    /// If there is none, it does not match, or a member has no public key.
+    /// If the secret key is missing or does not match, or a member has no public key.
     pub fn secret(&self, cluster: &Cluster) -> Result<SecretKey, ConfigurationError> {
         if self.key.is_none() && cluster.public_keys.is_empty() {
             return Err(ConfigurationError::NoKeys);
@@ -308,7 +313,7 @@ pub enum ConfigurationError {
     Missing {
         /// The setting's name in the file.
         setting: &'static str,
-        /// The value to set.
+        /// A description of the value that the setting needs.
         give: &'static str,
     },
     /// The protocol does not exist; the text names those that do.
@@ -368,7 +373,7 @@ pub enum ConfigurationError {
     /// In this protocol, this part of the settings never changes.
     #[error("{0} cannot change its {1}: move to a new cluster with `quorate export` and `import`")]
     Unchangeable(&'static str, &'static str),
-    /// A host name that this node is to listen on has no address.
+    /// A host name that this node is to listen on does not resolve.
     #[error("a host name of {0} has no address: correct it, or the name service")]
     Unresolved(NodeId),
     /// A timeout is not valid.
@@ -468,7 +473,7 @@ impl Settings {
         })
     }
 
-    /// As [`Settings::read`], with paths as the file has them.
+    /// Like [`Settings::read`], but leaves relative paths as they are in the file.
     pub(crate) fn read_verbatim(path: &Path) -> Result<Self, ConfigurationError> {
         let text = fs::read_to_string(path)
             .map_err(|error| ConfigurationError::Unreadable(path.into(), error))?;
@@ -483,7 +488,18 @@ impl Settings {
         })
     }
 
-    /// These settings, completed with those of `others`. Timeouts are completed name by name.
+    /// Combines two sources: each setting that is missing here is taken from `others`. Timeouts are
+    /// combined name by name.
+    ///
+    /// ```
+    /// use quorate_server::configuration::Settings;
+    ///
+    /// let flags = Settings { id: Some(1), ..Settings::default() };
+    /// let file = Settings { id: Some(0), cluster: Some(7), ..Settings::default() };
+    /// let settings = flags.or(file);
+    /// assert_eq!(settings.id, Some(1));
+    /// assert_eq!(settings.cluster, Some(7));
+    /// ```
     #[must_use]
     pub fn or(self, others: Self) -> Self {
         let timeouts = match (self.timeouts, others.timeouts) {
@@ -796,8 +812,8 @@ fn distinct(
     }
 }
 
-/// Parses an address, or resolves a host name: to its lowest address, so that all members take the
-/// same.
+/// Parses an address, or resolves a host name. Of several addresses the lowest is chosen, so that
+/// all members choose the same one.
 fn address(whose: &str, address: &str) -> Result<SocketAddr, ConfigurationError> {
     let is_named = address.split_once(':').is_some_and(|(host, port)| {
         host.chars()

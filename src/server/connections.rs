@@ -1,9 +1,9 @@
 //! The TCP connections of one port, bounded in number.
 //!
 //! A new connection is *anonymous* until it is admitted as a client or as an operator. Each open
-//! connection occupies a *place* (a slot). There are more places than clients and operators
-//! together may occupy, and when all are occupied, the oldest anonymous connection is closed. So
-//! silent connections lock nobody out, and clients do not lock operators out.
+//! connection occupies a *slot*. There are more slots than clients and operators together may
+//! occupy, and when all are occupied, the oldest anonymous connection is closed. So silent
+//! connections lock nobody out, and clients do not lock operators out.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +20,7 @@ use crate::locked;
 
 /// The number of connections that may be open beyond the limit for clients. Operators may use a
 /// quarter of them, and the rest are left for connections that are not yet admitted.
-pub const EXTRA_PLACES: usize = 32;
+pub(crate) const EXTRA_SLOTS: usize = 32;
 /// The pause after a failed `accept`, which would otherwise fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The time that the other side may take to read an answer.
@@ -41,7 +41,7 @@ pub(crate) enum Role {
 
 /// The connections of a port.
 #[derive(Debug)]
-pub struct Connections {
+pub(crate) struct Connections {
     node: NodeId,
     port: &'static str,
     clients_max: usize,
@@ -52,16 +52,16 @@ pub struct Connections {
 }
 
 /// An open connection, which counts towards the port's limit until this value is dropped.
-pub(crate) struct Place {
+pub(crate) struct Slot {
     pub(crate) number: u64,
     pub(crate) stream: Arc<TcpStream>,
     pub(crate) connections: Arc<Connections>,
 }
 
 impl Connections {
-    /// Creates an empty table with room for `clients_max` clients and [`EXTRA_PLACES`] further
+    /// Creates an empty table with room for `clients_max` clients and [`EXTRA_SLOTS`] further
     /// connections. `port` is the name of the port in log messages.
-    pub fn new(node: NodeId, port: &'static str, clients_max: usize) -> Arc<Self> {
+    pub(crate) fn new(node: NodeId, port: &'static str, clients_max: usize) -> Arc<Self> {
         Arc::new(Self {
             node,
             port,
@@ -83,14 +83,14 @@ impl Connections {
     }
 
     /// Accepts connections, and gives each to `take`, until the future is dropped.
-    pub(crate) async fn accept(self: Arc<Self>, listener: TcpListener, take: impl Fn(Place)) {
+    pub(crate) async fn accept(self: Arc<Self>, listener: TcpListener, take: impl Fn(Slot)) {
         for number in 1.. {
             match listener.accept().await {
                 Ok((stream, _)) => {
-                    let place = self.place(number, stream).await;
+                    let slot = self.slot(number, stream).await;
                     // An error means that the other side has gone.
-                    if place.configure().is_ok() {
-                        take(place);
+                    if slot.configure().is_ok() {
+                        take(slot);
                     }
                 }
                 Err(error) => {
@@ -104,8 +104,8 @@ impl Connections {
         }
     }
 
-    async fn place(self: &Arc<Self>, number: u64, stream: TcpStream) -> Place {
-        while self.count() >= self.clients_max + EXTRA_PLACES {
+    async fn slot(self: &Arc<Self>, number: u64, stream: TcpStream) -> Slot {
+        while self.count() >= self.clients_max + EXTRA_SLOTS {
             self.evict();
             // The file descriptor is freed only once the evicted connection's task has seen the end
             // of its input.
@@ -113,7 +113,7 @@ impl Connections {
         }
         let stream = Arc::new(stream);
         locked(&self.open).insert(number, (Role::Anonymous, Arc::clone(&stream)));
-        Place {
+        Slot {
             number,
             stream,
             connections: Arc::clone(self),
@@ -148,7 +148,7 @@ pub(crate) fn register(port: std::net::TcpListener) -> io::Result<TcpListener> {
     TcpListener::from_std(port)
 }
 
-impl Place {
+impl Slot {
     fn configure(&self) -> io::Result<()> {
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
         SockRef::from(&*self.stream).set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE))?;
@@ -161,7 +161,7 @@ impl Place {
         let connections = &self.connections;
         let most = match role {
             Role::Anonymous | Role::Client => connections.clients_max,
-            Role::Operator => connections.clients_max + EXTRA_PLACES / 4,
+            Role::Operator => connections.clients_max + EXTRA_SLOTS / 4,
         };
         let mut open = locked(&connections.open);
         let others = open
@@ -179,7 +179,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         locked(&self.connections.open).remove(&self.number);
         self.connections.closed.notify_one();

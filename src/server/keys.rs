@@ -52,7 +52,7 @@ impl Password {
     /// # Errors
     ///
     /// If the file exists, or cannot be written.
-    pub fn create(path: &Path) -> Result<(), KeyError> {
+    pub(crate) fn create(path: &Path) -> Result<(), KeyError> {
         let half = || crate::random().map_err(KeyError::Random);
         let text = Zeroizing::new(format!("{:016x}{:016x}\n", half()?, half()?));
         write_secret(path, &text)
@@ -74,7 +74,7 @@ impl Password {
 
     /// True if `given` is the password. Digests are compared, so that the time of the comparison
     /// does not reveal how much of `given` is right.
-    pub fn is(&self, given: &str) -> bool {
+    pub(crate) fn is(&self, given: &str) -> bool {
         Sha256::digest(given.as_bytes()) == Sha256::digest(self.0.as_bytes())
     }
 

@@ -1,7 +1,15 @@
-//! Serves quorate's protocols as processes: the Redis front, the glue for each protocol, the
-//! operator's procedures and the command line.
+//! Runs quorate's protocols as servers that clients reach with Redis's protocol.
 //!
-//! The members run on `quorate-runtime`. `models/book/internals/server.md` has the reading order.
+//! | to do this | use |
+//! |---|---|
+//! | run a member of a cluster inside your program | [`serve::start`], with [`configuration::Settings`] |
+//! | call a cluster, with safe retries | `caller::Caller`, which needs the feature `built-in` |
+//! | send commands to one member | [`redis::remote::Remote`] |
+//! | serve a machine of your own | [`served::Served`] and [`serve::register`] |
+//!
+//! The members run on `quorate-runtime`. Some modules are public but hidden from the documentation.
+//! They exist for the `quorate` command, the simulator and the tests, and may change in any
+//! release. `models/book/internals/server.md` gives an order in which to read the source.
 //!
 //! Settings and the command line choose a protocol by its name:
 //!
@@ -16,41 +24,60 @@
 
 #![cfg_attr(
     not(feature = "built-in"),
-    allow(unused, reason = "of the built-in protocols")
+    allow(unused, reason = "some items serve only the built-in protocols")
 )]
 
-pub mod admin;
-mod advice;
 #[cfg(feature = "built-in")]
 pub mod caller;
-mod changes;
-pub mod cli;
-pub mod clock;
-mod clock_guard;
 pub mod configuration;
-pub mod connections;
-#[cfg(feature = "built-in")]
-pub mod demo;
-pub mod inline_disk;
 pub mod keys;
-pub mod local_cluster;
-pub mod log;
-pub mod loopback;
-#[cfg(feature = "built-in")]
-pub mod maelstrom;
-pub mod member;
-pub mod metrics;
-pub mod operations;
-mod parse_error;
-mod projection;
-pub mod recording;
 pub mod redis;
 pub mod registry;
-pub mod requests;
 pub mod serve;
 pub mod served;
-mod signals;
 pub mod timeouts;
+
+mod advice;
+mod changes;
+mod clock_guard;
+mod connections;
+mod parse_error;
+mod projection;
+mod signals;
+
+// The parts of the `quorate` command. They are public only because the command is another crate.
+#[doc(hidden)]
+pub mod cli;
+#[cfg(feature = "built-in")]
+#[doc(hidden)]
+pub mod demo;
+#[doc(hidden)]
+pub mod log;
+#[cfg(feature = "built-in")]
+#[doc(hidden)]
+pub mod maelstrom;
+#[doc(hidden)]
+pub mod operations;
+
+// These modules are public only for the simulator, the tests and the benchmarks of this repository.
+#[doc(hidden)]
+pub mod admin;
+#[doc(hidden)]
+pub mod clock;
+#[doc(hidden)]
+pub mod inline_disk;
+#[doc(hidden)]
+pub mod local_cluster;
+#[doc(hidden)]
+pub mod loopback;
+#[doc(hidden)]
+pub mod member;
+#[doc(hidden)]
+pub mod metrics;
+#[doc(hidden)]
+pub mod recording;
+#[doc(hidden)]
+pub mod requests;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -73,7 +73,7 @@ impl LogOptions {
     }
 
     /// True if the log is in JSON, in which case nothing else should be written to standard error.
-    pub fn is_json(self) -> bool {
+    pub(crate) fn is_json(self) -> bool {
         self.log_format == Format::Json
     }
 }

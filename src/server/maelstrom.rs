@@ -100,7 +100,7 @@ const DATAGRAM: &str = "quorate";
 
 /// Maelstrom's workloads, which define the requests of its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Workload {
+enum Workload {
     /// A linearizable key-value store.
     LinKv,
     /// Transactions that read and append to lists.
@@ -123,7 +123,7 @@ pub enum Workload {
 
 impl Workload {
     /// All workloads.
-    pub const ALL: [Self; 9] = [
+    const ALL: [Self; 9] = [
         Self::LinKv,
         Self::TxnListAppend,
         Self::TxnRwRegister,
@@ -140,7 +140,7 @@ impl Workload {
     /// # Errors
     ///
     /// If no workload has this name. The message lists the valid names.
-    pub fn from_name(name: &str) -> Result<Self, ParseError> {
+    fn from_name(name: &str) -> Result<Self, ParseError> {
         let found = Self::ALL
             .into_iter()
             .find(|workload| workload.name() == name);
@@ -151,7 +151,7 @@ impl Workload {
     }
 
     /// Maelstrom's name of the workload.
-    pub fn name(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             Self::LinKv => "lin-kv",
             Self::TxnListAppend => "txn-list-append",
@@ -172,7 +172,7 @@ pub struct Options {
     /// Workload: lin-kv, txn-list-append, txn-rw-register, broadcast, g-set, pn-counter, g-counter,
     /// unique-ids or echo
     #[arg(long, value_name = "NAME", value_parser = Workload::from_name)]
-    pub workload: Workload,
+    workload: Workload,
     /// Protocol of lin-kv (raft, pbft, store or database) and of transactions (raft or pbft)
     #[arg(
         long,
@@ -180,13 +180,13 @@ pub struct Options {
         value_parser = ServedProtocol::from_name,
         default_value = "raft"
     )]
-    pub protocol: ServedProtocol,
+    protocol: ServedProtocol,
     /// Factor of all timeouts: 1 for each 40 ms of Maelstrom's --latency
     #[arg(long, value_name = "NUMBER", default_value = "1")]
-    pub timer_factor: std::num::NonZeroU32,
+    timer_factor: std::num::NonZeroU32,
     /// Directory for journals, needed if nodes are killed; use a new one for each test
     #[arg(long, value_name = "DIRECTORY")]
-    pub data: Option<PathBuf>,
+    data: Option<PathBuf>,
 }
 
 impl Options {

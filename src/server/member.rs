@@ -24,7 +24,8 @@ use quorate_runtime::net::{Chaos, MEMBERS_MAX, Socket};
 use quorate_runtime::{EventLoop, Io, Stop};
 use std::sync::mpsc::SyncSender;
 
-/// The bytes of a fetched page. In hexadecimal they fit one reply.
+/// The size of one page of a fetch or an export, in bytes. A fetched page fits in one reply even in
+/// hexadecimal.
 const PAGE_BYTES: usize = 30_000;
 /// The longest time for which a batch waits for the member's first comparison of clocks.
 const HOLD_MAX: Duration = Duration::from_secs(1);
@@ -35,12 +36,12 @@ pub struct Member<M: Served, F, S> {
     requests: RequestTable<M>,
     batches: Histogram,
     changes: ChangeLog,
-    /// The state that each connection exports.
+    /// The copy of the state that each connection is exporting, by connection.
     exports: BTreeMap<u64, State<M>>,
     /// The bytes that each connection has yet to fetch.
     fetches: BTreeMap<u64, std::vec::IntoIter<u8>>,
-    /// A step of a replacement, or the start of an export. It waits until the disk has everything,
-    /// and all other input waits for it.
+    /// A request that may run only when all earlier batches are durable: a step of `quorate
+    /// replace`, or the start of an export. All other input waits behind it.
     barrier: Option<Request>,
     clock_guard: Option<ClockGuard>,
     held: Vec<Held>,
@@ -57,9 +58,9 @@ struct Held {
 /// The reason why a member takes no part: it sends no messages, and executes no commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exclusion {
-    /// Others know that it had more on its disk.
+    /// Other members have detected that this member's journal has lost data.
     Rejected(NodeId),
-    /// Others have committed a membership without it.
+    /// Other members have committed a membership that does not include this member.
     Removed(NodeId),
 }
 
@@ -85,7 +86,8 @@ impl fmt::Display for Exclusion {
 pub struct Seeds {
     /// Seed of the timer delays.
     pub timer_delays: u64,
-    /// Base of the client ids that this boot assigns. No other boot of any member has the same.
+    /// The base of the client ids that this boot assigns. It must differ for every boot of every
+    /// member.
     pub client_ids: u64,
 }
 
@@ -102,6 +104,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         io: Io<F, S>,
         seeds: Seeds,
     ) -> Result<Self, Stop> {
+        // The boot count of a new disk starts at the current time, so that it exceeds the count of
+        // any disk that this member has lost.
         if let Some(boots @ 0) = machine.boots(&mut durable) {
             *boots = crate::clock::now();
         }
@@ -139,12 +143,12 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// Runs one batch without blocking. Takes no requests while too many batches wait for the disk.
     /// Returns the faults that a client asked to inject, if any.
     ///
-    /// Inputs are recorded at `now` and replies at the later time of `clock`, as clients may send
-    /// more during the batch.
+    /// Inputs are recorded with the time `now`. Replies are recorded with the later time that
+    /// `clock` returns, because clients may send further requests while the batch runs.
     ///
     /// # Errors
     ///
-    /// If the node must stop. Do not call it again.
+    /// If the node must stop. Do not run another batch after an error.
     pub fn run_batch(
         &mut self,
         now: Duration,
@@ -214,7 +218,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         Ok(chaos)
     }
 
-    /// True if the machine waits for a request whose time the replicas no longer admit.
+    /// True if the machine waits for a request whose timestamp is now too far in the future to be
+    /// accepted, as happens after the clocks were set back.
     fn awaits_the_future(&self) -> bool {
         self.clock_guard.as_ref().is_some_and(|guard| {
             let time = M::latest_awaited_time(self.state());
@@ -228,7 +233,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.restart(now)
     }
 
-    /// Exchanges probes with the others, and judges the clock. False if the member has no guard.
+    /// Exchanges probes with the others, and judges the clock. Returns false if the member has no
+    /// clock guard.
     fn compare_clocks(&mut self, uptime: impl Fn() -> Duration) -> bool {
         let witnesses = self.event_loop.machine().clock_witnesses(self.state());
         let (Some(guard), Some(witnesses)) = (&mut self.clock_guard, witnesses) else {
@@ -249,8 +255,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         if let (Some(guard), Command::Batch(batch)) = (&self.clock_guard, &mut held.command) {
             match guard.stamp() {
                 Ok(time) => batch.now = time,
-                // Only the leader sets the quota, so its wrong clock must not prevent that. No key
-                // expires at the time 0.
+                // Only the leader sets the quota, so its wrong clock must not prevent that. The
+                // time 0 is harmless, because no key expires then.
                 Err(_) if only_sets_quota(batch) => batch.now = 0,
                 Err(Doubt::Uncompared) if now < held.until => {
                     self.held.push(held);
@@ -293,8 +299,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         }
     }
 
-    /// Sends the outputs that have become durable, without taking new input. True once no batch
-    /// waits for the disk.
+    /// Sends the outputs that have become durable, without taking new input. Returns true once no
+    /// batch waits for the disk.
     ///
     /// # Errors
     ///
@@ -330,7 +336,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     /// Counts the duration of a batch, which the caller measures.
-    pub fn record_batch_time(&mut self, time: Duration) {
+    pub(crate) fn record_batch_time(&mut self, time: Duration) {
         self.batches.time(time);
     }
 
@@ -391,7 +397,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     /// True if the reachable members are a quorum without `absent`. A member of a large cluster
-    /// does not know who is reachable, and takes that for granted.
+    /// does not know which members are reachable, and assumes that a quorum is.
     fn has_quorum_without(&self, absent: NodeSet) -> bool {
         let is_on_demand = self.event_loop.io().transport.is_on_demand();
         self.roster()
@@ -407,9 +413,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.has_quorum_without(NodeSet::EMPTY) && !self.has_quorum_without(nodes)
     }
 
-    /// The refusal to add a node that rejects the present journal of a member, which its rejection
-    /// would silence. Only a protocol with a [membership](crate::served::Operated::membership)
-    /// keeps such a node running outside.
+    /// Refuses to add a node that rejects the current journal of some member, because that
+    /// rejection would silence the member once the node has joined. Only a protocol with a
+    /// [membership](crate::served::Operated::membership) keeps such a node running outside the
+    /// cluster.
     fn refusal_to_add(&self, command: &Command) -> Option<Answer> {
         let Command::Members(MemberChange::AddLearner(node)) = command else {
             return None;
@@ -428,7 +435,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         })
     }
 
-    /// The client's session.
+    /// Returns the token of the connection's session.
     fn token(&mut self, connection: u64, key: Option<&str>) -> Value {
         let node = (self.event_loop.machine(), self.event_loop.state());
         let token = self.requests.session_token(connection, node, key);
@@ -438,7 +445,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn forget(&mut self, node: NodeId) -> Value {
         let me = self.event_loop.node_id();
         let machine = self.event_loop.machine();
-        // A spare counts no votes, and is then like a new node that never met the old journal.
+        // A spare counts no votes, so it may always forget a journal. It is then like a new node
+        // that never saw the old journal.
         let is_spare =
             M::membership(self.state()).is_some_and(|it| it.is_committed && !it.nodes.contains(me));
         if is_spare || machine.tolerates_empty_disk(self.state(), node) {
@@ -461,7 +469,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 "{node} cannot be fenced here: use `quorate replace`"
             ))));
         }
-        // A member that has just stopped is reachable for a few more seconds, so this may pass.
+        // A member that has just stopped is reachable for a few more seconds, so this refusal may
+        // be temporary.
         if self.depends_on([node].into_iter().collect()) {
             return Ok(Value::Error(format!(
                 "BUSY {node} still answers, and there is no quorum without it: start the members \
@@ -507,8 +516,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         })
     }
 
-    /// A page of keys and values. A copy of the state costs little, as its collections are
-    /// persistent.
+    /// Returns the page of an export that follows the key `after`. The first page copies the state,
+    /// so that all pages show the same moment. The copy is cheap, because it shares the memory of
+    /// the state's persistent collections.
     fn export(&mut self, connection: u64, after: Option<Bytes>) -> Value {
         if after.is_none() {
             self.exports.insert(connection, self.state().clone());
@@ -534,7 +544,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// True if the other members would still have a quorum without this one.
     fn may_stop(&self, roster: &Roster) -> bool {
         let me = NodeSet::from_iter([self.event_loop.node_id()]);
-        // That this member reaches the others does not mean that they reach each other.
+        // This member may reach the others although they do not reach each other, so their own
+        // views are checked too.
         let views = roster.reachable_from_others();
         let machine = self.event_loop.machine();
         let goes_on = |view: &NodeSet| machine.is_quorum(self.state(), view.difference(me));
@@ -547,7 +558,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             .is_some_and(|it| it.reachable().contains(node))
     }
 
-    /// The machine's status, and the member's place among the others.
+    /// The machine's status and the member's view of the other members, as names with values.
     fn states(&self) -> Vec<(&'static str, String)> {
         let mut states = M::status(self.state());
         states.extend(self.event_loop.machine().counters());
@@ -697,7 +708,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         scrape.page()
     }
 
-    /// The reply to Redis's `INFO`: one `key:value` a line.
+    /// The reply to Redis's `INFO`, with one `key:value` on each line.
     fn status(&self) -> String {
         let Io {
             transport, flush, ..
@@ -728,12 +739,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 }
 
-/// The number of items of all kinds that cleaning up has yet to free.
+/// The number of items of all kinds that garbage collection has yet to free.
 fn uncollected(stored: &[Stored]) -> usize {
     stored.iter().map(Stored::uncollected).sum()
 }
 
-/// The bytes of a keyspace. The two that decide about `OOM` have the names that Redis gives them.
+/// The memory usage of a keyspace. The two numbers that decide whether a write gets `OOM` have the
+/// names that Redis gives them.
 fn usage(keyspace: &Keyspace) -> [(&'static str, String); 6] {
     let usage = keyspace.usage();
     let used = usage.data_bytes.saturating_add(usage.reply_bytes);
@@ -748,10 +760,12 @@ fn usage(keyspace: &Keyspace) -> [(&'static str, String); 6] {
     numbers.map(|(name, number)| (name, number.to_string()))
 }
 
-/// Keys, each followed by its value, or by its value and deadline.
+/// Returns a page of the keys that follow `after`. Each key is followed by its value or, if the key
+/// expires, by a pair of its value and its deadline.
 fn page(keyspace: &Keyspace, after: Option<Bytes>) -> Value {
     let mut page = Vec::new();
     let mut bytes = 0;
+    // Appending a zero byte gives the smallest key that is greater than `after`.
     let first = after.map_or_else(Bytes::default, |key| Bytes::from(&[&*key, &[0]].concat()));
     for (key, value) in keyspace.entries(&first) {
         bytes += key.len() + value.len() + 64;

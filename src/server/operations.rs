@@ -1,6 +1,6 @@
 //! The procedures of an operator: creating a cluster, changing its members, and copying its data.
 
-pub mod backup;
+pub(crate) mod backup;
 #[cfg(feature = "built-in")]
 pub mod export;
 pub(crate) mod imported;

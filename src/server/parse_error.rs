@@ -5,7 +5,7 @@ use quorate_protocols::storage::database::UnknownLevel;
 /// The reason why an argument of the command line, or of a client's command, was not understood.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseError {
-    /// The text is no duration.
+    /// The text is not a duration.
     #[error("use a number of seconds, such as 5 or 0.5")]
     Seconds,
     /// No protocol has this name.
@@ -24,13 +24,13 @@ pub enum ParseError {
         /// The supported workloads.
         known: Vec<&'static str>,
     },
-    /// The text is no encoded session.
+    /// The text is not a session token.
     #[error("that is no session of {protocol}: give what SESSION printed")]
     Session {
         /// The name of the served machine.
         protocol: &'static str,
     },
-    /// The text is no call of a registered protocol.
+    /// The text is not a call of a registered protocol.
     #[error("that is no call ({reason}): give the name of a call and its fields, or JSON")]
     Call {
         /// The message of the JSON parser.

@@ -1,8 +1,9 @@
-//! A batch as commands on single keys, for recordings: `check-history` judges each key by itself.
+//! Projects a batch of transactions onto commands on single keys. Recordings need this form,
+//! because `check-history` checks each key separately.
 //!
 //! Bytes are escaped. A deadline becomes a deletion that is never answered, and so may take effect
-//! at any later time. Lengths, times, watches and lists of keys are left out. Replays have the
-//! batch itself, as an input.
+//! at any later time. Lengths, times, watches and lists of keys are left out. A replay does not use
+//! the projection: the recording also has the batch itself, as an input of the machine.
 
 use quorate_machine::CallId;
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Outcome, Step};
@@ -95,7 +96,7 @@ pub(crate) fn requests(call_id: CallId, asked: &Command) -> Vec<(CallId, Command
     requests
 }
 
-/// The replies to record for the answer to a call, which may be that of a batch.
+/// The replies to record for the answer to a call. `batch` is the call's batch, if it was one.
 pub(crate) fn replies(
     call_id: CallId,
     batch: Option<&Batch>,

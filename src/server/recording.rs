@@ -22,7 +22,8 @@ use crate::served::{Answer, Command};
 /// The [call](Command::Call) that is recorded for a flush, which deletes every key.
 pub const FLUSH: &str = "FLUSHDB";
 
-/// The longest frame accepted, in bytes, whatever length a damaged one has.
+/// The maximum length of a frame, in bytes. It bounds the memory that is allocated for a frame
+/// whose length field is damaged.
 const FRAME_BYTES_MAX: usize = 1 << 28;
 
 /// An entry of a member's recording.
@@ -32,7 +33,7 @@ pub type Entry<M> = AnyEntry<M, Command, Answer>;
 ///
 /// # Errors
 ///
-/// If a path in them is not UTF-8.
+/// If a path in the settings is not UTF-8.
 pub fn header_settings(settings: &Settings) -> io::Result<String> {
     toml::to_string(settings).map_err(io::Error::other)
 }
@@ -41,7 +42,7 @@ pub fn header_settings(settings: &Settings) -> io::Result<String> {
 ///
 /// # Errors
 ///
-/// If this version does not understand them.
+/// If this version cannot parse the recorded settings.
 pub fn settings(recording: &Recording) -> Result<Settings, RecordingError> {
     toml::from_str(&recording.header.settings)
         .map_err(|error| RecordingError::Settings(error.message().to_string()))
@@ -51,7 +52,7 @@ pub fn settings(recording: &Recording) -> Result<Settings, RecordingError> {
 ///
 /// # Errors
 ///
-/// If the file exists or cannot be written, or as [`header_settings`]. An existing file is left
+/// If the file exists or cannot be written, or [`header_settings`] fails. An existing file is left
 /// unchanged.
 pub fn create(path: &Path, settings: &Settings, started: Instant) -> io::Result<Recorder> {
     let settings = header_settings(settings)?;
@@ -60,8 +61,9 @@ pub fn create(path: &Path, settings: &Settings, started: Instant) -> io::Result<
     Recorder::begin(file, settings, booted_at_us)
 }
 
-/// Converts an instant to the time since 1970. It needs both clocks at once, so it uses the pair of
-/// readings with the least time between them: that time is the error of all times recorded.
+/// Converts an instant to the time since 1970. This needs simultaneous readings of the monotonic
+/// clock and the wall clock. Any delay between the two readings shifts all recorded times, so the
+/// pair with the shortest delay is used.
 fn since_epoch(moment: Instant) -> Duration {
     let readings = (0..READINGS).map(|_| {
         let before = moment.elapsed();
@@ -73,12 +75,12 @@ fn since_epoch(moment: Instant) -> Duration {
     readings.min().unwrap_or_default().1
 }
 
-/// Pairs of clock readings.
+/// The number of pairs of clock readings among which [`since_epoch`] chooses.
 const READINGS: u32 = 16;
 
 /// An open recording.
 pub struct Recording {
-    /// The recording's origin.
+    /// The settings and the boot time of the recorded member.
     pub header: Header,
     from: Box<dyn Read>,
     frames: usize,
@@ -95,7 +97,7 @@ impl Recording {
     ///
     /// # Errors
     ///
-    /// If it cannot be read, or is not a recording.
+    /// If the input cannot be read, or is not a recording.
     pub fn open(mut from: impl Read + 'static) -> Result<Self, RecordingError> {
         let mut magic = [0; 8];
         match from.read_exact(&mut magic) {
@@ -115,11 +117,11 @@ impl Recording {
         })
     }
 
-    /// Reads the next entry. None at the end, or if the rest is an incomplete frame.
+    /// Reads the next entry. Returns `None` at the end, or if the rest is an incomplete frame.
     ///
     /// # Errors
     ///
-    /// If it cannot be read, or is damaged.
+    /// If the recording cannot be read, or is damaged.
     pub fn entry<M: Machine, C: DeserializeOwned, A: DeserializeOwned>(
         &mut self,
     ) -> Result<Option<AnyEntry<M, C, A>>, RecordingError> {
@@ -130,7 +132,7 @@ impl Recording {
     ///
     /// # Errors
     ///
-    /// As [`Recording::entry`].
+    /// The same as for [`Recording::entry`].
     pub fn observation<M: Machine, C: DeserializeOwned, A: DeserializeOwned>(
         &mut self,
     ) -> Result<Option<AnyEntry<M, C, A>>, RecordingError> {
@@ -144,6 +146,8 @@ impl Recording {
     ) -> Result<Option<AnyEntry<M, C, A>>, RecordingError> {
         while let Some(content) = frame(&mut self.from, self.frames)? {
             self.frames += 1;
+            // postcard begins an enum with the index of its variant, so other entries can be
+            // skipped without decoding them.
             if content.first().is_none_or(|first| variants.contains(first)) {
                 return decode(&content, self.frames - 1).map(Some);
             }
@@ -181,7 +185,7 @@ fn decode<T: DeserializeOwned>(content: &[u8], number: usize) -> Result<T, Recor
     }
 }
 
-/// Fills the buffer. False if the recording ends before.
+/// Fills the buffer. Returns false if the recording ends before the buffer is full.
 fn fill(from: &mut Box<dyn Read>, buffer: &mut [u8]) -> Result<bool, RecordingError> {
     match from.read_exact(buffer) {
         Ok(()) => Ok(true),
@@ -201,7 +205,7 @@ pub enum RecordingError {
         "this is no recording of this version of quorate: give a file that a recorded node wrote"
     )]
     NotARecording,
-    /// This version does not understand its settings.
+    /// This version cannot parse the recorded settings.
     #[error(
         "the settings in the recording are not understood ({0}): use the quorate that \
          made it"
@@ -226,7 +230,7 @@ pub enum RecordingError {
     Differs {
         /// Index of the frame, from 0.
         number: usize,
-        /// Steps replayed before.
+        /// The number of steps that were replayed before the difference.
         steps: usize,
         /// The machine's output now, or `nothing`.
         computed: String,
@@ -238,11 +242,11 @@ pub enum RecordingError {
 /// The result of a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replayed<M: Machine> {
-    /// Steps replayed.
+    /// The number of steps that were replayed.
     pub steps: usize,
-    /// Outputs compared.
+    /// The number of outputs that were compared.
     pub outputs: usize,
-    /// Outputs that the node had not sent when it ended.
+    /// The number of outputs that the node had not yet sent when the recording ended.
     pub unsent: usize,
     /// The final state.
     pub state: State<M>,

@@ -1,6 +1,7 @@
 //! The request table: which call belongs to which connection, and the session of each connection.
 //!
-//! Like [`quorate_runtime`] it does no I/O: requests become calls, and events become replies.
+//! Like [`quorate_runtime::Runner`], the table does no I/O: requests become calls, and events
+//! become replies.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,8 +17,9 @@ use quorate_runtime::net::Chaos;
 use std::sync::mpsc::SyncSender;
 
 /// The maximum number of requests that wait for the node. Further ones are answered `-BUSY`.
-pub const REQUESTS_MAX: usize = 1024;
-/// Calls that may wait for their replies. One more is refused before it starts.
+pub(crate) const REQUESTS_MAX: usize = 1024;
+/// The maximum number of calls that wait for their replies. Further calls are refused before they
+/// start.
 pub const WAITING_MAX: usize = 4096;
 
 /// A request of a connection.
@@ -36,30 +38,32 @@ pub struct Request {
 pub enum RequestKind {
     /// A client's command.
     Command(Command),
-    /// Prints the session as text. If a key is given, the next command is about that key.
+    /// Returns the session as text. If a key is given, the next command is about that key.
     Session(Option<String>),
     /// Restores a session from its text.
     Resume(String),
     /// Sets the consistency of the client's commands.
     Consistency(String),
-    /// Prints the node's state for an operator.
+    /// Returns the node's state for an operator.
     Status,
-    /// Prints the metrics page.
+    /// Returns the metrics page.
     Metrics,
     /// Replies with an error unless a command would be served.
     Ready,
     /// Admits the next journal of this member, if the protocol tolerates an empty one.
     Forget(NodeId),
-    /// Admits only the journal with this number of that member, and restarts the machine.
+    /// Fences the given member, so that only its journal with the given number is admitted, and
+    /// restarts the machine.
     Fence(NodeId, u64),
-    /// Begins to fetch the disk, for the journal of that fence.
+    /// Begins to fetch this member's durable state. The fields must match those of the last `Fence`
+    /// for the member that is being replaced.
     FetchDisk(NodeId, u64),
     /// Begins to fetch the request ids of the state that is being exported.
     FetchRequests,
     /// Fetches the next page, or nothing after the last.
     FetchNext,
-    /// Lists a page of keys: the first of the present state, or the one after this key in that same
-    /// state.
+    /// Lists a page of keys. Without a key, it begins an export of the current state. With a key,
+    /// it returns the next page of that export, after the key.
     Export(Option<Bytes>),
     /// Injects faults into this node's datagrams.
     Chaos(Chaos),
@@ -92,7 +96,7 @@ pub struct RequestTable<M: Served> {
 
 /// An answer that is ready to be sent.
 #[derive(Debug)]
-pub struct PendingReply {
+pub(crate) struct PendingReply {
     /// The id of its call.
     pub call_id: CallId,
     /// The answer.
@@ -103,8 +107,8 @@ pub struct PendingReply {
 }
 
 impl PendingReply {
-    /// Sends it. The receiver may be gone.
-    pub fn send(self) {
+    /// Sends the answer to its client. The receiver may be gone.
+    pub(crate) fn send(self) {
         send(&self.to, self.answer);
     }
 }
@@ -118,7 +122,7 @@ struct Waiting {
 }
 
 impl<M: Served> RequestTable<M> {
-    /// An empty table. `unique` is a number that no other process has: client ids begin there.
+    /// Creates an empty table. Client ids begin at `unique`, which must differ for every process.
     pub fn new(unique: u64) -> Self {
         Self {
             unique,
@@ -130,15 +134,16 @@ impl<M: Served> RequestTable<M> {
         }
     }
 
-    /// Looks for steps of the clock. Call it in every batch, so that they age while nobody writes.
+    /// Looks for steps of the clock. Call this in every batch, so that the probation after a step
+    /// runs even while nobody writes.
     pub fn watch_clock(&mut self, now: Duration) {
         if M::STAMPS_WRITES {
             self.clock.sample(now);
         }
     }
 
-    /// Turns a client's command into a call of this machine, in this state. None if it was answered
-    /// at once.
+    /// Turns a client's command into a call of this machine, in this state. Returns `None` if the
+    /// command was answered at once.
     pub fn begin(
         &mut self,
         (machine, state): (&M, &State<M>),
@@ -187,7 +192,7 @@ impl<M: Served> RequestTable<M> {
 
     /// The answer that an event of the machine gives, if its call still waits for one. `state` is
     /// the state now.
-    pub fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
+    pub(crate) fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
         let call_id = M::call_id(&event)?;
         let waiting = self.waiting.remove(&call_id)?;
         // A closed connection has no session, and needs no answer.
@@ -211,13 +216,13 @@ impl<M: Served> RequestTable<M> {
         self.waiting.retain(|_, call| call.connection != connection);
     }
 
-    /// Calls without an answer yet.
+    /// The number of calls that have no answer yet.
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
     /// The id of the latest call.
-    pub fn last_call_id(&self) -> u64 {
+    pub(crate) fn last_call_id(&self) -> u64 {
         self.next
     }
 
@@ -258,7 +263,7 @@ impl<M: Served> RequestTable<M> {
     /// # Errors
     ///
     /// If the protocol has no such consistency. Nothing is changed.
-    pub fn set_consistency(
+    pub(crate) fn set_consistency(
         &mut self,
         connection: u64,
         consistency: &str,

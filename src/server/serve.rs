@@ -1,8 +1,9 @@
-//! Runs one member of a cluster: on the calling thread with [`serve`], as `quorate serve` does, or
-//! beside the rest of a program with [`start`]. Neither handles signals or prints anything.
+//! Runs one member of a cluster. [`start`] runs it on a new thread beside the rest of your program,
+//! and `quorate serve` runs it on the main thread. This module handles no signals and prints
+//! nothing.
 //!
 //! The event loop and the clients' connections are tasks on one thread. The journal, the admin port
-//! and the reloading of settings each have another.
+//! and the reloading of settings each have a thread of their own.
 
 use std::fmt::{self, Display};
 use std::io::{self, ErrorKind};
@@ -28,7 +29,7 @@ use crate::admin::{self, Admin};
 use crate::configuration::{
     Cluster, ConfigurationError, LocalMember, Network, ServedProtocol, Settings,
 };
-use crate::connections::{Connections, EXTRA_PLACES};
+use crate::connections::{Connections, EXTRA_SLOTS};
 use crate::keys::SecretKey;
 use crate::member::{Member, Seeds};
 use crate::metrics::CommandMetrics;
@@ -52,9 +53,9 @@ mod socket;
 /// Permission for clients to inject network and clock faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultInjection {
-    /// Clients may not.
+    /// Clients may not inject faults.
     Refused,
-    /// Clients may, for demonstrations and tests.
+    /// Clients may inject faults. This is for demonstrations and tests.
     Allowed,
 }
 
@@ -110,7 +111,7 @@ impl std::error::Error for ServeError {}
 /// The options of a member that are not settings of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServeOptions {
-    /// The origin of its journal.
+    /// Whether the member recovers its journal or creates a new one.
     pub start: Start,
     /// Permission for clients to inject faults.
     pub fault_injection: FaultInjection,
@@ -120,7 +121,7 @@ pub struct ServeOptions {
 
 /// The flags by which other threads or signal handlers steer a member. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Control {
+pub(crate) struct Control {
     /// Set this to stop the member once its pending writes are durable. An idle member reads it
     /// every 100 ms.
     pub stop: Arc<AtomicBool>,
@@ -132,7 +133,7 @@ pub struct Control {
 
 /// The report that a member has recovered its journal, and is about to serve clients.
 #[derive(Debug)]
-pub struct Ready {
+pub(crate) struct Ready {
     /// One line for the operator, with the member's addresses, journal and status.
     pub summary: String,
     clients: LocalClients,
@@ -151,7 +152,7 @@ pub struct Ready {
 /// # Panics
 ///
 /// In a task of a tokio runtime: use [`start`] there.
-pub fn serve(
+pub(crate) fn serve(
     source: impl Fn() -> Result<Settings, ConfigurationError> + Send + Sync + 'static,
     options: &ServeOptions,
     control: &Control,
@@ -178,7 +179,7 @@ pub fn serve(
 /// # Errors
 ///
 /// The first error in the settings.
-pub fn check(settings: &Settings) -> Result<String, ConfigurationError> {
+pub(crate) fn check(settings: &Settings) -> Result<String, ConfigurationError> {
     let cluster = settings.cluster()?;
     let local = settings.local_member(&cluster)?;
     let protected = match cluster.network {
@@ -197,8 +198,8 @@ pub fn check(settings: &Settings) -> Result<String, ConfigurationError> {
     ))
 }
 
-/// Adds a machine to the protocols that this process serves, for clusters of so many members.
-/// Settings and [`crate::cli`] know it by its name from then on.
+/// Adds a machine to the protocols that this process serves, under the name that settings and the
+/// command line then use for it. `members` is the range of cluster sizes that the machine supports.
 pub fn register<M: Served>(name: &str, members: RangeInclusive<usize>) -> ServedProtocol {
     let protocol = ServedProtocol::register(name, members);
     protocol.attach(Checker.visit::<M>());
@@ -253,8 +254,8 @@ impl Serving<'_> {
             Network::Hostile => Some((local.secret(cluster)).map_err(ServeError::Configuration)?),
             Network::Trusted => None,
         };
-        // Bind all addresses before the journal is opened, so that a node started twice by mistake
-        // creates none.
+        // Bind all addresses before the journal is opened, so that a node that is started twice by
+        // mistake creates no journal.
         let socket = UdpSocket::bind(local.listen)
             .map_err(|error| ServeError::Listen(local.listen, error))?;
         let ports = Ports::bind(cluster, local, options)?;
@@ -334,8 +335,8 @@ impl Serving<'_> {
     }
 }
 
-/// File descriptors that connections never take: for the journal, the sockets and the standard
-/// streams.
+/// The number of file descriptors that connections never take. They are reserved for the journal,
+/// the sockets and the standard streams.
 const RESERVED_DESCRIPTORS: usize = 48;
 
 /// The TCP ports of a member.
@@ -381,7 +382,7 @@ fn clients_max() -> io::Result<usize> {
     let limit = usize::try_from(rlimit::Resource::NOFILE.get()?.0).unwrap_or(usize::MAX);
     #[cfg(not(unix))]
     let limit = usize::MAX;
-    let others = RESERVED_DESCRIPTORS + admin::REQUESTS_MAX + 2 * EXTRA_PLACES;
+    let others = RESERVED_DESCRIPTORS + admin::REQUESTS_MAX + 2 * EXTRA_SLOTS;
     match limit.saturating_sub(others) {
         0 => Err(io::Error::other(format!(
             "{limit} file descriptors are too few: raise `ulimit -n` to {}",

@@ -1,4 +1,4 @@
-//! The runtime's view of each protocol: its settings, and the translation of clients' commands and
+//! The server's view of each protocol: its settings, and the translation of clients' commands and
 //! answers.
 //!
 //! Each protocol has one small file that implements [`Served`] for its machine.
@@ -53,8 +53,8 @@ pub trait Served: Operated {
     const NAME: &'static str;
     /// The label of datagrams and journals. Raise its version whenever their encoding changes.
     const VERSION: &'static str;
-    /// Raise this instead if only messages change. Journals stay readable; members of two revisions
-    /// ignore each other.
+    /// The revision of the message format. Raise it instead of the version if only the messages
+    /// change. Journals stay readable; members of two revisions ignore each other.
     const REVISION: u32 = 0;
     /// The settings on which all members must agree, beside the protocol.
     type ClusterParameters: Serialize;
@@ -105,9 +105,9 @@ pub trait Served: Operated {
     fn configured(cluster: &Cluster, local: &LocalMember) -> Result<Self, ConfigurationError> {
         Self::machine_with_keys(cluster, local)?.with_timeouts(cluster)
     }
-    /// The count of boots on this node's disk, if other members ignore requests with a lower one
-    /// than before. On a new disk it begins at the time in milliseconds, and so above that of a
-    /// lost disk.
+    /// Returns the boot count in the durable state, for a protocol whose members ignore requests
+    /// with a lower boot count than they have seen before. On a new disk, the server sets the count
+    /// to the current time in milliseconds, so that it exceeds the count of a lost disk.
     fn boots<'a>(&self, _: &'a mut Self::Durable) -> Option<&'a mut u64> {
         None
     }
@@ -117,8 +117,9 @@ pub trait Served: Operated {
     /// at another member. Where request ids are per key, `key` selects the key; without one, the
     /// previous key is used.
     fn assign_request_id(&self, _: &mut Self::Session, _: &State<Self>, _key: Option<&str>) {}
-    /// The assigned id in a form that all protocols share: client, serial number, and the key if it
-    /// is for one, in hexadecimal and joined by `-`.
+    /// Formats the request id that is assigned to the next command, in a form that all protocols
+    /// share: the client id, the serial number and, if the id is for one key, that key. The parts
+    /// are in hexadecimal, and joined by `-`.
     fn next_request(_: &Self::Session) -> Option<String> {
         None
     }
@@ -156,7 +157,8 @@ pub trait Served: Operated {
         None
     }
 
-    /// True of a short message that is worth repeating while the disk holds back new ones.
+    /// Returns true for a heartbeat: a short message that is worth repeating while the disk holds
+    /// back new messages.
     fn is_heartbeat(_: &Self::Message) -> bool {
         false
     }
@@ -166,8 +168,8 @@ pub trait Served: Operated {
     const ORDERED: bool = false;
     /// True if call ids must differ from those of other members and of earlier boots.
     const UNIQUE_CALL_IDS: bool = false;
-    /// True if writes get their stamps from the clock, so that a step of it matters: see
-    /// [`crate::clock`].
+    /// True if writes get their timestamps from the wall clock. The member then refuses writes for
+    /// a while after its clock has jumped far ahead.
     const STAMPS_WRITES: bool = false;
 
     /// The members with which this one compares its clock, if the times of batches enter a log.
@@ -175,7 +177,8 @@ pub trait Served: Operated {
         None
     }
 
-    /// The latest time in the unexecuted requests that only a restart makes the machine forget.
+    /// The latest timestamp among the requests that the machine has not executed yet, and would
+    /// keep waiting for until it restarts.
     fn latest_awaited_time(_: &State<Self>) -> Option<u64> {
         None
     }
@@ -185,8 +188,8 @@ pub trait Served: Operated {
         None
     }
 
-    /// The position, in that order, of the value that an event wrote or read; none if there is no
-    /// value.
+    /// For a protocol that is [`ORDERED`](Self::ORDERED), the position of the value that an event
+    /// wrote or read in the order of the key's writes. Returns `None` if there is no value.
     fn version(_: &Self::Event, _key: &str) -> Option<Stamp> {
         None
     }
@@ -242,7 +245,8 @@ pub struct Leadership {
 /// The number of items of one kind that a node keeps besides live data, such as its tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// A plural in snake case. `INFO` and the metrics show it after `stored_`.
+    /// The name of the items, as a plural in snake case. `INFO` and the metrics show it after
+    /// `stored_`.
     pub name: &'static str,
     /// The number of items now.
     pub count: usize,
@@ -444,8 +448,10 @@ pub trait ServedVisitor {
     fn visit<M: Served>(self) -> Self::Output;
 }
 
-/// The code for the machine of a protocol, as function pointers: the
-/// [attached](ServedProtocol::attach) ones, or those that the visitor gives for a built-in machine.
+/// Returns function pointers that are specialised for the machine of a protocol. For a built-in
+/// protocol, the visitor provides them. For a registered protocol, they must have been
+/// [attached](ServedProtocol::attach).
+#[doc(hidden)] // For the simulator.
 pub fn functions<V: ServedVisitor<Output: Copy + 'static>>(
     protocol: ServedProtocol,
     visitor: V,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_protocols::timeouts::Timeout;
 
 /// The default of `command_ms`. redis-py sends a command again after five seconds without a reply.
-pub const COMMAND_MS: u32 = 3_000;
+const COMMAND_MS: u32 = 3_000;
 const COMMAND_NAME: &str = "command_ms";
 
 /// The time after which a member without a client port gives a call up: under Maelstrom, and in
@@ -56,7 +56,7 @@ pub(crate) fn command_ms(configured: &BTreeMap<String, u32>) -> u32 {
     configured.get(COMMAND_NAME).copied().unwrap_or(COMMAND_MS)
 }
 
-/// The time from a command's arrival at a member to its answer, at most.
+/// The longest time from a command's arrival at a member to its answer.
 pub(crate) fn command_timeout(configured: &BTreeMap<String, u32>) -> Duration {
     Duration::from_millis(command_ms(configured).into())
 }

@@ -7,9 +7,9 @@ use quorate_runtime::net::{MESSAGE_BYTES_MAX, is_plain};
 
 use crate::network::{Link, Network, SECOND, ms, text};
 
-/// The longest text that is a message. Its length takes four bytes.
+/// The longest text that fits in a message. Its length prefix takes four bytes.
 const TEXT_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 4;
-/// 1 Mbit/s.
+/// A link of 1 Mbit/s.
 const SLOW: Link = Link {
     bytes_per_second: 125_000,
     ..Link::GOOD

@@ -71,7 +71,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(count: usize) -> Self {
-        // Ports below those that the system hands out stay free while a node restarts.
+        // Ports below the ephemeral range stay free while a node restarts.
         static TAKEN: AtomicU16 = AtomicU16::new(0);
         let first = 10_000 + u16::try_from(process::id() % 200).unwrap() * 100;
         let ports = std::iter::repeat_with(|| first + TAKEN.fetch_add(1, Ordering::Relaxed));
@@ -410,7 +410,7 @@ fn calls_end_while_the_disk_hangs_however_many_were_submitted() {
         for _ in 0..BATCHES_IN_FLIGHT_MAX {
             assert_eq!(call(node), Err(CallError::Unknown));
         }
-        // The pauses let the node empty its queue, as long as it is willing to.
+        // The pauses let the node empty its channel for as long as it accepts calls.
         for _ in 0..100 {
             for _ in 0..100 {
                 assert!(matches!(submit(), Ok(()) | Err(CallError::Busy)));

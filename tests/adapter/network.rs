@@ -144,7 +144,7 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// A cluster of so many members, of which none runs yet.
+    /// Creates a cluster of the given size, in which no member runs yet.
     pub(crate) fn new(members: u64, seed: u64) -> Self {
         Self {
             now: Duration::ZERO,

@@ -12,7 +12,8 @@ use quorate_runtime::net::{DATAGRAM_BYTES_MAX, FRAME_BYTES, Form, Refusal, Unsen
 use crate::network::{identity, text};
 
 const RECEIVER: NodeId = NodeId(1);
-/// The longest messages that are never compressed and that are compressed, in bytes.
+/// The length up to which messages are never compressed, and the length up to which they may be
+/// compressed, in bytes.
 const PLAIN_BYTES_MAX: usize = 256;
 const EXPANDED_BYTES_MAX: usize = 4096;
 
@@ -93,7 +94,7 @@ fn the_encoding_is_stable() {
         assert_eq!(hex(framed), format!("{frame}{expected}"));
         assert_eq!(checksum, crc32fast::hash(framed).to_le_bytes());
     }
-    // One in full, which pins the checksum as well.
+    // One datagram is compared in full, which pins the checksum as well.
     let whole = hex(&sealed(&examples()[3]));
     assert_eq!(whole, format!("{frame}0301ac02f698f05a"));
 }

@@ -22,14 +22,14 @@ use quorate_server::redis::resp::{Value, Version};
 const LONG: Duration = Duration::from_secs(5);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The reply to a command, or none to close the connection.
+/// The reply to a command, or `None` to close the connection.
 type Handler = dyn FnMut(&str) -> Option<Value> + Send;
 
 /// A fake member, and the commands that it received.
 struct FakeMember {
     address: SocketAddr,
     received: Arc<Mutex<Vec<String>>>,
-    /// All connections that it has accepted.
+    /// All connections that the member has accepted.
     accepted: Arc<Mutex<Vec<TcpStream>>>,
 }
 
@@ -82,7 +82,7 @@ impl FakeMember {
         self.received.lock().unwrap().clone()
     }
 
-    /// The commands that it received, except those about sessions and connections.
+    /// The commands that the member received, except those about sessions and connections.
     fn commands(&self) -> Vec<String> {
         let mut commands = self.received();
         commands.retain(|command| !command.starts_with("SESSION") && command != "PING");

@@ -43,7 +43,8 @@ fn cut_off(protocol: &str, count: usize, options: &str) -> Members {
     members
 }
 
-/// Takes up both batches of writes that a member may have under way, so that later writes queue.
+/// Occupies both of the write batches that a member may have in progress, so that later writes
+/// queue.
 fn occupy_batches(members: &Members) -> [Client; 2] {
     let name = match members.cluster.protocol.name() {
         "raft" => "stored_pending_calls",

@@ -36,7 +36,7 @@ fn output_of(arguments: &str) -> String {
     output
 }
 
-/// Both at once, since they mostly wait.
+/// Runs both demonstrations at once, because they mostly wait.
 #[test]
 fn each_demonstration_succeeds() {
     let results = [

@@ -133,7 +133,7 @@ fn send(port: SocketAddr, input: &[u8]) {
 fn assert_unharmed(members: &mut Members) {
     assert!(!members.log(0).contains("panicked"), "{}", members.log(0));
     assert_eq!(members.ask(0, "SET still here"), "OK");
-    // Linux tells the peak of its memory.
+    // On Linux, the peak memory of the member can be checked too.
     if let Ok(status) = fs::read_to_string(format!("/proc/{}/status", members.process(0).0.id())) {
         let mut words = status.split_whitespace().skip_while(|it| *it != "VmHWM:");
         assert!(

@@ -148,7 +148,7 @@ fn without_descriptors_accepting_backs_off_and_the_journal_names_the_cause() {
             .sum()
     };
     limit(3);
-    // The `accept` that waits has its descriptor already.
+    // A waiting `accept` has already reserved its file descriptor.
     let mut waiting = [0; 2].map(|id| members.connect_anonymously(id));
     eventually("a failure", || members.log(0).contains("accept_failed"));
     let before = processor_ticks();

@@ -140,7 +140,7 @@ fn lin_kv_is_linearizable_under_faults() {
 
     let mut history = history(&operations);
     assert_eq!(linearizable(&KeyValue::default(), &history).err(), None);
-    // A read of a value that nobody wrote is found.
+    // The check must detect a read of a value that nobody wrote.
     let id = OperationId(u32::MAX);
     let call = CasCall::Get;
     history.called(id, KeyValueCall { key: 0, call }).unwrap();
@@ -351,7 +351,7 @@ fn check_set(workload: &'static str, add: &str, element: &str, all: &str) {
     network.end();
 }
 
-/// All at once, since they mostly wait.
+/// Runs all cases at once, because they mostly wait.
 #[test]
 fn sets_and_counters_converge_after_a_partition() {
     thread::scope(|scope| {

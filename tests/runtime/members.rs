@@ -219,7 +219,8 @@ impl Members {
         ask(&mut self.connect(id), command)
     }
 
-    /// Sends commands, and checks how the replies begin. Each line is as `n0: GET key -> value`.
+    /// Sends commands, and checks how the replies begin. Each line has the form `n0: GET key ->
+    /// value`.
     pub(crate) fn check_replies(&self, transcript: &str) {
         for line in transcript.trim().lines() {
             let (id, rest) = line.trim().split_once(": ").unwrap();

@@ -20,8 +20,8 @@ use tempfile::TempDir;
 use crate::blocking::BlockingNode;
 use crate::identity;
 
-/// Does what its calls ask, and stores the largest number that it received. Its invariant is that
-/// this is never 13.
+/// A machine that does what its calls ask, and stores the largest number that it received. Its
+/// invariant is that this number is never 13.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Scripted;
 

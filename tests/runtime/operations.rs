@@ -172,7 +172,7 @@ fn a_member_with_an_older_copy_of_its_files_is_rejected() {
     members.kill(1);
     fs::remove_dir_all(journal(&members, 1)).unwrap();
     copy(&old, &journal(&members, 1));
-    // Each boot is a commit, so that it comes to have more than it had.
+    // Each boot is a commit, so the old copy ends up with more commits than the member had before.
     for _ in 0..6 {
         members.serve(1, "");
         await_rejection(&members, 1);
@@ -184,7 +184,7 @@ fn a_member_with_an_older_copy_of_its_files_is_rejected() {
     let sent = members.info(0, "messages_out");
     members.ask(0, "SET colour red");
     assert_eq!(members.info(0, "messages_out"), sent);
-    // It remembers the rejection, with nobody to repeat it.
+    // The member remembers its rejection, although no other member is there to repeat it.
     members.kill(0);
     members.signal(1, "TERM");
     members.await_stop(1);
@@ -306,7 +306,7 @@ fn a_replica_of_pbft_is_replaced() {
     assert_eq!(get(&members, "colour"), "green");
 }
 
-/// Every disk is lost in turn, so that at last only rebuilt ones have the keys.
+/// Every disk is lost in turn, so that in the end only rebuilt disks have the keys.
 #[test]
 fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
     let check = |protocol| {
@@ -369,7 +369,7 @@ struct LargeCluster {
     count: usize,
 }
 
-/// Starts a cluster beyond the reach of a `NodeSet`: 72 processes, or as many as `MEMBERS` says.
+/// Starts a cluster that is too large for a `NodeSet`: 72 processes, or as many as `MEMBERS` says.
 fn large(protocol: &str) -> LargeCluster {
     // The handshakes of one such cluster keep two cores busy, so these tests take turns.
     static TURN: Mutex<()> = Mutex::new(());

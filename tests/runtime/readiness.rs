@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::members::{Members, eventually};
 use crate::operations::acquainted;
 
-/// Longer than a member goes on counting a silent one as reachable.
+/// A time that is longer than a member keeps counting a silent peer as reachable.
 const SILENCE: Duration = Duration::from_secs(4);
 
 fn is_ready(members: &Members, id: usize) -> bool {

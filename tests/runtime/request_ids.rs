@@ -81,7 +81,7 @@ fn increment_while_members_restart(protocol: &str, count: usize) {
     }
 }
 
-/// All at once, since they mostly wait.
+/// Runs all protocols at once, because they mostly wait.
 #[test]
 fn each_increment_takes_effect_once_while_members_restart() {
     let clusters = [

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use super::{FileName, Problem, Storage};
 use crate::files;
 
-/// Bytes of a long file written between flushes, so that commits need not wait for all of it.
+/// The number of bytes after which a long file is flushed while it is written, so that a commit
+/// need not wait for a flush of the whole file.
 const UNFLUSHED_BYTES_MAX: usize = 1 << 22;
 
 /// The journal's files in a directory; none if the directory does not exist.
@@ -68,13 +69,13 @@ impl Directory {
         })
     }
 
-    /// Takes the files over from the previous process. If that was killed, its last writes can be
-    /// read but may not be durable, and a new file may be unfinished. Others may be able to read
-    /// copies.
+    /// Takes the files over from the previous process. If that process was killed, its last writes
+    /// can be read but may not be durable, and a new file may be unfinished. The permissions are
+    /// reset too, because files that were copied here may be readable by other users.
     pub(super) fn take_over(&self) -> io::Result<()> {
         for name in self.names()? {
             let file = File::open(self.path(name))?;
-            // Only the owner may change the mode.
+            // An error is ignored, because only the owner of a file may change its mode.
             #[cfg(unix)]
             let _ = file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600));
             file.sync_all()?;
@@ -176,7 +177,7 @@ impl Write for Flushing<'_> {
 /// it changes nothing in the directory.
 #[derive(Debug)]
 pub struct ReadLock {
-    /// None in a copy without the lock's file, which no node has opened.
+    /// `None` if the directory has no lock file, as in a copy that no node has opened.
     _lock: Option<Lock>,
 }
 

@@ -1,8 +1,8 @@
 //! The commit queue between the event loop and the disk: sealed batches go in, and their outputs
 //! come out in order once they are durable.
 //!
-//! [`Writer`] has a thread of its own, so that the loop goes on while the disk is busy. All batches
-//! sealed meanwhile are written and flushed together, which is *group commit*.
+//! [`Writer`] has a thread of its own, so that the event loop keeps running while the disk is busy.
+//! All batches sealed meanwhile are written and flushed together, which is *group commit*.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,13 +18,13 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
-/// Batches that may wait for the disk. With so many the loop takes no new input: datagrams wait in
-/// the operating system, which drops the excess, and calls are refused.
+/// The maximum number of batches that wait for the disk. At this limit, the event loop takes no new
+/// input: datagrams wait in the operating system, which drops the excess, and calls are refused.
 pub const BATCHES_IN_FLIGHT_MAX: usize = 64;
 
 /// Makes batches durable.
 pub trait Flush<M: Machine> {
-    /// Takes a batch. `durable` is the durable state after it.
+    /// Queues a batch to be written. `durable` is the durable state after the batch.
     ///
     /// # Errors
     ///
@@ -38,7 +38,7 @@ pub trait Flush<M: Machine> {
     /// If the node must stop. Outputs not returned by then are never returned.
     fn finished(&mut self) -> Result<Vec<Output<M>>, JournalError>;
 
-    /// Batches submitted whose outputs were not returned yet.
+    /// The number of submitted batches that still wait for the disk.
     fn in_flight(&self) -> usize;
 
     /// The number of durable commits since the journal was created, if they are counted.
@@ -132,9 +132,10 @@ impl<M: Machine> Default for CommitQueue<M> {
 }
 
 impl<M: Machine> CommitQueue<M> {
-    /// Adds a batch, after which the durable state is `durable`. Returns it if it has to be
-    /// written, in order. A batch without changes, with none before it, needs no write: its outputs
-    /// may leave at once. `needs_snapshot` is [`Journal::needs_snapshot`].
+    /// Adds a batch, after which the durable state is `durable`. Returns the batch if it has to be
+    /// written; the caller must write such batches in order. A batch without changes needs no write
+    /// if no earlier batch is waiting, so its outputs may leave at once. `needs_snapshot` is the
+    /// result of [`Journal::needs_snapshot`].
     ///
     /// # Errors
     ///
@@ -150,6 +151,8 @@ impl<M: Machine> CommitQueue<M> {
                 .extend(sealed.persist(|_| Ok::<(), JournalError>(()))?);
             return Ok(None);
         }
+        // `needs_snapshot` stays true until the snapshot has begun. Only the first batch that sees
+        // it carries a copy of the state.
         let begins = needs_snapshot && !self.is_compacting;
         self.is_compacting = needs_snapshot;
         self.in_flight += 1;
@@ -170,7 +173,7 @@ impl<M: Machine> CommitQueue<M> {
         std::mem::take(&mut self.outputs)
     }
 
-    /// Batches that wait for the disk.
+    /// The number of batches that wait for the disk.
     pub fn in_flight(&self) -> usize {
         self.in_flight
     }
@@ -181,7 +184,7 @@ impl<M: Machine> CommitQueue<M> {
 pub struct Group<M: Machine> {
     /// The number of batches.
     pub count: usize,
-    /// Their outputs.
+    /// The outputs of these batches, in order.
     pub outputs: Vec<Output<M>>,
     /// The state to take a snapshot of, before anything else is written.
     pub snapshot: Option<M::Durable>,
@@ -202,6 +205,8 @@ pub fn write_group<M: Machine, S: Storage>(
         mut snapshot,
     } = first;
     let mut count = 1;
+    // A group ends at a batch with a snapshot, because the snapshot must hold exactly the state at
+    // the end of the segment.
     while snapshot.is_none()
         && let Some(later) = next()
     {
@@ -223,13 +228,13 @@ type Finished<M> = Result<(usize, Vec<Output<M>>), JournalError>;
 pub struct Writer<M: Machine> {
     place: PathBuf,
     stats: Arc<JournalStats>,
-    /// None once it is closed.
+    /// The channel to the thread. Dropping the writer sets it to `None`, which ends the thread.
     batches: Option<SyncSender<PendingBatch<M>>>,
     finished: Receiver<Finished<M>>,
     thread: Option<JoinHandle<()>>,
     queue: CommitQueue<M>,
-    /// The last batches, if they change nothing. They do not wake the thread until a later one has
-    /// to.
+    /// The latest batches, if they change nothing and only wait for earlier writes. They are kept
+    /// here to avoid waking the thread, until a later batch has to be written.
     behind: Vec<Sealed<M>>,
 }
 
@@ -258,7 +263,7 @@ impl<M: Machine> Writer<M> {
         let write = move || {
             let outcome = write_all::<M>(journal, &received, &done, &shared, &wake);
             if let Err(error) = outcome {
-                // Nobody receives it if the writer was dropped.
+                // Sending fails only if the writer was dropped, and then nobody needs the error.
                 let _ = done.send(Err(error));
                 wake();
             }
@@ -309,7 +314,8 @@ impl<M: Machine> Flush<M> for Writer<M> {
             return Ok(());
         }
         for clean in std::mem::take(&mut self.behind) {
-            // `durable` is not the state after it, so it begins no snapshot.
+            // `durable` is the state after a later batch, so this one must not begin a snapshot.
+            // Passing the queue's own flag guarantees that.
             self.send(clean, durable, self.queue.is_compacting)?;
         }
         let needs_snapshot = self.stats.needs_snapshot.load(Ordering::Relaxed);
@@ -413,8 +419,8 @@ fn join_snapshot(
     })
 }
 
-/// Notes the outcome of a snapshot. The member goes on after a failure, as the segments hold
-/// everything.
+/// Notes the outcome of a snapshot. The member keeps running after a failure, because the segments
+/// still hold every commit.
 fn end_snapshot(
     journal: &mut Journal,
     outcome: Result<WrittenSnapshot, String>,

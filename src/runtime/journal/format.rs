@@ -16,7 +16,7 @@ pub(super) const VERSION: u32 = 4;
 /// An upper bound of the length of a file's header, in bytes.
 pub(super) const HEADER_BYTES_MAX: usize = 512;
 const RECORD_HEADER_BYTES: usize = 20;
-/// Headers and records are aligned to this.
+/// The alignment of headers and records, in bytes.
 pub(super) const WORD_BYTES: usize = 8;
 const SECTOR_BYTES: usize = 512;
 
@@ -126,7 +126,8 @@ pub(super) fn replay<D: Durable>(
     })
 }
 
-/// Applies the records of a snapshot. It was renamed into place when complete, so it is never torn.
+/// Applies the records of a snapshot. A snapshot gets its name only when it is complete, so it is
+/// never torn.
 pub(super) fn restore<D: Durable>(
     file: &mut Window<impl Read + Seek>,
     header_bytes: usize,
@@ -301,7 +302,7 @@ pub(super) fn record_bytes(length: usize) -> usize {
 
 /// The length of a file up to its last byte that is not zero.
 fn written(file: &mut Window<impl Read + Seek>) -> io::Result<usize> {
-    // Sector by sector, as most of a segment may be zeros.
+    // Whole sectors are tested at once, because most of a segment may be zeros.
     let is_written = |sector: &[u8]| sector.iter().fold(0, |any, byte| any | byte) != 0;
     for block in blocks(0..file.length()).rev() {
         let bytes = file.read(block.start, block.len())?;

@@ -33,7 +33,7 @@ impl FileName {
         }
     }
 
-    /// Parses a file name. None if it is not that of a journal's file.
+    /// Parses a file name. Returns `None` unless it is the name of a snapshot or a segment.
     pub fn parse(name: &str) -> Option<Self> {
         let (kind, number) = name.split_once('.')?;
         let number = number.parse().ok()?;
@@ -54,25 +54,25 @@ impl fmt::Display for FileName {
     }
 }
 
-/// A place for the files of a journal: a directory, or a simulated disk. A clone refers to the same
-/// place, for use by another thread.
+/// The storage for the files of a journal: a directory, or a simulated disk. A clone refers to the
+/// same files, and is used to write a snapshot on another thread.
 pub trait Storage: Clone {
     /// The names of the existing files.
     ///
     /// # Errors
     ///
-    /// If they cannot be listed.
+    /// If the files cannot be listed.
     fn names(&self) -> io::Result<Vec<FileName>>;
 
     /// Opens a file for reading.
     ///
     /// # Errors
     ///
-    /// If it cannot be read.
+    /// If the file is missing or cannot be read.
     fn read(&self, name: FileName) -> io::Result<impl Read + Seek>;
 
-    /// Writes within a file. The bytes are durable after the next `sync`; before, all, some or none
-    /// of them may be.
+    /// Writes within a file. The bytes are durable after the next `sync`. A crash before that may
+    /// keep all, some or none of them.
     ///
     /// # Errors
     ///
@@ -83,7 +83,7 @@ pub trait Storage: Clone {
     ///
     /// # Errors
     ///
-    /// If they may not be durable.
+    /// If the writes may not be durable.
     fn sync(&mut self, name: FileName) -> io::Result<()>;
 
     /// Extends a file with zeros from the length `from` to `to`, durably.
@@ -93,8 +93,8 @@ pub trait Storage: Clone {
     /// If there is no room, or the zeros may not be durable.
     fn grow(&mut self, name: FileName, from: u64, to: u64) -> io::Result<()>;
 
-    /// Creates a file of all that `fill` writes, durably. After a crash the file is complete or
-    /// absent.
+    /// Durably creates a file with the bytes that `fill` writes. After a crash the file is complete
+    /// or absent.
     ///
     /// # Errors
     ///
@@ -105,8 +105,9 @@ pub trait Storage: Clone {
         fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<()>;
 
-    /// Cuts the zeros after `length` off a segment that has a successor, durably. A storage that
-    /// cannot lose a single file need not.
+    /// Cuts the zeros after `length` off a segment that has a successor, durably. This lets
+    /// recovery notice that the successor is missing. A storage that cannot lose a single file may
+    /// keep the default, which does nothing.
     ///
     /// # Errors
     ///
@@ -119,6 +120,6 @@ pub trait Storage: Clone {
     ///
     /// # Errors
     ///
-    /// If it cannot be removed.
+    /// If the file cannot be removed.
     fn remove(&mut self, name: FileName) -> io::Result<()>;
 }

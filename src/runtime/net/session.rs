@@ -78,7 +78,7 @@ pub(super) struct Session {
     /// The number of streams in `outgoing` that have a long item.
     long_streams: usize,
     delivered: VecDeque<Delivered>,
-    /// The last heartbeat that nothing precedes any more, and the time of its last repetition.
+    /// The latest heartbeat that no queued message precedes. Only this one may be repeated.
     heartbeat: Option<Bytes>,
     repeated_at: Duration,
     /// The stream that is being read, and the bytes of its incomplete item.
@@ -181,16 +181,17 @@ impl Session {
         Some(stream)
     }
 
-    /// True if the long item is under way, or has just arrived. Machines repeat an unanswered
-    /// message after a fixed time, and would otherwise fill a slow link with copies.
+    /// True if an equal long item is in flight, or was delivered a moment ago. Machines repeat an
+    /// unanswered message after a fixed time, and would otherwise fill a slow link with copies.
     fn is_repetition(&self, item: &Bytes) -> bool {
         let under_way = self.outgoing.iter().filter_map(|it| it.long.as_ref());
         let mut recent = under_way.chain(self.delivered.iter().map(|it| &it.item));
         recent.any(|other| other == item)
     }
 
-    /// Repeats an earlier heartbeat if the queue is slow. The new one would be ahead of the
-    /// messages that it refers to, while a repetition is something that any network may do.
+    /// Repeats an earlier heartbeat if the queue is slow. The new heartbeat would overtake the
+    /// messages that it refers to. Repeating an old one is harmless, because any network may
+    /// duplicate a message.
     fn repeat_heartbeat(&mut self, now: Duration) {
         let overdue = REPEAT + self.connection.min_rtt();
         let is_slow = (self.outgoing.front()).is_some_and(|it| it.queued_at + overdue <= now);
@@ -216,7 +217,8 @@ impl Session {
             match writer.write_chunks(&mut stream.unwritten) {
                 Ok(written) => drop(stream.unwritten.drain(..written.chunks)),
                 Err(WriteError::Blocked) => return,
-                // No correct member stops a stream. The one that does loses its messages.
+                // No correct member stops a stream. A member that does so loses the messages in
+                // that stream.
                 Err(WriteError::Stopped(_) | WriteError::ClosedStream) => stream.unwritten.clear(),
             }
             if !stream.unwritten.is_empty() {
@@ -232,7 +234,7 @@ impl Session {
         self.unanswered_since = (!self.outgoing.is_empty()).then_some(now);
     }
 
-    /// Notes that the other side has all of a stream.
+    /// Notes that the other side has acknowledged a whole stream.
     pub(super) fn on_acknowledged(&mut self, now: Duration, id: StreamId) {
         if let Some(stream) = self.outgoing.iter_mut().find(|it| it.id == Some(id)) {
             stream.is_acknowledged = true;
@@ -265,7 +267,7 @@ impl Session {
 
     /// The next item that has arrived, if any. After an error the session must be closed.
     pub(super) fn receive(&mut self) -> Result<Option<Bytes>, Refusal> {
-        // A packet has its datagrams before its streams, which are of later messages.
+        // Datagrams are read first, because the streams in the same packet carry later messages.
         if let Some(item) = self.connection.datagrams().recv() {
             return Ok(Some(item));
         }
@@ -291,7 +293,8 @@ impl Session {
         }
     }
 
-    /// Reads on in the earliest unfinished stream. Returns false if nothing has arrived for it.
+    /// Reads the next chunk of the earliest unfinished stream. Returns false if nothing has arrived
+    /// for it.
     fn read_stream(&mut self) -> Result<bool, Refusal> {
         self.incoming = (self.incoming).or_else(|| self.connection.streams().accept(Dir::Uni));
         let Some(id) = self.incoming else {

@@ -28,32 +28,36 @@ use super::session::{Item, Session};
 use super::wire::{Form, MESSAGE_BYTES_MAX};
 use crate::Identity;
 
-/// The members with which a node has sessions or handshakes. The one that was idle longest makes
-/// room.
+/// The maximum number of members with which a node has sessions or handshakes. At this limit, the
+/// member that has been idle longest is dropped to make room.
 pub const PEERS_MAX: usize = 128;
 
-/// The established sessions with one member, and likewise the handshakes begun by each side.
+/// The maximum number of established sessions with one member. The same limit applies separately to
+/// the handshakes that each side has begun.
 const SESSIONS_MAX: usize = 4;
-/// The handshakes per second that are answered for one address. Each takes about 0.3 ms.
+/// The maximum number of handshakes per second that are answered for one address. Each takes about
+/// 0.3 ms.
 const ANSWERS_PER_SECOND_MAX: u32 = 16;
 /// The time after which another handshake begins, since QUIC's own retries grow ever rarer.
 const DIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time after which a handshake is given up, and the messages that wait for it are lost.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(4);
-/// The bytes of messages that may wait for a session with one member.
+/// The maximum size of the messages that wait for a session with one member, in bytes.
 const WAITING_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
 /// The interval at which sessions are opened, given up and expired.
 const TEND_INTERVAL: Duration = Duration::from_millis(100);
-/// The seconds between reports to one peer on demand. A prime, so that the peers take turns.
+/// The interval between reports to one peer if sessions are opened on demand, in seconds. Each
+/// peer's turn is its id modulo this prime, which spreads the reports over time.
 const REPORT_SECONDS: u64 = 29;
-/// The packets that go to the socket together. Linux takes at most 64 KiB in one call.
+/// The maximum number of packets in one call to the socket. Linux takes at most 64 KiB in one call.
 const PACKETS_PER_CALL_MAX: usize = 32;
 /// The first byte of a report. The first byte of a message is its [`Form`].
 const REPORT: u8 = 0;
 /// The first byte of a note.
 const NOTE: u8 = 0x10;
-/// The notes that may wait to be taken, and the bytes of each. Further and longer ones are lost.
+/// The maximum number of received notes that wait to be taken. Further notes are dropped.
 const NOTES_MAX: usize = 256;
+/// The maximum length of a note, in bytes. Longer notes are dropped.
 const NOTE_BYTES_MAX: usize = 64;
 /// The bit in the first byte that marks the packets of a handshake (RFC 9000, §17.2).
 const LONG_HEADER: u8 = 0x80;
@@ -77,8 +81,9 @@ struct Peer {
     next_dial: Duration,
     /// The time of the last message in either direction.
     used_at: Duration,
-    /// The second of the last handshake that was answered, and the count in that second.
+    /// The second, counted from the start, in which this member last began a handshake.
     answered_second: u64,
+    /// The number of handshakes that the member began in that second.
     answered: u32,
 }
 
@@ -126,7 +131,7 @@ pub(super) struct Sessions {
     all: BTreeMap<ConnectionHandle, Session>,
     /// The sessions that may have something to send.
     touched: BTreeSet<ConnectionHandle>,
-    /// QUIC's name for the time zero. Only differences to it matter.
+    /// The `Instant` that stands for the time zero, because QUIC takes its times as instants.
     epoch: Instant,
     pub(super) now: Duration,
     next_tending: Duration,
@@ -309,8 +314,9 @@ impl Sessions {
     /// The state about a member, which is created if need be.
     fn peer(&mut self, node: NodeId) -> &mut Peer {
         if PEERS_MAX <= self.peers.len() && !self.peers.contains_key(&node) {
-            // Handshakes prove nothing yet, and may be with dead members. Once they have a quarter
-            // of the places, they displace each other instead of established sessions.
+            // A member with only a handshake has proved nothing yet, and may be dead. Once such
+            // members fill a quarter of the slots, they displace each other instead of members with
+            // established sessions.
             let established = self.peers.values().filter(|it| it.current.is_some());
             let spares_sessions = established.count() <= PEERS_MAX * 3 / 4;
             let peers = self.peers.iter();
@@ -396,7 +402,8 @@ impl Sessions {
         let before = session.connection.stats().frame_rx;
         session.connection.handle_event(packet);
         let after = session.connection.stats().frame_rx;
-        // QUIC drops invalid packets silently, which shows only in that no frame was counted.
+        // QUIC drops invalid packets silently. The only sign is that its count of received frames
+        // stays the same.
         let is_ignored = session.is_established && quic::frames(&before) == quic::frames(&after);
         self.touched.insert(handle);
         let processed = self.process(handle);
@@ -621,7 +628,8 @@ impl Sessions {
             return;
         };
         while let Some(event) = session.connection.poll_endpoint_events() {
-            // `close` tells the endpoint, which must not hear it twice.
+            // `close` tells the endpoint that the connection is drained, and the endpoint must not
+            // be told twice.
             if !event.is_drained()
                 && let Some(answer) = endpoint.handle_event(handle, event)
             {

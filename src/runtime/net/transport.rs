@@ -52,7 +52,7 @@ pub enum Received<T> {
 #[derive(Debug, Default)]
 struct Coalesced {
     count: u64,
-    /// Each message after its length.
+    /// The messages, each preceded by its length in two bytes.
     bytes: Vec<u8>,
 }
 
@@ -86,8 +86,8 @@ pub struct Transport<S = Udp> {
 }
 
 impl Transport {
-    /// A transport without keys for the node that `identity` names. Members are reached at these
-    /// addresses, and datagrams from all other addresses are dropped.
+    /// Creates a transport without keys for the node that `identity` names. Members are reached at
+    /// these addresses, and datagrams from all other addresses are dropped.
     ///
     /// # Errors
     ///
@@ -103,7 +103,8 @@ impl Transport {
         Ok(transport)
     }
 
-    /// Waits for a datagram, the waker, a signal or the time `longest`.
+    /// Blocks until a datagram arrives or a signal interrupts the wait, but at most for the time
+    /// `longest`. Returns at once if datagrams or messages may still be unread.
     ///
     /// # Errors
     ///
@@ -113,24 +114,24 @@ impl Transport {
         self.wait_until_woken(if is_idle { longest } else { Duration::ZERO })
     }
 
-    /// As [`Transport::wait`], but datagrams that wait already do not end the wait. This is for a
-    /// caller that would not read them.
+    /// Like [`Transport::wait`], but datagrams that have already arrived do not end the wait. This
+    /// is for a caller that would not read them.
     ///
     /// # Errors
     ///
     /// If polling fails.
-    pub fn wait_until_woken(&mut self, longest: Duration) -> io::Result<()> {
+    pub(crate) fn wait_until_woken(&mut self, longest: Duration) -> io::Result<()> {
         self.socket.wait(longest)
     }
 
     /// A handle that ends a wait from any thread.
-    pub fn waker(&self) -> Arc<Waker> {
+    pub(crate) fn waker(&self) -> Arc<Waker> {
         self.socket.waker()
     }
 }
 
 impl<S: Socket> Transport<S> {
-    /// As [`Transport::new`], on any socket.
+    /// Like [`Transport::new`], but for any socket.
     ///
     /// Given the same `seed`, inputs and times, two transports send datagrams of the same lengths
     /// at the same times. Their encrypted contents differ. Each start of a node needs a new seed.
@@ -210,8 +211,8 @@ impl<S: Socket> Transport<S> {
         self.sessions.keys.is_some()
     }
 
-    /// True if the cluster has more than [`MEMBERS_MAX`] members. Sessions are then opened for a
-    /// message, so the roster does not know which members are reachable.
+    /// True if the cluster has more than [`MEMBERS_MAX`] members. Sessions are then opened only
+    /// when there is a message to send, so the roster does not know which members are reachable.
     pub fn is_on_demand(&self) -> bool {
         MEMBERS_MAX < self.sessions.addresses.len() as u64
     }
@@ -236,8 +237,9 @@ impl<S: Socket> Transport<S> {
         self.sessions.roster.as_mut()
     }
 
-    /// Forgets a member's journal, and ends the sessions that were judged by it. The roster then
-    /// admits the journal with the number `next`, or else the next one that the member reports.
+    /// Forgets a member's journal, and ends the sessions with that member, whose admission was
+    /// decided by the old journal. The roster then admits the journal with the number `next`, or
+    /// else the next one that the member reports.
     ///
     /// # Errors
     ///
@@ -275,14 +277,15 @@ impl<S: Socket> Transport<S> {
         &mut self.socket
     }
 
-    /// Injects these faults from now on, beside those of other kinds.
+    /// Injects a fault from now on. It replaces an earlier fault of the same kind, and faults of
+    /// other kinds stay in effect.
     pub fn inject(&mut self, chaos: Chaos) {
         self.faults.inject(chaos);
     }
 
-    /// The first datagram that was dropped for each reason, with its source, unless an earlier call
-    /// returned it. In a log these reveal a wrong configuration, while a flood does not fill the
-    /// log.
+    /// Returns the reasons for dropping a datagram that have occurred for the first time since the
+    /// last call, each with the source of that datagram. Logging only these reveals wrong settings,
+    /// and a flood of datagrams cannot fill the log.
     pub fn first_drops(&mut self) -> Vec<(Refusal, SocketAddr)> {
         std::mem::take(&mut self.first_drops)
     }
@@ -352,7 +355,8 @@ impl<S: Socket> Transport<S> {
             return Ok(());
         }
         if !wire::is_plain(datagram) {
-            // Strangers cost no cryptography, and get no answer.
+            // A packet from an unknown address is dropped before any cryptography, and gets no
+            // answer.
             return self
                 .sessions
                 .receive(sender.ok_or(Refusal::WrongMagic)?, datagram);
@@ -391,12 +395,13 @@ impl<S: Socket> Transport<S> {
         !self.has_keys() && !self.roster().is_some_and(needs_session)
     }
 
-    /// Sends a message with the next [`Transport::flush`] at the latest, or loses it.
+    /// Queues or sends a message. Call [`Transport::flush`] afterwards. The message may be lost.
     pub fn send<T: Debug + Serialize>(&mut self, to: NodeId, message: &T) {
         self.send_as(to, message, false);
     }
 
-    /// As [`Transport::send`], for a message that may be repeated while long ones hold up the link.
+    /// Like [`Transport::send`], but the transport may repeat this message while long messages
+    /// occupy the link.
     pub fn send_heartbeat<T: Debug + Serialize>(&mut self, to: NodeId, message: &T) {
         self.send_as(to, message, true);
     }
@@ -484,7 +489,7 @@ impl<S: Socket> Transport<S> {
             self.transmit_all(to, &bytes, length);
         }
         while let Some((datagram, to)) = self.faults.pop_due(self.sessions.now) {
-            // A datagram that the kernel does not take is lost, as any may be.
+            // An error is ignored, because any datagram may be lost.
             let _ = self.socket.send(&datagram, to);
         }
         self.log_reachability();
@@ -548,7 +553,7 @@ impl<S: Socket> Transport<S> {
         self.transmit_all(to, datagram, datagram.len())
     }
 
-    /// As [`Transport::transmit`], for datagrams of `length` bytes that lie back to back.
+    /// Like [`Transport::transmit`], but for datagrams of `length` bytes that lie back to back.
     fn transmit_all(&mut self, to: NodeId, datagrams: &[u8], length: usize) -> bool {
         let Some(&address) = self.sessions.addresses.get(&to) else {
             return false;

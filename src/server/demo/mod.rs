@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that a cluster may take to settle on a busy machine.
 const SETTLING_MAX: Duration = Duration::from_secs(20);
 
-/// The result type of the demonstrations. An error is a sentence for the user.
+/// The result of one step of a demonstration. An error is a sentence for the user.
 type Result<T = (), E = String> = std::result::Result<T, E>;
 
 fn cannot<E: fmt::Display>(what: &str) -> impl Fn(E) -> String {

@@ -1,4 +1,4 @@
-//! A node that runs a machine: a member whose clients are Maelstrom's.
+//! A node that runs a machine, as a member that serves Maelstrom's clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

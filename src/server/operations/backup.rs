@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 /// The reason why a journal was not copied.
 #[derive(Debug, thiserror::Error)]
-pub enum BackupError {
+pub(crate) enum BackupError {
     /// The settings are invalid.
     #[error("{0}")]
     Configuration(ConfigurationError),
@@ -47,7 +47,7 @@ pub enum BackupError {
 
 /// The direction of the copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction<'a> {
+pub(crate) enum Direction<'a> {
     /// From the member's data directory to the given directory.
     Backup(&'a Path),
     /// From the given directory to the member's data directory.
@@ -61,7 +61,7 @@ pub enum Direction<'a> {
 ///
 /// If the journal is damaged, is in use or belongs to another member, if the copy cannot be
 /// written, or if a running member would reject the restored journal.
-pub fn copy(settings: &Settings, direction: Direction<'_>) -> Result<String, BackupError> {
+pub(crate) fn copy(settings: &Settings, direction: Direction<'_>) -> Result<String, BackupError> {
     let cluster = settings.cluster().map_err(BackupError::Configuration)?;
     let place = settings
         .local_member(&cluster)

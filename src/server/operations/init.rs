@@ -28,7 +28,7 @@ const OPERATORS_PASSWORD: &str = "operators.password";
 
 /// The plan of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The protocol.
     pub protocol: ServedProtocol,
     /// The number of members on this machine. The default is three, or the protocol's minimum if
@@ -155,7 +155,7 @@ fn member_at(id: u64, host: &str, neighbours: u64) -> Member {
 /// # Errors
 ///
 /// If the plan is not valid, or the directory exists.
-pub fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitError> {
+pub(crate) fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitError> {
     let failed = |error| InitError::Key(KeyError::Random(error));
     let settings = Settings {
         // The cluster id drops one bit, because TOML integers are signed.
@@ -305,7 +305,7 @@ pub fn extend(directory: &Path, host: Option<&str>) -> Result<String, InitError>
 /// # Errors
 ///
 /// The same as for [`extend`]. The keys of a `pbft` cluster cannot be changed.
-pub fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<String, InitError> {
+pub(crate) fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<String, InitError> {
     let mut all = read_all(directory, host)?;
     let secret = SecretKey::generate().map_err(InitError::Key)?;
     let key = secret.public().to_string();
@@ -354,7 +354,7 @@ pub fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<String, In
 const DISTRIBUTE: &str = "Copy the settings to all hosts, send the other members SIGHUP, and then";
 
 /// Instructions for starting the new cluster.
-pub fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
+pub(crate) fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
     let serve = settings
         .iter()
         .map(|path| format!("  quorate serve --config {} --bootstrap\n", path.display()));

@@ -1,7 +1,7 @@
 //! Procedures of several steps on a running cluster: `quorate join` and `quorate replace`.
 //!
-//! Each step is a command of the checked machine, chosen by the state that the members report. So a
-//! procedure that was interrupted can be run again.
+//! Each step is a command of the checked machine, chosen by the state that the members report. A
+//! procedure that was interrupted can therefore be run again.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -47,7 +47,7 @@ impl Info {
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
-    /// The nodes of a line such as `voters:{n0, n1}`; none if there is no such line.
+    /// The nodes in a line such as `voters:{n0, n1}`. The set is empty if there is no such line.
     pub(crate) fn nodes(&self, name: &str) -> NodeSet {
         self.group(name).ids().iter().copied().collect()
     }
@@ -61,8 +61,8 @@ impl Info {
         ids.map(NodeId).collect()
     }
 
-    /// Checks that the member reaches `nodes`. One of a large cluster has met only some: it must
-    /// take part, and reject none of them.
+    /// Checks that the member reaches `nodes`. A member of a large cluster has sessions with only
+    /// some nodes, so it is only required to be ready and to reject none of `nodes`.
     pub(crate) fn reaches(&self, nodes: &Group, cluster: &Cluster) -> Result<(), OperatorError> {
         let reachable = match self.get("ready") {
             _ if !cluster.is_large() => self.group("reachable"),
@@ -110,7 +110,7 @@ pub struct Operator<'a> {
 }
 
 impl<'a> Operator<'a> {
-    /// An operator that tries each step for the time `timeout`.
+    /// Creates an operator that retries each step until `timeout` has passed.
     pub fn new(cluster: &'a Cluster, timeout: Duration) -> Self {
         Self {
             cluster,
@@ -124,7 +124,7 @@ impl<'a> Operator<'a> {
     ///
     /// # Errors
     ///
-    /// If the protocol is another one, the node rejects a member, or a step fails.
+    /// If the protocol is not Raft, the node rejects a member, or a step fails.
     pub fn join(&mut self, node: NodeId) -> Result<String, OperatorError> {
         if self.cluster.protocol != ServedProtocol::Raft {
             return Err(Invalid(
@@ -146,15 +146,15 @@ impl<'a> Operator<'a> {
         Ok(format!("{node} has the log, and votes"))
     }
 
-    /// Takes back a member that runs with a new journal.
+    /// Readmits a member that is running with a new, empty journal.
     ///
-    /// Raft removes it first. Each other member admits the journal only once it knows that the
-    /// removal is committed, so that none counts a vote of the new journal under a membership that
-    /// meant the old one. Then the node joins as any new one does (thesis §4.2.1).
+    /// With Raft, the member is removed first. Each other member admits the journal only once it
+    /// knows that the removal is committed, so that none counts a vote of the new journal under a
+    /// membership that meant the old one. Then the node joins as any new one does (thesis §4.2.1).
     ///
     /// # Errors
     ///
-    /// If the protocol does not tolerate that, if a member is down, or if a step fails.
+    /// If the protocol does not tolerate an empty journal, if a member is down, or if a step fails.
     pub(crate) fn readmit(&mut self, node: NodeId) -> Result<String, OperatorError> {
         let is_raft = self.cluster.protocol == ServedProtocol::Raft;
         self.await_running(node)?;
@@ -166,7 +166,7 @@ impl<'a> Operator<'a> {
             self.cluster.group()
         };
         let others = members.without(&Group::from_iter([node]));
-        // Without them, the removal might leave no quorum.
+        // All other members must be running, or the removal might leave no quorum.
         others
             .ids()
             .iter()
@@ -188,7 +188,8 @@ impl<'a> Operator<'a> {
         if is_raft {
             for spare in self.cluster.clients.keys().copied() {
                 if spare != node && !others.contains(spare) {
-                    // `join` refuses a node that missed this.
+                    // An error is ignored, because a spare may be down. `join` later refuses a
+                    // spare that still rejects the new journal.
                     let _ = self.ask(spare, &forget);
                 }
             }
@@ -229,7 +230,8 @@ impl<'a> Operator<'a> {
         for &other in others.ids() {
             rejections.push(self.info(other)?.nodes("rejected"));
         }
-        // Up to f rejections may be lies.
+        // Up to f rejections may come from Byzantine replicas, so a disk counts as lost only with
+        // more than f.
         let is_lost = |replica: &NodeId| {
             faulty_max < rejections.iter().filter(|it| it.contains(*replica)).count()
         };
@@ -244,7 +246,7 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    /// Checks that `node` admits the members that the leader reaches. Once it is a member, its
+    /// Checks that `node` admits the members that the leader reaches. Once `node` is a member, its
     /// rejection would silence them.
     fn check_admission(&mut self, node: NodeId) -> Result<(), OperatorError> {
         let leader = self.leader()?;
@@ -285,8 +287,8 @@ impl<'a> Operator<'a> {
                 None if info.get("membership") == Some("committed") => return Ok(()),
                 None => {}
                 Some(change) => {
-                    // A refusal may pass: the node catches up, or the leader reads its new
-                    // settings.
+                    // A refusal may be temporary, so the step is retried: the node may catch up, or
+                    // the leader may reload its settings.
                     let changed = it.ask(it.preferred, &["MEMBERS", change, &node.0.to_string()]);
                     changed.map_err(|error| Unavailable(error.to_string()))?;
                 }
@@ -295,8 +297,8 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Prefers Raft's leader, and returns its status. The read proves that it has all acknowledged
-    /// writes.
+    /// Finds Raft's leader, makes it the preferred member, and returns its status. A read between
+    /// two checks of the term proves that the leader has all acknowledged writes.
     pub(crate) fn leader(&mut self) -> Result<Info, OperatorError> {
         let term = |info: &Info| {
             info.get("term")
@@ -337,7 +339,8 @@ impl<'a> Operator<'a> {
         Ok(figures.map(|(quota, used)| quota.saturating_sub(used)))
     }
 
-    /// The bytes that a `FETCH` command begins, page after page.
+    /// Sends a `FETCH` command, and then `FETCH NEXT` until no page is left. Returns the bytes of
+    /// all pages.
     pub(crate) fn fetch(&mut self, node: NodeId, words: &[&str]) -> Result<Vec<u8>, OperatorError> {
         let mut bytes = Vec::new();
         let mut reply = self.ask(node, words)?;
@@ -367,8 +370,8 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Sends a command that may be repeated to one member after the other, and prefers the one that
-    /// answers.
+    /// Sends a command to one member after the other until one answers, and makes that member the
+    /// preferred one. The command must be safe to repeat.
     pub(crate) fn at_any(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, OperatorError> {
         let clients = &self.cluster.clients;
         let first = self.preferred;

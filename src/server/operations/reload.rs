@@ -45,8 +45,8 @@ pub(crate) struct Reloads {
 }
 
 impl Reloads {
-    /// The settings to apply now, if any. `depends_on` says whether the member would lose its
-    /// quorum with some other members, and `is_reachable` whether one of them answers.
+    /// The settings to apply now, if any. `depends_on` says whether this member would lose its
+    /// quorum without the given members, and `is_reachable` says whether the given member answers.
     pub(crate) fn due(
         &mut self,
         depends_on: impl Fn(NodeSet) -> bool,
@@ -111,7 +111,8 @@ impl Reloader {
         self.log_unresolved();
         let run = move || {
             let mut resolved_at = Instant::now();
-            // No more names a second than in a cluster of 64.
+            // The interval grows with the cluster, so that a member resolves no more names per
+            // second than in a cluster of 64.
             let blocks = locked(&self.cluster).members.len().div_ceil(64);
             let interval = RESOLVE_INTERVAL * u32::try_from(blocks).unwrap_or(1);
             while stopped.recv_timeout(SIGNAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
@@ -174,7 +175,7 @@ impl Reloader {
         if let Some(node) = new.members.keys().find(has_no_key) {
             return Err(ConfigurationError::MissingPublicKey(*node).to_string());
         }
-        // A failure of the name service moves nobody.
+        // A name that fails to resolve keeps its previous address.
         for (new, old) in [
             (&mut new.members, &old.members),
             (&mut new.clients, &old.clients),

@@ -55,7 +55,8 @@ pub fn salvage(settings: &Settings, path: &Path) -> Result<String, OperatorError
         )));
     };
     export::check_is_new(path)?;
-    // Two clusters would serve the same keys, and the new one would lack acknowledged writes.
+    // If the old cluster still has a quorum, two clusters would serve the same keys, and the new
+    // one would lack acknowledged writes.
     let mut running = survey(&cluster, local.node).into_iter();
     if let Some((other, _)) = running.find(|(_, info)| info.get("ready") == Some("yes")) {
         return Err(Invalid(format!(

@@ -53,7 +53,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_local;
 
 use crate::configuration::Cluster;
-use crate::connections::{self, Connections, Place, Role};
+use crate::connections::{self, Connections, Role, Slot};
 use crate::keys::Password;
 use crate::metrics::CommandMetrics;
 use crate::operations::imported::{self, ForeignRequest};
@@ -91,11 +91,11 @@ const UNLISTED_NAMES: &str = "EXPORT FENCE FETCH CHAOS";
 const UNKNOWN_LABEL: &str = "unknown";
 /// The number of unanswered commands at which a connection stops reading ahead.
 const PLANS_MAX: usize = 512;
-/// The longest word of any other command than those on a keyspace, in bytes.
+/// The maximum length of an argument, in bytes, except in the commands on a keyspace.
 const TEXT_BYTES_MAX: usize = 4096;
 
 /// The start of the error for a request id that the store no longer remembers.
-pub const FORGOTTEN: &str = "UNKNOWN forgotten";
+pub(crate) const FORGOTTEN: &str = "UNKNOWN forgotten";
 /// The maximum number of read and compare-and-swap rounds for a `SET` with options.
 const SWAP_ATTEMPTS_MAX: usize = 64;
 /// The maximum number of clients, if there are enough file descriptors. Further ones get an error
@@ -112,7 +112,7 @@ pub(crate) const FULL: &str = "ERR max number of clients reached";
 
 /// The node's settings that its connections use.
 #[derive(Clone, Debug)]
-pub struct ConnectionSettings {
+pub(crate) struct ConnectionSettings {
     /// The protocol's name.
     pub protocol: &'static str,
     /// The cluster, whose members and addresses can change.
@@ -123,7 +123,7 @@ pub struct ConnectionSettings {
     pub password: Option<Password>,
     /// The operators' password. Without one, nobody is an operator.
     pub operator_password: Option<Password>,
-    /// The time from a command's arrival to its answer, at most.
+    /// The longest time from a command's arrival to its answer.
     pub command_timeout: Duration,
 }
 
@@ -134,7 +134,8 @@ pub(crate) struct LocalCall {
     pub(crate) reply_to: oneshot::Sender<Reply>,
 }
 
-/// Takes new clients in this process, each as the channel of its calls.
+/// The channel that registers clients in this process. A new client sends the receiving end of the
+/// channel that will carry its calls.
 pub(crate) type LocalClients = mpsc::UnboundedSender<mpsc::Receiver<LocalCall>>;
 
 /// The state that all connections share.
@@ -177,15 +178,15 @@ impl Listener {
     }
 
     /// Serves the connections of a port, as tasks of the current `LocalSet`.
-    pub(crate) fn accept(&self, port: TcpListener, places: Arc<Connections>) -> io::Result<()> {
+    pub(crate) fn accept(&self, port: TcpListener, slots: Arc<Connections>) -> io::Result<()> {
         let shared = Rc::clone(&self.shared);
         let all_output = Rc::default();
         spawn_local(
-            places.accept(connections::register(port)?, move |place: Place| {
+            slots.accept(connections::register(port)?, move |slot: Slot| {
                 let Ok(id) = random() else { return };
                 let connection = Connection {
                     id,
-                    link: Link::new(place, Rc::clone(&all_output)),
+                    link: Link::new(slot, Rc::clone(&all_output)),
                     shared: Rc::clone(&shared),
                     pipeline: pipeline::Pipeline::default(),
                     version: Version::Two,
@@ -215,7 +216,8 @@ impl Listener {
         clients
     }
 
-    /// Chooses between batches, and commands on single keys.
+    /// Sets whether the protocol has a keyspace. If it has, commands reach the node as batches of
+    /// transactions, and otherwise as commands on single keys.
     pub(crate) fn use_keyspace(&self, has_keyspace: bool) {
         self.shared.has_keyspace.set(has_keyspace);
     }
@@ -231,7 +233,7 @@ impl Listener {
     }
 
     /// Refuses the requests that have waited too long, and hands the others to the node, one by
-    /// one. Call this in every iteration, also if the node takes nothing. A request that is not
+    /// one. Call this in every iteration, even if the node takes no requests. A request that is not
     /// taken from the iterator keeps waiting, and is certain not to have been executed.
     pub(crate) fn requests(&self) -> impl Iterator<Item = Request> {
         self.shared.queue.borrow_mut().refuse_late();
@@ -347,22 +349,24 @@ impl Connection {
         self.shared.queue.borrow_mut().end_session(self.id);
     }
 
-    /// Makes `answer` the last one.
+    /// Marks the connection to be closed after `answer`, and returns that answer.
     fn close(&mut self, answer: Value) -> Value {
         self.is_closing = true;
         answer
     }
 
-    /// Takes a role, if there is a place for it.
+    /// Admits the connection as client or operator. Returns false if that role's connection limit
+    /// is reached.
     fn admit(&mut self, role: Role) -> bool {
-        let is_admitted = self.link.place.admit(role);
+        let is_admitted = self.link.slot.admit(role);
         if is_admitted {
             self.role = role;
         }
         is_admitted
     }
 
-    /// Plans a command, or executes it after all earlier ones.
+    /// Returns the plan of a command that can be pipelined. Any other command is executed here,
+    /// after all earlier ones, and its plan only holds the reply.
     async fn take(&mut self, name: &str, words: &[Bytes]) -> Plan {
         let is_new_client = self.role == Role::Anonymous
             && self.shared.settings.password.is_none()
@@ -412,7 +416,8 @@ impl Connection {
             ("COMMAND" | "CONFIG", _) => self.describe(name, rest),
             ("SELECT", ["0"]) => done(),
             ("SELECT", [_]) => error("ERR the only database is number 0"),
-            // Libraries ask for this section to find the server that takes writes: any member.
+            // Libraries ask for this section to find the server that accepts writes. Every member
+            // does.
             ("INFO", [section]) if section.eq_ignore_ascii_case("replication") => {
                 Value::Bulk("# Replication\r\nrole:master\r\nconnected_slaves:0\r\n".into())
             }
@@ -472,7 +477,7 @@ impl Connection {
 
     fn client(&mut self, what: &str, rest: &[&str]) -> Value {
         match (what.to_ascii_uppercase().as_str(), rest) {
-            ("ID", []) => Value::Number(self.link.place.number.cast_signed()),
+            ("ID", []) => Value::Number(self.link.slot.number.cast_signed()),
             ("GETNAME", []) => self.name.clone().map_or(Value::Nil, Value::Bulk),
             ("SETNAME", [name]) => self.set_name(name),
             ("SETINFO", [_, _]) | ("NO-EVICT" | "NO-TOUCH", [_]) => done(),
@@ -494,7 +499,8 @@ impl Connection {
         done()
     }
 
-    /// `COMMAND` and `CONFIG`, which know names alone.
+    /// Answers `COMMAND` and `CONFIG`. Only the names of the commands are reported, and no
+    /// configuration parameters.
     fn describe(&self, name: &str, words: &[&str]) -> Value {
         let what = words.first().unwrap_or(&"").to_ascii_uppercase();
         match (name, what.as_str()) {
@@ -544,7 +550,7 @@ impl Connection {
         Ok(self.command(Command::Members(change)).await)
     }
 
-    /// A step of `quorate replace` or `quorate export`.
+    /// Executes `FENCE` or `FETCH`, which are steps of `quorate replace` and `quorate export`.
     async fn step(&mut self, name: &str, rest: &[&str]) -> Result<Value, String> {
         let journal = rest.last().and_then(|number| number.parse().ok());
         Ok(self
@@ -560,7 +566,8 @@ impl Connection {
             .await)
     }
 
-    /// The end of this cluster's tokens.
+    /// The suffix of this cluster's session tokens, which tells them from the tokens of other
+    /// clusters.
     fn origin(&self) -> String {
         let name = format!(
             "{} {}",
@@ -597,7 +604,8 @@ impl Connection {
         };
         let foreign = ForeignRequest::parse(token).filter(|_| origin != own);
         let reply = match foreign {
-            // The session so far may be that of another client, who used this connection before.
+            // A new session begins, because the current one may belong to another client that used
+            // this connection before.
             Some(_) => random().map_or_else(
                 |why| error(&format!("ERR {why}")),
                 |id| {
@@ -618,7 +626,7 @@ impl Connection {
     async fn info(&mut self) -> Value {
         let mut info = self.request(RequestKind::Status).await;
         if let Value::Bulk(text) = &mut info {
-            let connections = &self.link.place.connections;
+            let connections = &self.link.slot.connections;
             text.push_str(&format!(
                 "client_connections:{}\r\nclient_connections_max:{}\r\n",
                 connections.count(),
@@ -650,7 +658,8 @@ impl Connection {
         }
     }
 
-    /// `SET` with options: repeats read and compare-and-swap until no other write interferes.
+    /// Executes `SET` with options, by repeating a read and a compare-and-swap until no other write
+    /// interferes.
     async fn set(&mut self, key: &str, value: &str, options: &[&str]) -> Value {
         let has = |name: &str| (options.iter()).any(|option| option.eq_ignore_ascii_case(name));
         let absent = has("NX");
@@ -776,7 +785,7 @@ impl Connection {
             entry("proto", Value::Number(proto)),
             entry(
                 "id",
-                Value::Number(i64::try_from(self.link.place.number).unwrap_or(i64::MAX))
+                Value::Number(i64::try_from(self.link.slot.number).unwrap_or(i64::MAX))
             ),
             entry("mode", Value::Bulk("standalone".into())),
             entry("role", Value::Bulk("master".into())),
@@ -924,14 +933,14 @@ impl Connection {
             Answer::Number(number) => Value::Number(number),
             Answer::Swapped(swapped) => Value::Number(i64::from(swapped)),
             Answer::NotLeader(leader) => {
-                let place = leader.and_then(|leader| {
+                let address = leader.and_then(|leader| {
                     locked(&self.shared.settings.cluster)
                         .clients
                         .get(&leader)
                         .copied()
                 });
-                error(&match (leader, place) {
-                    (Some(leader), Some(place)) => format!("NOTLEADER {leader} {place}"),
+                error(&match (leader, address) {
+                    (Some(leader), Some(address)) => format!("NOTLEADER {leader} {address}"),
                     (Some(leader), None) => format!("NOTLEADER {leader}"),
                     (None, _) => "NOTLEADER this node knows no leader; try again".into(),
                 })
@@ -1002,14 +1011,14 @@ fn redis_value(name: &str, value: Value) -> Value {
 /// A page of the log from `first` to `last`, or to the end if `last` is -1. The machine limits the
 /// page's size.
 fn page(key: &str, first: i64, last: i64) -> Result<Command, String> {
-    let first_place = u64::try_from(first);
+    let first_position = u64::try_from(first);
     let count = if last == -1 {
         u32::MAX
     } else {
         let count = last.saturating_sub(first).saturating_add(1);
         u32::try_from(count.clamp(0, i64::from(u32::MAX))).unwrap_or(u32::MAX)
     };
-    match first_place {
+    match first_position {
         Ok(first) if last >= -1 => Ok(Command::Page {
             key: key.into(),
             first,

@@ -15,12 +15,13 @@ use std::io::{self, Read, Write};
 pub struct Remote {
     stream: TcpStream,
     received: Vec<u8>,
-    /// True if a command got no reply. The reply may still come, and would be taken for the next.
+    /// True if a command got no reply. The reply may still come, and would be mistaken for the
+    /// reply to the next command.
     is_broken: bool,
 }
 
-/// The reason for a missing reply. Unless the member was unreachable, the command may have taken
-/// effect.
+/// The reason for a missing reply. Unless the member was unreachable or refused the connection, the
+/// command may have taken effect.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
     /// The connection failed. Nothing was sent.
@@ -120,7 +121,7 @@ impl Remote {
     ///
     /// # Errors
     ///
-    /// As [`Remote::ask`].
+    /// The same as for [`Remote::ask`].
     pub fn ask_all<Word: AsRef<[u8]>>(
         &mut self,
         commands: &[&[Word]],
@@ -175,7 +176,7 @@ impl Remote {
     }
 }
 
-/// A reply as text for people.
+/// Formats a reply as text for people to read.
 pub fn display(value: &Value) -> String {
     match value {
         Value::Simple(text) | Value::Error(text) | Value::Bulk(text) => text.clone(),

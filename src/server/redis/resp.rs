@@ -5,8 +5,8 @@
 //! A request is an array of bulk strings or a line of words. Replies use RESP 2, or RESP 3 after
 //! `HELLO 3`.
 //!
-//! This is not a library because those available parse nested arrays recursively, and 64 KiB of
-//! `*1` from an untrusted client would overflow the stack. Requests here do not nest.
+//! This module uses no RESP library, because the available ones parse nested arrays recursively,
+//! and 64 KiB of `*1` from an untrusted client would overflow the stack. Requests here do not nest.
 
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::transaction::{BYTES_MAX, VALUE_BYTES_MAX};
@@ -14,8 +14,8 @@ use quorate_protocols::values::transaction::{BYTES_MAX, VALUE_BYTES_MAX};
 /// The maximum length of a request that is a line, in bytes.
 pub const LINE_BYTES_MAX: usize = 64 << 10;
 /// The maximum length of a reply that a client reads, in bytes.
-pub const REPLY_BYTES_MAX: usize = 4 * BYTES_MAX;
-/// The largest length or count that is not malformed: Redis's own limit of a string.
+pub(crate) const REPLY_BYTES_MAX: usize = 4 * BYTES_MAX;
+/// The largest valid length or count, which is Redis's own limit on the length of a string.
 const LENGTH_MAX: usize = 512 << 20;
 /// The maximum nesting of replies that a client reads.
 const NESTED_MAX: usize = 4;
@@ -40,7 +40,7 @@ pub enum Value {
     Number(i64),
     /// A string.
     Bulk(String),
-    /// A string of any bytes. A parsed reply has it only for those that are not UTF-8.
+    /// A string of any bytes. A parsed reply uses this variant only if the string is not UTF-8.
     Bytes(Bytes),
     /// The nil of an aborted transaction. It is parsed as [`Value::Nil`].
     NilArray,
@@ -58,7 +58,8 @@ pub enum Malformed {
     /// A length is not a number, or too large.
     #[error("a length is not a number, or too large")]
     Length,
-    /// A word does not begin with `$`, or a reply with a known type character.
+    /// A word of a request does not begin with `$`, or a reply does not begin with a known type
+    /// character.
     #[error("an item has an unknown type character")]
     Sign,
     /// A line does not end in CRLF.
@@ -84,8 +85,8 @@ pub enum Malformed {
 /// A parsed value and its length in bytes, or `None` if it is still incomplete.
 pub type Read<T> = Result<Option<(T, usize)>, Malformed>;
 
-/// The words of a request, or `None` if it was too long and was skipped. Some clients send empty
-/// ones.
+/// The words of a request, or `None` if it was too long and was skipped. Some clients send requests
+/// without any words.
 pub type Words = Option<Vec<Bytes>>;
 
 /// A parser of requests that arrive piece by piece.
@@ -120,7 +121,7 @@ impl Parser {
         }
         loop {
             let skipped = self.bytes_to_skip.min(input.len());
-            self.bytes_to_skip = self.bytes_to_skip - skipped;
+            self.bytes_to_skip -= skipped;
             *input = &input[skipped..];
             if self.words_left + self.bytes_to_skip == 0 {
                 return Ok(Some(self.words.take()));
@@ -144,13 +145,13 @@ impl Parser {
                 words.extend(word.map(Bytes::from));
                 self.bytes += count + 8;
             }
-            self.words_left = self.words_left - 1;
+            self.words_left -= 1;
             self.bytes_to_skip = head + count + 2;
         }
     }
 }
 
-/// A request as typed by hand, such as `SET greeting "hello\n"`.
+/// Parses an inline request, as a person would type it, such as `SET greeting "hello\n"`.
 fn inline(input: &mut &[u8]) -> Result<Option<Vec<Bytes>>, Malformed> {
     let Some(end) = input.iter().position(|byte| *byte == b'\n') else {
         return if input.len() < LINE_BYTES_MAX {

@@ -46,13 +46,15 @@ pub(super) struct Driver<M: Served> {
     pub(super) reloads: Reloads,
     pub(super) stop: Arc<AtomicBool>,
     pub(super) alarm: Alarm,
-    /// Notified after each iteration, so that the admin port sees replies, and that the loop runs.
+    /// Notified after each iteration, so that the admin port can collect its replies and can tell
+    /// that the loop is running.
     pub(super) iterated: Arc<Notify>,
 }
 
 impl<M: Served> Driver<M> {
-    /// Establishes sessions with the running members before this one reports that it is ready: it
-    /// cannot decrypt messages for its previous process. The wait is short, as some may be down.
+    /// Establishes sessions with the running members before this one reports that it is ready,
+    /// because it cannot decrypt messages in the sessions of its previous process. The wait is
+    /// short, because some members may be down.
     pub(super) async fn await_sessions(&mut self) -> Result<(), Stop> {
         let started = self.started;
         self.settle().await?;

@@ -230,7 +230,7 @@ impl Served for Cache {
             },
             Event::Unanswered { .. } => Answer::Unanswered,
             Event::Refused { .. } => Answer::Busy,
-            // The others answer no call.
+            // `Ticked` and `Stored` answer no call.
             Event::Unknown { .. } | Event::Ticked | Event::Stored { .. } => Answer::Unknown,
         }
     }

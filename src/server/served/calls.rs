@@ -11,7 +11,7 @@ use crate::configuration::{Cluster, ConfigurationError, LocalMember};
 use quorate_runtime::Identity;
 
 /// The reason that a client is given when the protocol calls [`protocol::Node::refuse`].
-pub const ELSEWHERE: &str = "by this member, without effect: try again, or at another";
+pub(crate) const ELSEWHERE: &str = "by this member, without effect: try again, or at another";
 
 /// Parses a call. The text is either the call's JSON encoding as serde defines it, or the name of a
 /// variant followed by its fields, such as `Get`, `Put a`, `Move a b 5` or

@@ -314,7 +314,7 @@ impl Served for Rebalance {
                 }
             }
             Event::Refused { refusal, .. } => refused_change(refusal),
-            // These answer no call.
+            // These events answer no call.
             Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => {
                 Answer::Unknown
             }

@@ -120,7 +120,7 @@ impl Served for Batch {
                 Refusal::Full => Answer::Busy,
                 Refusal::NoBatcher | Refusal::NotHere => Answer::NotLeader(None),
             },
-            // These answer no call.
+            // These events answer no call.
             Event::Queued { .. } | Event::Sent { .. } | Event::Appended { .. } => Answer::Unknown,
         }
     }

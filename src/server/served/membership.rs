@@ -202,7 +202,8 @@ impl Served for Membership {
         let candidates = self.candidates().len();
         std::vec![
             Stored::at_most("member_states", swim.view.len(), workers),
-            // Of two workers, each keeps the update about the other: there is no third to tell.
+            // If there are only two workers, each keeps its update about the other, because there
+            // is no third worker to send it to.
             Stored::at_most(
                 "member_updates",
                 swim.updates.len(),

@@ -35,7 +35,7 @@ pub type Requests = Vec<RememberedRequest>;
 pub struct RememberedRequest {
     /// The client's id.
     pub client: u64,
-    /// The serial number, digest and reply of the command.
+    /// The record of the command, with its serial number and its reply.
     pub record: Record,
     /// The ballot under which the member stores the record: its number, and its leader if the
     /// protocol's ballots name one. A protocol that needs no ballot here gives `(0, None)`.

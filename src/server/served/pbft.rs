@@ -42,7 +42,8 @@ pub struct ProxySession {
     /// A session that is decoded has come from a token.
     #[serde(skip, default = "always")]
     has_token: bool,
-    /// The client id under which this connection reads from then on. It is no part of the token.
+    /// The separate client id under which this connection reads once it has a token. This id is not
+    /// part of the token.
     #[serde(skip)]
     reader: Option<ClientSession>,
 }
@@ -54,9 +55,9 @@ fn always() -> bool {
 impl ProxySession {
     /// The id of a read, which the replicas record if they have to order it.
     ///
-    /// The serials of a session with a token will not do. A read would overtake the serial that is
-    /// assigned to the next write, and after the token is resumed, a read would repeat an earlier
-    /// serial and get the old reply.
+    /// A read cannot use the serial numbers of a session that has a token. A read would overtake
+    /// the serial that is assigned to the next write, and after the token is resumed, a read would
+    /// repeat an earlier serial and get the old reply.
     fn issue_read(&mut self, call_id: CallId, read: &Operation, executed: u64) -> RequestId {
         if !self.has_token {
             return self.client.issue_new(read, executed);
@@ -233,15 +234,16 @@ impl<K: MemberKeys> Served for Pbft<K> {
             unsupported::<Self>(&other, why)
         })?;
         let executed = state.durable.service.executed.0;
-        // The assigned id is for the next command that changes something.
+        // The assigned request id is reserved for the next write, so a read gets another id.
         let request_id = if operation.is_read() {
             session.issue_read(call_id, &operation, executed)
         } else {
             session.client.issue(&operation, executed)
         };
         if let Operation::Batch(batch) = &mut operation {
-            // One concurrent write would make all these clients wait until the read is ordered
-            // after all.
+            // A batch of several transactions is ordered even if it only reads. As an unordered
+            // read, it could fail because of one concurrent write, and all its clients would then
+            // have to wait until it is ordered after all.
             batch.is_logged |= 1 < batch.transactions.len();
         }
         Ok(Call {
@@ -366,7 +368,8 @@ impl<K: MemberKeys> Served for Pbft<K> {
             Stored::at_most("snapshots", durable.snapshots.len(), checkpoints_max),
             Stored::at_most("sessions", sessions, size(self.clients_max.into())),
             super::stored_watches(&durable.service.values),
-            // A replica that has left a view alone keeps these two until the next checkpoint.
+            // A replica that is the only one to have left a view keeps its requests and reads until
+            // the next checkpoint.
             Stored::at_most("requests", volatile.pending.len(), self.pending_max),
             Stored::at_most("reads", volatile.reads.len(), self.pending_max),
             Stored::freed("calls", volatile.waiting.len()),

@@ -15,7 +15,8 @@ use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::wall_clock::Witnesses;
 use quorate_protocols::values::{keyspace::Keyspace, transaction::BYTES_MAX};
 
-/// The settings on which a lease rests: a leader relies on the others not to vote for this long.
+/// The settings on which a lease depends. All members must agree on them, because a leader relies
+/// on the others not to vote for another candidate during `election_ms`.
 #[derive(Debug, Serialize)]
 struct LeaseParameters {
     drift_ms: u32,
@@ -207,7 +208,8 @@ impl Served for Server {
         client.answer(reply)
     }
 
-    /// One witness is all that a follower can count on: it serves while it reaches only the leader.
+    /// Only one other clock has to agree, because a follower must keep serving while it reaches
+    /// only the leader.
     fn clock_witnesses(&self, state: &State<Self>) -> Option<Witnesses> {
         let voters = state.volatile.raft.members.membership.voters;
         Some(Witnesses {
@@ -284,7 +286,7 @@ impl Served for Server {
     }
 }
 
-/// The length that a log has at most once all its entries are applied.
+/// The maximum length of a log whose entries are all applied.
 fn log_entries_max(server: &Server) -> usize {
     let Snapshots::Every {
         entries, kept_max, ..

@@ -62,7 +62,8 @@ impl ClientSession {
     }
 
     fn next_serial(&mut self, since: u64) -> Assigned {
-        // A client can resume a session with any serial. One that wraps is refused as forgotten.
+        // A client can resume a session with any serial. A serial that wraps around is refused as
+        // forgotten.
         self.serial = self.serial.wrapping_add(1);
         let serial = self.serial;
         Assigned { serial, since }
@@ -103,7 +104,7 @@ impl ClientSession {
         self.expects = ReplyKind::Value;
     }
 
-    /// The answer that a reply is to the pending command.
+    /// Translates the store's reply to the pending command into the client's answer.
     pub(super) fn answer(&self, reply: Reply) -> Answer {
         match (reply, self.expects) {
             (Reply::Done, ReplyKind::Swap) => Answer::Swapped(true),
@@ -185,13 +186,13 @@ impl KeyedSession {
         }
     }
 
-    /// The answer that a reply is to the pending command.
+    /// Translates the store's reply to the pending command into the client's answer.
     pub(super) fn answer(&self, reply: Reply) -> Answer {
         self.client.answer(reply)
     }
 }
 
-/// The answer that a reply is to this operation.
+/// Translates the store's reply to `operation` into the client's answer.
 pub(crate) fn answer(operation: &Operation, reply: Reply) -> Answer {
     let mut session = ClientSession::new(0);
     session.issue(operation, 0);
@@ -202,7 +203,7 @@ fn refused(why: &str) -> Answer {
     Answer::Refused(String::from(why))
 }
 
-/// As [`operation`], for a keyspace.
+/// Like [`operation`], but also converts a batch, for the protocols with a keyspace.
 pub(crate) fn operation_or_batch(command: Command) -> Result<Operation, Command> {
     if let Command::Batch(batch) = command {
         Ok(Operation::Batch(batch))

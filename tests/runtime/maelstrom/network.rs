@@ -66,7 +66,7 @@ impl NodeProcess {
 pub(super) struct Faults {
     /// The percentage of lost messages between nodes.
     pub(super) loss: u32,
-    /// Lost messages between clients and nodes, of a thousand.
+    /// The number of messages in a thousand that are lost between clients and nodes.
     pub(super) client_loss: u32,
     /// The longest delay of a message, in milliseconds.
     pub(super) delay_ms: u64,
@@ -303,7 +303,7 @@ impl Network {
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
     Done(Value),
-    /// No effect, for the reason with this code.
+    /// The operation had no effect, and failed with this error code.
     Failed(i64),
     Unknown,
 }

@@ -1,8 +1,9 @@
-//! The log entries that a leader submits without a client: its quota, and slices of expired keys.
+//! The log entries that a leader submits without a client: its quota, and deletions of expired
+//! keys, a limited number at a time.
 //!
-//! These chores wait in the queue of the clients' transactions, and get their time as those do. A
-//! leader whose clock is wrong still sets its quota, but leaves expired keys to the batches of the
-//! other members.
+//! These *chores* wait in the same queue as the clients' transactions, and get their timestamps in
+//! the same way. A leader whose clock is wrong still sets its quota, but leaves expired keys to the
+//! batches of the other members.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -44,7 +45,8 @@ impl Listener {
             let pause = match verdicts {
                 None => PAUSE,
                 Some(verdicts) => match verdicts.await.as_deref() {
-                    // More expired keys are left. Clients take their turns between the slices.
+                    // More expired keys are left. The commands of clients run between two such
+                    // entries.
                     Ok([Ok(outcomes)]) if matches!(outcomes[..], [Outcome::Number(1..)]) => {
                         Duration::ZERO
                     }

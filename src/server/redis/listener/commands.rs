@@ -1,4 +1,5 @@
-//! The commands of Redis as transactions on a keyspace, and their outcomes as the replies of Redis.
+//! Translates the commands of Redis into transactions on a keyspace, and the outcomes of those
+//! transactions into the replies of Redis.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -33,8 +34,8 @@ pub(super) const OVER_QUOTA: &str = "OOM command not allowed when used memory > 
 const KEY_BYTES_MAX: usize = 16 << 10;
 const CURSORS_MAX: usize = 4096;
 
-/// The latest cursors of `SCAN` at this member, each with its next key. Clients take cursors for
-/// numbers.
+/// The latest cursors of `SCAN` at this member, each with its next key. The key itself cannot be
+/// the cursor, because clients expect a number.
 pub(super) type Cursors = Rc<RefCell<VecDeque<(i64, Bytes)>>>;
 
 /// The steps of a command, and the function that makes its reply.
@@ -93,8 +94,8 @@ pub(super) fn fits(steps: &[Step]) -> bool {
     size(steps) <= BYTES_MAX && steps.iter().all(|(key, _)| key.len() <= KEY_BYTES_MAX)
 }
 
-/// True if Redis might have executed a command that gets this error. No transaction may go on
-/// without it.
+/// True for the commands that may fail here although Redis would execute them. Such a failure
+/// aborts the open transaction, which must not run without the command.
 pub(super) fn is_unsupported(name: &str) -> bool {
     matches!(name, "EVAL" | "EVALSHA" | "SCRIPT" | "SCAN")
 }
@@ -113,7 +114,7 @@ pub(super) fn error(what: &str) -> Value {
     Value::Error(what.into())
 }
 
-/// The plan of a command, or `None` if none has this name and so many arguments.
+/// The plan of a command, or `None` if no command has this name and this number of arguments.
 ///
 /// # Errors
 ///
@@ -207,7 +208,8 @@ pub(super) fn plan(
     }))
 }
 
-/// The start of a word in capitals: enough for any name.
+/// Returns the first 40 bytes of a word in capitals, which is enough for the name of any command or
+/// option.
 pub(super) fn upper(word: &[u8]) -> String {
     String::from_utf8_lossy(&word[..word.len().min(40)]).to_ascii_uppercase()
 }
@@ -288,7 +290,7 @@ fn expire(key: &Bytes, unit: &str, time: &Bytes, options: &[Bytes]) -> Result<Pl
             return Err("ERR GT and LT options at the same time are not compatible");
         }
         [_, true, false, false] => Expiring,
-        // No deadline is later than none, so GT implies XX.
+        // A key without a deadline counts as expiring last, so GT implies XX.
         [.., true, false] => Condition::Later,
         [_, false, false, true] => Condition::Earlier,
         [_, true, false, true] => Condition::ExpiringAndEarlier,
@@ -330,7 +332,8 @@ fn scan(cursor: &Bytes, options: &[Bytes], cursors: Cursors) -> Result<Plan, &'s
             _ => return Err(SYNTAX),
         }
     }
-    // JavaScript has 53 bits.
+    // A cursor has at most 53 bits, so that a number in JavaScript holds it exactly. It is odd
+    // because the cursor 0 means the end of the scan.
     let new = (crate::random().or(Err("ERR no random numbers"))? >> 11).cast_signed() | 1;
     Ok(Plan::on(
         &first,
@@ -402,7 +405,7 @@ fn increment_existing(key: &Bytes, by: i64) -> Result<Plan, &'static str> {
 }
 
 /// The plan of a script of `redis.lock` in redis-py 8 and 5, of `Mutex` in redis-semaphore, or of
-/// the usual one to unlock.
+/// the commonly used script that releases a lock.
 fn lock_script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
     let ms = || positive(&words[3]).map(i64::cast_unsigned);
     let arguments = match id {

@@ -16,21 +16,21 @@ use tokio::task::yield_now;
 use tokio::time::{timeout, timeout_at};
 
 use super::patience::Peer;
-use crate::connections::{Place, WRITE_TIMEOUT};
+use crate::connections::{Slot, WRITE_TIMEOUT};
 use crate::redis::resp::{Malformed, Parser, Value, Version, Words};
 
-/// The bytes that a connection reads before the others get their turn.
+/// The number of bytes that a connection may read before the others get their turn.
 const TURN_BYTES: usize = 16 << 10;
-/// The unread answers that any connection may have, in bytes.
+/// The size of the unsent answers that each connection may always have, in bytes.
 const OWN_BYTES_MAX: usize = 64 << 10;
-/// The unread answers of all connections at which those with more than their own share wait, in
-/// bytes.
+/// The limit on the unsent answers of all connections together, in bytes. Beyond it, a connection
+/// with more than [`OWN_BYTES_MAX`] waits until its client has read some.
 const SHARED_BYTES_MAX: usize = 256 << 20;
 /// The interval at which a connection that waits for its client to read checks the limits again.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Link {
-    pub(super) place: Place,
+    pub(super) slot: Slot,
     pub(super) peer: Rc<Peer>,
     /// The time at which the bytes of the last read began to arrive.
     pub(super) arrived: Instant,
@@ -58,13 +58,13 @@ pub(super) struct Link {
 
 impl Link {
     /// `all_output` counts the unread answers of all connections, in bytes.
-    pub(super) fn new(place: Place, all_output: Rc<Cell<usize>>) -> Self {
+    pub(super) fn new(slot: Slot, all_output: Rc<Cell<usize>>) -> Self {
         Self {
-            peer: Rc::new(Peer::new(Arc::clone(&place.stream))),
+            peer: Rc::new(Peer::new(Arc::clone(&slot.stream))),
             arrived: Instant::now(),
             unread_since: None,
             progressed: Instant::now(),
-            place,
+            slot,
             is_drained: true,
             received: 0,
             parser: Parser::default(),
@@ -79,8 +79,9 @@ impl Link {
         }
     }
 
-    /// The time from which the deadline of a command counts. The time behind commands of the same
-    /// connection that were executed is left out, or a pipeline would be refused for its length.
+    /// The time from which the deadline of a command counts. The time that the command waited
+    /// behind executed commands of the same connection does not count. Otherwise a long pipeline
+    /// would time out merely because of its length.
     pub(super) fn start_of_wait(&self, arrived: Instant) -> Instant {
         arrived.max(self.progressed)
     }
@@ -98,7 +99,8 @@ impl Link {
         request
     }
 
-    /// Reads more bytes, or finds the socket drained. False at their end, or at the deadline.
+    /// Reads more bytes, or finds the socket drained. Returns false at the end of the input, after
+    /// an error, or at the deadline.
     pub(super) async fn read(&mut self, deadline: Option<Instant>) -> bool {
         if 0 < self.parsed {
             self.input.copy_within(self.parsed..self.filled, 0);
@@ -124,7 +126,7 @@ impl Link {
         if self.is_broken {
             return Poll::Ready(false);
         }
-        let stream = &*self.place.stream;
+        let stream = &*self.slot.stream;
         // After a full read, commands may still lack their answers, so this must not wait.
         if self.is_drained && stream.poll_read_ready(context).is_pending() {
             return Poll::Pending;
@@ -176,8 +178,8 @@ impl Link {
         }
     }
 
-    /// Sends answers until that is enough or none is left. Gives up a client that has stopped
-    /// reading.
+    /// Sends answers until `is_enough` returns true or no answer is left. Marks the connection as
+    /// broken if the client has stopped reading.
     pub(super) async fn flush(&mut self, is_enough: fn(&Self) -> bool) {
         loop {
             let sent = poll_fn(|context| {
@@ -206,7 +208,7 @@ impl Link {
             let outcome = future.as_mut().poll(context);
             if outcome.is_pending() && self.unread_since.is_none() {
                 let mut byte = [0];
-                let unread = (self.place.stream).poll_peek(context, &mut ReadBuf::new(&mut byte));
+                let unread = (self.slot.stream).poll_peek(context, &mut ReadBuf::new(&mut byte));
                 self.unread_since = unread.is_ready().then(Instant::now);
             }
             outcome
@@ -214,10 +216,11 @@ impl Link {
         .await
     }
 
-    /// Sends what the socket takes. If answers remain, the task is woken when it takes more.
+    /// Sends as many bytes as the socket accepts. If answers remain, the task is woken when the
+    /// socket is writable again.
     fn send(&mut self, context: &mut Context<'_>) {
         let before = self.output.len();
-        let stream = &self.place.stream;
+        let stream = &self.slot.stream;
         while !(self.output.is_empty() || self.is_broken) {
             let Poll::Ready(ready) = stream.poll_write_ready(context) else {
                 self.stalled_since.get_or_insert_with(Instant::now);

@@ -1,7 +1,8 @@
 //! The limits on a command's wait: its deadline, and a client that has left.
 //!
 //! Many libraries send a command again when its reply is late, on a new connection. So a member
-//! answers before they do, and does not start a command for which nobody waits any more.
+//! answers before such a library times out, and does not start a command for which nobody waits any
+//! more.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -51,7 +52,7 @@ pub(super) struct Patience {
 }
 
 impl Patience {
-    /// A wait that begins now, and that only time ends.
+    /// A wait that begins now, and that does not end if a connection closes.
     pub(super) fn from_now() -> Self {
         Self {
             since: Instant::now(),
@@ -60,7 +61,8 @@ impl Patience {
     }
 }
 
-/// The judge of all waits. The event loop advances it at least ten times a second.
+/// The clock that decides when a request has waited too long. The event loop advances it at least
+/// ten times a second.
 pub(super) struct Timekeeper {
     timeout: Duration,
     now: Instant,

@@ -20,7 +20,7 @@ use crate::served::{Answer, Command};
 const NO_TRANSACTIONS: &str = "ERR there are no transactions but with raft and pbft, and nothing \
     is executed until EXEC or DISCARD: send the commands without MULTI";
 
-/// A command without an answer.
+/// A command that has not been answered yet.
 pub(super) struct Pending {
     pub(super) plan: Plan,
     /// The command's name in the metrics.
@@ -31,24 +31,26 @@ pub(super) struct Pending {
 
 #[derive(Default)]
 pub(super) struct Pipeline {
-    /// The commands without an answer.
+    /// The commands that have not been answered yet, in the order of their arrival.
     pub(super) plans: VecDeque<Pending>,
     open: Open,
 }
 
-/// The state that `EXEC` and `DISCARD` end.
+/// The watched keys and the open transaction of a connection. `EXEC` and `DISCARD` reset them.
 #[derive(Default)]
 struct Open {
+    /// The watched keys, each with the stamp that it had when it was first watched.
     stamps: BTreeMap<Bytes, i64>,
     /// The commands since `MULTI`.
     queued: Option<Vec<Plan>>,
-    /// The size of both, in bytes.
+    /// The size of the watched keys and the queued commands together, in bytes.
     bytes: usize,
+    /// True if an error has occurred that makes `EXEC` discard the transaction.
     is_doomed: bool,
 }
 
 impl Pipeline {
-    /// An error that dooms the open transaction, if there is one.
+    /// Returns an error reply. If a transaction is open, `EXEC` will discard it.
     fn refuse(&mut self, why: &str) -> Value {
         self.open.is_doomed |= self.open.queued.is_some();
         error(why)
@@ -149,7 +151,8 @@ impl Connection {
         Some(reply.into())
     }
 
-    /// A watch that fails dooms the next transaction: its client may have sent that already.
+    /// Executes `WATCH`. A failure makes the next `EXEC` discard its transaction, because the
+    /// client may have sent that transaction already, without waiting for this reply.
     async fn watch(&mut self, keys: &[Bytes]) -> Value {
         self.settle().await;
         let steps: Transaction = keys
@@ -232,8 +235,9 @@ impl Connection {
         self.waits_since = self.link.start_of_wait(self.link.arrived);
     }
 
-    /// Reports the failure of a command whose library [hides errors](Plan::hides_errors), in the
-    /// two ways that redis-py raises as a `ConnectionError`, which such a library passes on.
+    /// Reports the failure of a command whose library [hides errors](Plan::hides_errors), either as
+    /// a `LOADING` error or by closing the connection. redis-py raises a `ConnectionError` for
+    /// both, and such a library passes that error on.
     fn unmistakable_failure(&mut self, reply: &Reply) -> Value {
         let failure = self.failure(reply, true);
         if let Value::Error(why) = &failure
@@ -270,8 +274,8 @@ impl Connection {
         verdicts
     }
 
-    /// Executes a transaction under the session's next request id. A retry may get the reply of
-    /// another protocol.
+    /// Executes a transaction under the session's next request id. After an import, a retry may get
+    /// a reply that a cluster of another protocol recorded, so those replies are converted.
     async fn execute_alone(&mut self, transactions: Vec<Transaction>) -> Verdicts {
         let batch = Batch::new(clock::now(), transactions.into());
         let outcome = match self.execute(Command::Batch(batch)).await {

@@ -18,13 +18,15 @@ use crate::requests::{REQUESTS_MAX, Reply, Request, RequestKind};
 use crate::served::{Answer, Command};
 use crate::{clock, random};
 
-/// The size of a batch of several transactions, in bytes.
+/// The maximum size of a batch of several transactions, in bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
-/// The number of logged batches under way, and that of the others. Later transactions form the next
-/// ones.
+/// The maximum number of batches in progress. The limit applies separately to batches that go
+/// through the log and to batches that only read. Later transactions wait, and form the next
+/// batches.
 const BATCHES_MAX: usize = 2;
 
-/// The verdicts of the first of some transactions, or the failure of all.
+/// The verdicts of the transactions that were executed, which are a prefix of those submitted. An
+/// error applies to all submitted transactions.
 pub(super) type Verdicts = Result<Vec<Verdict>, Reply>;
 
 /// A task that waits for an outcome, until it has been given one.
@@ -84,7 +86,8 @@ pub(super) struct Queue {
     time: Timekeeper,
     singles: VecDeque<Single>,
     taken: Vec<Taken>,
-    /// The jobs that only read, and those for the log.
+    /// The waiting jobs: at index 0 those that only read, and at index 1 those that go through the
+    /// log.
     jobs: [VecDeque<Job>; 2],
     sent: Vec<Sent>,
     idle_sessions: Vec<u64>,
@@ -157,7 +160,7 @@ impl Queue {
         }
     }
 
-    /// True if the event loop would find a request, or a job for which there is a batch.
+    /// True if the event loop would find a request, or a job that can be sent in a new batch.
     pub(super) fn has_requests(&self) -> bool {
         !self.singles.is_empty() || self.can_send(false) || self.can_send(true)
     }
@@ -334,7 +337,8 @@ fn without_reply(kind: &RequestKind) -> Answer {
     }
 }
 
-/// The number of items with these sizes that fit one batch; at least 1.
+/// The number of leading items with these sizes that fit in one batch. It is at least 1, so that an
+/// oversized item gets a batch of its own.
 pub(super) fn fitting(sizes: impl Iterator<Item = usize>) -> usize {
     let room = sizes.scan(BATCH_BYTES_MAX, |room, size| {
         room.checked_sub(size).map(|left| *room = left)
