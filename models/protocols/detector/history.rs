@@ -1,5 +1,6 @@
 //! The ghost of failure detectors: crashes, suspicions, and the number of mistakes.
 
+use quorate_checker::timed::TimedCluster;
 use quorate_protocols::membership::detector::Event;
 
 use super::Setting;
@@ -26,7 +27,7 @@ impl fmt::Debug for History {
     }
 }
 
-impl Ghost<PartiallySynchronous> for History {
+impl Ghost<TimedCluster<PartiallySynchronous>> for History {
     fn call_id((): &()) -> Option<CallId> {
         None
     }

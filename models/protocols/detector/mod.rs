@@ -1,5 +1,6 @@
 //! The model of [`quorate_protocols::membership::detector`].
 
+use quorate_checker::timed::TimedCluster;
 use quorate_protocols::membership::detector::Detector;
 
 mod bugs;
@@ -19,6 +20,8 @@ const COMPLETENESS: &str = "strong completeness";
 const BOUNDED: &str = "mistakes are bounded";
 /// In a recovery, every live node comes to trust every live one.
 const REVOKED: &str = "mistakes are revoked";
+
+type Model = World<TimedCluster<PartiallySynchronous>, History>;
 
 /// The parameters of a world. Times are in ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -96,11 +99,7 @@ impl Setting {
 /// The maximum number of steps in a recovery, in which the next heartbeat of each node arrives.
 const ROUNDS: u32 = 60;
 
-fn world(
-    name: &str,
-    setting: Setting,
-    make: Make<'_, Detector>,
-) -> World<PartiallySynchronous, History> {
+fn world(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
     let members = setting.members();
     let machine = |me| {
         make(Detector {
@@ -112,10 +111,12 @@ fn world(
             steps_max: setting.steps_max,
         })
     };
-    let cluster = PartiallySynchronous {
-        members: members.iter().map(machine).collect(),
-        delay_max: u64::from(setting.delay_max),
-        crashes: setting.crashes,
+    let cluster = TimedCluster {
+        machines: members.iter().map(|me| (me, machine(me))).collect(),
+        model: PartiallySynchronous {
+            delay_max: u64::from(setting.delay_max),
+            crashes: setting.crashes,
+        },
     };
     let mut world = World::new(name, vec![cluster], History::new(setting))
         .always_observed(COMPLETENESS, |seen| seen.ghost.is_complete())
@@ -136,11 +137,11 @@ fn world(
     world
 }
 
-fn correct(name: &str, setting: Setting) -> World<PartiallySynchronous, History> {
+fn correct(name: &str, setting: Setting) -> Model {
     world(name, setting, &Variant::correct)
 }
 
-fn buggy(bug: Bug, setting: Setting) -> World<PartiallySynchronous, History> {
+fn buggy(bug: Bug, setting: Setting) -> Model {
     world(&name_of(bug), setting, &with(bug))
 }
 

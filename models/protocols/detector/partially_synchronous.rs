@@ -1,5 +1,5 @@
-//! A cluster with a common clock and a network that delivers in time. The cluster is the only node
-//! of its world, n0; its members are n1 and so on.
+//! The system model of failure detectors: a common clock, and a network with a bounded delay. The
+//! cluster is the only node of its world, n0; its members are n1 and so on.
 //!
 //! In an ordinary world any timer may fire at any time, and any message may be lost. A bound on
 //! mistakes needs a stronger model: Chandra and Toueg's partial synchrony, whose bounds the world
@@ -10,28 +10,24 @@
 //! Within a tick, the steps of one member happen in any order. The order between members does not
 //! matter, because no member sees in a tick what another one does in the same tick. So the members
 //! take turns, which is a partial-order reduction.
-//!
-//! The state holds no absolute time, only the ticks that remain until each deadline. So the state
-//! space is finite, although time never ends.
 
-use quorate_checker::timed::TimedNode;
-use quorate_protocols::membership::detector::{Detector, Durable, Event, Message, Timer, Volatile};
+use quorate_checker::timed::{ClusterStep, SystemModel, TimedNodeOf};
+use quorate_protocols::membership::detector::{Detector, Event, Message, Timer};
 
 use crate::prelude::*;
 
-type Member = Variant<Detector>;
+type Member = TimedNodeOf<Detector>;
 
-/// Members that share a clock and a network. A crashed one does not restart.
+/// The bounds on delays and on crashes. A crashed member does not restart.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct PartiallySynchronous {
-    pub(super) members: Vec<Member>,
     /// The maximum delay of a message in ticks, at least 1.
     pub(super) delay_max: u64,
     /// The maximum number of crashes.
     pub(super) crashes: u32,
 }
 
-/// A possible next step. Each is a timer of the world.
+/// A step of the cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Action {
     /// A member ends its turn in this tick. After the last member's turn, the clock ticks.
@@ -92,8 +88,8 @@ impl fmt::Debug for ClusterEvent {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Cluster {
     /// The states of the running members.
-    members: Map<NodeId, TimedNode<Durable, Volatile, Timer>>,
-    /// The messages in flight, sorted.
+    members: Map<NodeId, Member>,
+    /// The messages in flight. They are sorted, so that the order of sending is not in the state.
     messages: Vec<Envelope>,
     /// The number of crashes that may still happen.
     crashes: u32,
@@ -101,34 +97,54 @@ pub(super) struct Cluster {
     turn: NodeId,
 }
 
-impl Cluster {
-    /// Ends the turn of a member. After the last member's turn, the clock ticks.
-    fn end_turn(&mut self, out: &mut Outbox<PartiallySynchronous>) {
-        let members: Vec<NodeId> = self.members.keys().copied().collect();
-        if let Some(next) = members.iter().copied().find(|node| self.turn < *node) {
-            self.turn = next;
-            return;
-        }
-        self.turn = self.members.keys().next().copied().unwrap_or(self.turn);
-        for node in &members {
-            self.members.get_mut(node).expect("a member").tick();
-        }
-        for envelope in &mut self.messages {
-            envelope.ticks = envelope.ticks.saturating_sub(1);
-        }
-        self.messages.sort_unstable();
-        out.emit(ClusterEvent::Ticked);
+/// Ends the turn of a member. After the last member's turn, the clock ticks.
+fn end_turn(step: &mut ClusterStep<'_, PartiallySynchronous>) {
+    let cluster = &mut *step.state;
+    let next = cluster.members.keys().find(|node| cluster.turn < **node);
+    if let Some(next) = next {
+        cluster.turn = *next;
+        return;
     }
+    if let Some((first, _)) = cluster.members.first() {
+        cluster.turn = *first;
+    }
+    // The messages stay sorted, because `ticks` is their last field and all count down together.
+    for envelope in &mut cluster.messages {
+        envelope.ticks = envelope.ticks.saturating_sub(1);
+    }
+    step.tick();
+    step.emit(ClusterEvent::Ticked);
 }
 
-impl PartiallySynchronous {
-    /// The possible next steps.
+impl SystemModel for PartiallySynchronous {
+    type Machine = Variant<Detector>;
+    type State = Cluster;
+    type Action = Action;
+    type Event = ClusterEvent;
+
+    fn initial(&self, members: BTreeMap<NodeId, Member>) -> Cluster {
+        Cluster {
+            members: members.into_iter().collect(),
+            messages: Vec::new(),
+            crashes: self.crashes,
+            turn: NodeId(1),
+        }
+    }
+
+    fn member(cluster: &Cluster, node: NodeId) -> Option<&Member> {
+        cluster.members.get(&node)
+    }
+
+    fn member_mut(cluster: &mut Cluster, node: NodeId) -> Option<&mut Member> {
+        cluster.members.get_mut(&node)
+    }
+
     fn actions(&self, cluster: &Cluster) -> BTreeSet<Action> {
         let turn = cluster.turn;
         let Some(member) = cluster.members.get(&turn) else {
             return BTreeSet::new(); // All members have crashed.
         };
-        let due = member.timers.iter().filter(|(_, left)| left.least == 0);
+        let due = member.timers.running().filter(|(_, left)| left.may_fire());
         let mut actions: BTreeSet<Action> = due
             .map(|(timer, _)| Action::Fire(turn, timer.clone()))
             .collect();
@@ -136,6 +152,7 @@ impl PartiallySynchronous {
         if actions.is_empty() && messages().all(|sent| sent.ticks > 0) {
             actions.insert(Action::EndTurn(turn));
         }
+        // A message does not arrive in the tick in which it was sent.
         let may_arrive = messages().filter(|sent| sent.ticks < self.delay_max);
         actions.extend(may_arrive.cloned().map(Action::Deliver));
         if cluster.crashes > 0 {
@@ -144,135 +161,59 @@ impl PartiallySynchronous {
         actions
     }
 
-    /// Sets a timer for each possible next step, and cancels the others.
-    fn set_timers(&self, before: &BTreeSet<Action>, cluster: &Cluster, out: &mut Outbox<Self>) {
-        let after = self.actions(cluster);
-        for action in before.difference(&after) {
-            out.cancel_timer(action.clone());
-        }
-        for action in after {
-            out.set_timer(action);
-        }
-    }
-
-    fn member(&self, node: NodeId) -> &Member {
-        let place = usize::try_from(node.0).expect("a place");
-        &self.members[place - 1]
-    }
-
-    fn handle(
-        &self,
-        cluster: &mut Cluster,
-        node: NodeId,
-        input: Input<Member>,
-        out: &mut Outbox<Self>,
-    ) {
-        if let Some(member) = cluster.members.get(&node) {
-            let (next, outputs) = member.step(self.member(node), input);
-            cluster.members.insert(node, next);
-            self.apply(cluster, node, outputs, out);
-        }
-    }
-
-    /// Sends the messages of a member, and emits its events.
-    fn apply(
-        &self,
-        cluster: &mut Cluster,
-        node: NodeId,
-        outputs: Vec<Output<Member>>,
-        out: &mut Outbox<Self>,
-    ) {
-        for output in outputs {
-            match output {
-                Output::Send { to, message } if cluster.members.contains_key(&to) => {
-                    cluster.messages.push(Envelope {
-                        to,
-                        from: node,
-                        message,
-                        ticks: self.delay_max,
-                    });
-                }
-                Output::Send { .. } | Output::SetTimer(_) | Output::CancelTimer(_) => {}
-                Output::Event(event) => out.emit(ClusterEvent::Event(node, event)),
-            }
-        }
-        cluster.messages.sort_unstable();
-    }
-}
-
-impl Machine for PartiallySynchronous {
-    type Call = ();
-    type Message = ();
-    type Timer = Action;
-    type Event = ClusterEvent;
-    type Durable = ();
-    type Volatile = Cluster;
-
-    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Cluster {
-        let booted = (1..).map(NodeId).zip(&self.members).map(|(node, member)| {
-            let (state, outputs) = TimedNode::boot(member, Durable::default());
-            ((node, state), (node, outputs))
-        });
-        // All members are running before the first message is sent, so that no message sent during
-        // a boot is lost.
-        let (members, outputs): (Vec<_>, Vec<_>) = booted.unzip();
-        let mut cluster = Cluster {
-            members: members.into_iter().collect(),
-            messages: Vec::new(),
-            crashes: self.crashes,
-            turn: NodeId(1),
-        };
-        for (node, outputs) in outputs {
-            self.apply(&mut cluster, node, outputs, out);
-        }
-        self.set_timers(&BTreeSet::new(), &cluster, out);
-        cluster
-    }
-
-    fn on_call(&self, _: &mut State<Self>, (): (), _: &mut Outbox<Self>) {}
-
-    fn on_message(&self, _: &mut State<Self>, _: NodeId, (): (), _: &mut Outbox<Self>) {}
-
-    fn on_timer(&self, state: &mut State<Self>, action: Action, out: &mut Outbox<Self>) {
-        let cluster = &mut state.volatile;
-        let before = self.actions(cluster);
+    fn act(&self, step: &mut ClusterStep<'_, Self>, action: Action) {
         match action {
-            Action::EndTurn(_) => cluster.end_turn(out),
-            Action::Fire(node, timer) => self.handle(cluster, node, Input::Timer(timer), out),
+            Action::EndTurn(_) => end_turn(step),
+            Action::Fire(node, timer) => step.handle(node, Input::Timer(timer)),
             Action::Deliver(envelope) => {
-                if let Some(place) = cluster.messages.iter().position(|sent| *sent == envelope) {
-                    cluster.messages.remove(place);
+                if let Ok(index) = step.state.messages.binary_search(&envelope) {
+                    step.state.messages.remove(index);
                 }
                 let Envelope {
                     to, from, message, ..
                 } = envelope;
-                self.handle(cluster, to, Input::Message { from, message }, out);
+                step.handle(to, Input::Message { from, message });
             }
             Action::Crash(node) => {
-                cluster.crashes -= 1;
-                cluster.members.remove(&node);
-                cluster.messages.retain(|sent| sent.to != node);
-                out.emit(ClusterEvent::Crashed(node));
-                cluster.end_turn(out);
+                step.state.crashes -= 1;
+                step.state.members.remove(&node);
+                step.state.messages.retain(|sent| sent.to != node);
+                step.emit(ClusterEvent::Crashed(node));
+                end_turn(step);
             }
         }
-        self.set_timers(&before, cluster, out);
     }
 
-    fn delay(&self, action: &Action) -> Range<Duration> {
+    fn send(
+        &self,
+        cluster: &mut Cluster,
+        from: NodeId,
+        to: NodeId,
+        message: Message,
+    ) -> Option<Message> {
+        cluster.messages.push(Envelope {
+            to,
+            from,
+            message,
+            ticks: self.delay_max,
+        });
+        cluster.messages.sort_unstable();
+        None
+    }
+
+    fn event(node: NodeId, event: Event) -> ClusterEvent {
+        ClusterEvent::Event(node, event)
+    }
+
+    fn delay(action: &Action) -> Range<Duration> {
         // In a recovery everything that is due happens before the clock ticks, and no member
         // crashes.
-        let from = match action {
+        let micros = match action {
             Action::Deliver(_) => 0,
             Action::Fire(..) => 1,
             Action::EndTurn(_) => 1_000,
             Action::Crash(_) => 1_000_000_000,
         };
-        Duration::from_micros(from)..Duration::from_micros(from + 1)
-    }
-
-    fn holds(&self, state: &State<Self>) -> bool {
-        let mut members = state.volatile.members.iter();
-        members.all(|(node, member)| self.member(*node).holds(&member.state()))
+        Duration::from_micros(micros)..Duration::from_micros(micros + 1)
     }
 }

@@ -151,10 +151,6 @@ impl Mutation<SplitBrain> for Bug {
             _ => correct.delay(timer),
         }
     }
-
-    fn holds(&self, correct: &SplitBrain, state: &State<SplitBrain>) -> Option<bool> {
-        Some(correct.holds(state))
-    }
 }
 
 impl Bug {

@@ -1,7 +1,8 @@
 //! The ghost of split-brain prevention: the status of each node, and the answers of nodes that have
 //! stepped aside.
 
-use quorate_protocols::membership::split_brain::{Answer, Call, Event, Status};
+use quorate_checker::timed::TimedCluster;
+use quorate_protocols::membership::split_brain::{Answer, Event, Status};
 
 use super::synchronous::{NodeEvent, Synchronous};
 use crate::prelude::*;
@@ -55,8 +56,8 @@ impl History {
     }
 }
 
-impl Ghost<Synchronous> for History {
-    fn call_id(_: &Call) -> Option<CallId> {
+impl Ghost<TimedCluster<Synchronous>> for History {
+    fn call_id((): &()) -> Option<CallId> {
         None
     }
 

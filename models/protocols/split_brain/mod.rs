@@ -3,6 +3,7 @@
 //! This file checks the machine in [synchronous] clusters. The module [`views`] checks the
 //! resolvers on every view of a few members.
 
+use quorate_checker::timed::TimedCluster;
 use quorate_protocols::membership::split_brain::{
     Alone, Durable, SplitBrain, Stage, Status, Strategy, Timing, Verdict, resolve,
 };
@@ -28,7 +29,7 @@ const GOES_ON: &str = "a side goes on";
 /// Once all nodes reach each other, every member serves.
 const REJOIN: &str = "rejoin";
 
-type Model = World<Synchronous, History>;
+type Model = World<TimedCluster<Synchronous>, History>;
 
 /// The durations in milliseconds, where one millisecond is one tick. The margin is the smallest
 /// sound one.
@@ -117,29 +118,33 @@ impl Bounds {
 }
 
 fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
-    let (members, timing, strategy) = (bounds.members, bounds.timing, bounds.strategy);
+    let strategy = bounds.strategy;
     let node = |me| {
         make(SplitBrain {
             me,
-            members,
+            members: bounds.members,
             strategy: strategy.clone(),
-            timing,
+            timing: bounds.timing,
         })
     };
-    let machine = Synchronous {
-        nodes: NodeSet::first(bounds.nodes).iter().map(node).collect(),
+    let nodes = NodeSet::first(bounds.nodes);
+    let is_changing = !bounds.changes.is_empty();
+    let model = Synchronous {
+        nodes,
         cuts: bounds.cuts,
         cuts_max: bounds.cuts_max,
         crashes_max: bounds.crashes_max,
         changes: bounds.changes,
     };
-    let is_changing = !machine.changes.is_empty();
-    let links = machine.clone();
+    let machine = TimedCluster {
+        machines: nodes.iter().map(|me| (me, node(me))).collect(),
+        model: model.clone(),
+    };
     let world = World::new(name, vec![machine], History::default())
         .always_observed(ONE_SIDE, |seen| seen.ghost.has_one_side())
         .always_observed(ASIDE, |seen| !seen.ghost.aside_serves)
         .recovers(GOES_ON, ROUNDS_WHILE_CUT, move |snapshot| {
-            cluster(snapshot).is_some_and(|cluster| has_settled(&links, &strategy, cluster))
+            cluster(snapshot).is_some_and(|cluster| has_settled(&model, &strategy, cluster))
         })
         .recovers(REJOIN, ROUNDS, |snapshot| {
             cluster(snapshot).is_some_and(has_rejoined)
@@ -164,7 +169,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         })
 }
 
-fn cluster<'a>(snapshot: &Snapshot<'a, Synchronous, History>) -> Option<&'a Cluster> {
+fn cluster<'a>(snapshot: &Snapshot<'a, TimedCluster<Synchronous>, History>) -> Option<&'a Cluster> {
     Some(&snapshot.node(NodeId(0))?.up()?.volatile)
 }
 
@@ -190,9 +195,9 @@ fn has_rejoined(cluster: &Cluster) -> bool {
 
 /// The goal of *a side goes on*: every node has the status to which the resolver leads with the
 /// present links.
-fn has_settled(machine: &Synchronous, strategy: &Strategy, cluster: &Cluster) -> bool {
+fn has_settled(model: &Synchronous, strategy: &Strategy, cluster: &Cluster) -> bool {
     (0..).map(NodeId).zip(&cluster.nodes).all(|(id, node)| {
-        let view = machine.settled_view(cluster, id);
+        let view = model.settled_view(cluster, id);
         let expected = match (view.is_whole(), resolve(strategy, &view), view.side()) {
             (true, ..) => Status::Whole,
             (false, Verdict::Stay, Some(side)) => Status::TookOver(side),

@@ -73,9 +73,12 @@ impl HasServer for Timed<Member, Timeouts> {
     /// A timer that counts ticks is set only when it may fire, so the timers that are still
     /// counting are added here.
     fn timers(node: &NodeState<Self>) -> BTreeSet<Timer> {
-        let counting = node.up().into_iter().flat_map(|it| it.volatile.left.keys());
+        let counting = node
+            .up()
+            .into_iter()
+            .flat_map(|it| it.volatile.left.running());
         let set = node.timers().iter().filter_map(Self::server_timer);
-        set.chain(counting.copied()).collect()
+        set.chain(counting.map(|(timer, _)| *timer)).collect()
     }
 }
 
