@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use quorate_checker::cli::{execute, parser};
 
-/// As in `cargo model`: searches make and drop many small values.
+/// A fast allocator, as in `cargo model`. A search allocates and frees many small values.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -7,7 +7,7 @@
 //! `SHOW_STEPS=1` in the environment, `cargo model check` also prints the last step of that trial.
 //!
 //! A [`Trial`] chooses its own inputs. The rules of [`steps`] are trials of one step each, and are
-//! checked forevery input that a node can get.
+//! checked for every input that a node can get.
 
 pub(crate) mod steps;
 
@@ -321,7 +321,8 @@ impl Entry {
     }
 }
 
-/// The script of one client: a command of every kind with every outcome, and a retry of the last.
+/// The script of one client: a command of every kind with every outcome, and a retry of the last
+/// command.
 pub(crate) fn every_command<C>(call: impl Fn(CallId, RequestId, Operation) -> C) -> Vec<C> {
     let key = || "x".to_owned();
     let swap = |expected: &str, new: &str| Operation::CompareAndSwap {
@@ -365,7 +366,7 @@ pub(crate) fn sessions_of(clients: u32) -> Records<u64> {
     sessions
 }
 
-/// A bug that can be seeded into any machine, for each property of this module.
+/// Bugs that can be seeded into any machine, to show that the properties of this module can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
     SilentRefusals,

@@ -1,4 +1,4 @@
-//! The history variable of batching: the calls, the log, and the replies.
+//! The ghost of batching: the calls, the log, and the replies.
 
 use quorate_protocols::clients::batch::{Batch, Call, Event, Outcome, Refusal};
 

@@ -19,7 +19,7 @@ const ORDER: &str = "order is kept";
 /// No call returns twice.
 const ANSWERED_ONCE: &str = "answered once";
 /// The index in a reply is the index of the call's own item. An item is refused as too long only if
-/// it is.
+/// it exceeds the limit.
 const ITS_OWN: &str = "each item gets its own outcome";
 /// No batch exceeds its limits of items and bytes.
 const BOUNDS: &str = "bounds are kept";
@@ -114,7 +114,8 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
             ROUNDS,
             |state| nobody_waits(state.clients),
             |recovery| {
-                let (call_id, value) = (99, "z".into());
+                let call_id = 99;
+                let value = "z".into();
                 recovery
                     .without_history()
                     .despite(batchers.len() - 1, batchers)

@@ -50,7 +50,7 @@ pub(super) enum Bug {
     FetchPostponesTick,
     /// The store answers a put only when all caches have confirmed the invalidation.
     WaitsForAllCaches,
-    /// A value that is too old forevery fallback stays in the cache.
+    /// A value that is too old for every fallback stays in the cache.
     KeepsExpiredValues,
 }
 

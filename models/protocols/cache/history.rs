@@ -1,4 +1,4 @@
-//! The history variable of the cache: the puts, and what each cache returned at which of its ticks.
+//! The ghost of the cache: the puts, and what each cache returned at which of its ticks.
 
 use std::collections::VecDeque;
 

@@ -156,7 +156,9 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
         ROUNDS,
         |state| nobody_waits(state.clients),
         |recovery| {
-            let (call_id, key, value) = (99, KEY.into(), value_of(99));
+            let call_id = 99;
+            let key = KEY.into();
+            let value = value_of(99);
             recovery
                 .without_history()
                 .despite(caches.len() - 1, caches)

@@ -208,7 +208,8 @@ impl Bug {
                 }
             }
             (Self::AnswersTwice, Message::Stored { .. }) if state.volatile.pending.is_empty() => {
-                let (call_id, tag) = (0, Tag::default());
+                let call_id = 0;
+                let tag = Tag::default();
                 out.emit(Event::Done { call_id, tag });
                 return None;
             }

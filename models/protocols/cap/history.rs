@@ -1,4 +1,4 @@
-//! The history variable of the CAP store.
+//! The ghost of the CAP store.
 
 use quorate_machine::Element;
 use quorate_protocols::storage::cap::{Call, Effect, Epoch, Event, Refusal, Tag};

@@ -289,7 +289,7 @@ fn buggy_ap(bug: Bug, scripts: Scripts, faults: Faults) -> Model {
     faulty(world, faults)
 }
 
-/// The CAP store.
+/// The CAP store, its worlds and its seeded bugs.
 pub fn protocol() -> Suite {
     let worlds = worlds()
         .into_iter()

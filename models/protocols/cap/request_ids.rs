@@ -1,5 +1,5 @@
-//! Commands with request ids, in CP: each takes effect once, whoever leads and whatever is written
-//! in between.
+//! Commands with request ids, in the CP setting. Each command takes effect once, whichever node
+//! leads and whatever is written between its attempts.
 
 use quorate_protocols::storage::cap::{Call, Cap, Effect, Event, Message, Setting};
 use quorate_protocols::values::kv::{self, Reply, RequestId};

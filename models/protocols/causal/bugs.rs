@@ -110,7 +110,8 @@ impl Mutation<Causal> for Bug {
                     | Output::Event(Event::Sent(update)),
                 ) => uncount(update),
                 (Self::SelfDelivery, Output::Event(Event::Sent(update))) => {
-                    let (to, message) = (correct.me, Message::Update(update.clone()));
+                    let to = correct.me;
+                    let message = Message::Update(update.clone());
                     sent.push(Output::Send { to, message });
                 }
                 (Self::ReceiptTicks, Output::Event(Event::Delivered(_))) => {
@@ -165,7 +166,8 @@ impl Bug {
                 return None;
             }
             Self::GetNotInToken | Self::PutNotInToken => {
-                let (given, mut outbox) = (call.token().clone(), Outbox::default());
+                let given = call.token().clone();
+                let mut outbox = Outbox::default();
                 correct.on_call(state, call, &mut outbox);
                 for mut output in outbox.drain() {
                     match (self, &mut output) {
@@ -194,7 +196,8 @@ impl Bug {
         out: &mut Outbox<Causal>,
     ) -> bool {
         let Version { origin, stamp, .. } = update.version.clone();
-        let (dot, rank) = (update.version.dot(), update.version.rank());
+        let dot = update.version.dot();
+        let rank = update.version.rank();
         let clock = state.durable.clock.clone();
         let is_new = !clock.covers(dot);
         let is_next = update.version.is_next(&clock);
@@ -258,7 +261,8 @@ impl Bug {
 /// Delivers an update, whatever causes are missing.
 fn deliver(correct: &Causal, state: &mut State<Causal>, update: &Update, out: &mut Outbox<Causal>) {
     let Update { key, version } = update.clone();
-    let (dot, rank) = (version.dot(), version.rank());
+    let dot = version.dot();
+    let rank = version.rank();
     out.emit(Event::Delivered(update.clone()));
     out.set_timer(Timer::Push);
     let Durable {

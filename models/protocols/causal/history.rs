@@ -24,7 +24,7 @@ struct Sent {
     gets: Dots,
 }
 
-/// A client.
+/// The session of one client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Session {
     pending: Option<(NodeId, Call)>,
@@ -52,7 +52,7 @@ impl Session {
     }
 }
 
-/// The history variable.
+/// The ghost: the updates that were sent, their deliveries, and the sessions.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct History {
     sent: Map<Dot, Sent>,
@@ -172,7 +172,8 @@ impl History {
     }
 
     fn on_sent(&mut self, node: NodeId, update: &Update) {
-        let (dot, delivered) = (update.version.dot(), self.delivered(node));
+        let dot = update.version.dot();
+        let delivered = self.delivered(node);
         self.require(NO_CREATION, !self.sent.contains_key(&dot));
         let known = delivered.iter().filter_map(|dot| self.sent.get(dot));
         let mut past: Dots = known.flat_map(|sent| sent.past.iter().copied()).collect();
@@ -211,13 +212,15 @@ impl History {
             earlier.is_some_and(|other| other.update.version.rank() < sent.update.version.rank())
         };
         let holds = |dots: &Dots| dots.is_subset(delivered) && dots.iter().all(is_earlier);
-        let (puts, gets) = (holds(&sent.puts), holds(&sent.gets));
+        let puts = holds(&sent.puts);
+        let gets = holds(&sent.gets);
         self.require(MONOTONIC_WRITES, puts);
         self.require(WRITES_FOLLOW_READS, gets);
     }
 
     fn on_delivered(&mut self, node: NodeId, update: &Update) {
-        let (dot, delivered) = (update.version.dot(), self.delivered(node));
+        let dot = update.version.dot();
+        let delivered = self.delivered(node);
         self.require(NO_DUPLICATION, !delivered.contains(&dot));
         let sent = self.sent.get(&dot).cloned();
         let was_sent = sent.as_ref().is_some_and(|sent| sent.update == *update);
@@ -269,7 +272,8 @@ impl History {
         self.require(CONVERGENT, convergent(&histories).is_ok());
     }
 
-    /// True if the node could deliver this update: it has all causes, and not the update.
+    /// True if the node could deliver this update: it has delivered all causes, but not the update
+    /// itself.
     pub(super) fn is_deliverable(&self, node: NodeId, dot: Dot) -> bool {
         let delivered = self.delivered(node);
         let sent = self.sent.get(&dot);

@@ -163,7 +163,8 @@ impl Member {
             return;
         };
         let durable = state.durable.clone();
-        let (mut inner, mut outbox) = (State { durable, volatile }, Outbox::default());
+        let mut inner = State { durable, volatile };
+        let mut outbox = Outbox::default();
         act(&mut inner, &mut outbox);
         state.durable = inner.durable;
         state.volatile.store = Some(inner.volatile);

@@ -39,7 +39,7 @@ pub const FIFO: &str = "FIFO order";
 pub const CAUSAL_DELIVERY: &str = "causal delivery";
 /// Two stamps are ordered if and only if their updates are.
 pub const CLOCK_ORDER: &str = "clock order iff happens-before";
-/// The hold-back queue is bounded, and has no update that was delivered.
+/// The hold-back queue is bounded, and holds no update that was already delivered.
 pub const BOUNDED: &str = "bounded hold-back queue";
 /// No node holds back an update whose causes it has delivered.
 pub const NO_NEEDLESS_DELAY: &str = "no needless delay";
@@ -180,7 +180,7 @@ fn survivors(name: &str, clients: &[Script], make: Make<'_, Causal>) -> Model {
         .crashes(THREE.all(), 1)
 }
 
-/// The model, for the registry.
+/// The causal store, its worlds and its seeded bugs.
 pub fn protocol() -> Suite {
     let worlds = [broadcast_worlds(), session_worlds(), served::worlds()];
     let bugs = [broadcast_bugs(), session_bugs(), weakened(), served::bugs()];

@@ -57,7 +57,7 @@ impl Rules for Buggy<LamportRules> {
 }
 
 impl Buggy<LamportRules> {
-    /// The node in the timestamps of `me`.
+    /// The node id that `me` puts into its timestamps.
     fn writer(self, me: NodeId) -> NodeId {
         match self.bug {
             Bug::NoTieBreak => NodeId(0),

@@ -6,7 +6,7 @@ use super::timestamping::{Event, EventId, Process, Rules};
 use super::{CLOCK_CONDITION, COUNTED, STRONG_CLOCK_CONDITION, UNIQUE};
 use crate::prelude::*;
 
-/// The history variable.
+/// The ghost: all events so far, each with its timestamp and its causes.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History<R: Rules> {
     rules: R,

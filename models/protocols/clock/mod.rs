@@ -29,7 +29,7 @@ pub const CLOCK_CONDITION: &str = "clock condition";
 /// Two timestamps are ordered if and only if their events are ordered, and equal if and only if
 /// they belong to the same event.
 pub const STRONG_CLOCK_CONDITION: &str = "strong clock condition";
-/// Timestamps are distinct, and so a total order.
+/// No two events have the same timestamp, so timestamps order all events totally.
 pub const UNIQUE: &str = "no two events share a stamp";
 /// A replica keeps every write that it knows and that no other known write overwrites.
 pub const NOTHING_LOST: &str = "nothing concurrent is lost";
@@ -254,7 +254,7 @@ fn replicas<V: Versioning>(
         })
 }
 
-/// The model, for the registry.
+/// Logical clocks, their worlds and their seeded bugs.
 pub fn protocol() -> Suite {
     let worlds = [
         lamport_worlds(),

@@ -150,7 +150,7 @@ impl fmt::Debug for EventId {
     }
 }
 
-/// A message with its timestamp. It also names its send event, which the history variable needs.
+/// A message with its timestamp. It also names its send event, which the ghost needs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Message<S> {
     pub(super) sent: EventId,

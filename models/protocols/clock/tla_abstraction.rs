@@ -90,7 +90,8 @@ impl Machine for Abstraction {
     type Volatile = Vec<Process>;
 
     fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Vec<Process> {
-        let (time, message) = (HybridTime::default(), HybridTime::default());
+        let time = HybridTime::default();
+        let message = HybridTime::default();
         let now = 0;
         let process = Process { now, time, message };
         let processes = vec![process; usize::try_from(self.processes).unwrap_or_default()];
@@ -109,7 +110,8 @@ impl Machine for Abstraction {
             return;
         };
         process.now += 1;
-        let (last, now) = (process.time, process.now);
+        let last = process.time;
+        let now = process.now;
         let (received, time) = match step {
             Step::Receive(_) => {
                 let message = process.message;
@@ -163,7 +165,7 @@ impl Abstraction {
     }
 }
 
-/// The history variable: true if every event so far was later than its causes.
+/// The ghost: true if every event so far was later than its causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct AreOrdered(pub(super) bool);
 

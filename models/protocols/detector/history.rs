@@ -99,7 +99,7 @@ impl History {
         !self.detectable().is_empty()
     }
 
-    /// True if every live node suspects all detectable ones.
+    /// True if every live node suspects every node that crashed more than the detection time ago.
     pub(super) fn is_complete(&self) -> bool {
         let detectable = self.detectable();
         self.live()

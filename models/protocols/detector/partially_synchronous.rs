@@ -53,7 +53,7 @@ impl fmt::Debug for Action {
     }
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Envelope {
     to: NodeId,

@@ -1,4 +1,4 @@
-//! The history variable of gossip: all acknowledged writes, and the latest that each node and each
+//! The ghost of gossip: all acknowledged writes, and the latest that each node and each
 //! client has seen.
 
 use std::fmt;
@@ -12,7 +12,7 @@ use quorate_protocols::values::clock::{Dot, Version};
 
 use super::KEY;
 
-// The properties that are checked as events are folded.
+// The properties that the ghost checks as it observes events.
 
 /// A client never gets an older value than before, whichever nodes it calls. Gossip does not
 /// guarantee it.

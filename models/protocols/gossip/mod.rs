@@ -33,9 +33,9 @@ use script::{Op, Script};
 /// The key that the history observes.
 const KEY: &str = "x";
 
-/// The timers that may fire in a recovery: a few for each pair of nodes. Four nodes have twice the
-/// pairs of three. Six nodes have partial views, where a tour of five visits takes as long as forty
-/// exchanges of each node.
+/// The maximum number of timers that fire in a recovery: a few for each pair of nodes. Four nodes
+/// have twice as many pairs as three. Six nodes have partial views, where a tour of five visits
+/// takes as long as forty exchanges of each node.
 const ROUNDS: u32 = 30;
 
 type Model = World<Variant<Gossip>, History>;
@@ -199,7 +199,8 @@ fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
 
 /// A world of the correct machine, in which obsolete messages are dropped.
 fn correct(setting: Setting, scripts: &[Script], crashes: u32) -> Model {
-    let (nodes, gossip) = (setting.nodes, setting.machine(NodeId(0)));
+    let nodes = setting.nodes;
+    let gossip = setting.machine(NodeId(0));
     world(setting, scripts, &Variant::correct)
         .crashes(NodeSet::first(nodes), crashes)
         .drop_obsolete(obsolete_at_sender, move |sent, to| {

@@ -77,7 +77,8 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
         })
         .always_without_messages(NOTHING_LOST, |state| {
             all_disks(state, |disk| {
-                let (values, expected) = (values(disk), state.ghost.expected(disk));
+                let values = values(disk);
+                let expected = state.ghost.expected(disk);
                 expected.iter().all(|value| values.contains(value))
             })
         })
@@ -141,7 +142,8 @@ pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: Nod
 /// Replaces [`RECOVERY`] with [`REPAIRS`], which must hold even if nodes other than the first stay
 /// down.
 pub(super) fn repairs(world: Model) -> Model {
-    let (first, count) = (NodeSet::first(1), world.len());
+    let first = NodeSet::first(1);
+    let count = world.len();
     let agree = |nodes: &[&NodeState<Variant<Gossip>>]| {
         let mut disks = nodes.iter().filter_map(|node| Some(&node.up()?.durable));
         disks.all(|disk| Some(disk) == nodes[0].durable() && values(disk) == ["N"])

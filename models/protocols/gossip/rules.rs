@@ -195,7 +195,8 @@ pub(super) fn follow_ups(step: &Step<'_>) -> Vec<GossipInput> {
         return Vec::new();
     }
     let update = |after, upto| without_cells(first.origin, after, upto);
-    let (seen, upto) = (first.after, first.upto);
+    let seen = first.after;
+    let upto = first.upto;
     let offer = |time, strays: &[u64]| {
         Message::Digest(Digest {
             exchange: Exchange::Push,
@@ -433,7 +434,8 @@ fn exchanges_take_turns(step: &Step<'_>) -> bool {
 
 /// The update that the step must push down its tree.
 fn update_to_push(step: &Step<'_>) -> Option<Update> {
-    let (before, after) = (&step.before, &step.after);
+    let before = &step.before;
+    let after = &step.after;
     match (&step.input, &step.events[..]) {
         (
             Input::Call(Call::Put { key, .. } | Call::Delete { key, .. }),

@@ -52,7 +52,7 @@ pub(super) struct History {
     pub(super) reused: bool,
     /// A smaller token was accepted after a larger one.
     pub(super) fell: bool,
-    /// A writer wrote again after a later one.
+    /// A writer wrote again after a later writer had written.
     pub(super) interleaved: bool,
     /// A write was refused.
     pub(super) refused: bool,
@@ -159,7 +159,8 @@ impl History {
         }
     }
 
-    /// The authority begins a term. It matters only if the holder counts it, too.
+    /// Records that the authority begins a term. The term matters only if the holder counts it,
+    /// too.
     fn on_term(&mut self, to: NodeId, request: RequestId) {
         let is_counted = self.counting.contains(&(to, request));
         self.term = is_counted.then_some(Term {
@@ -281,7 +282,8 @@ impl Ghost<TimedLease> for History {
         if let Some(term) = &mut self.term
             && node == AUTHORITY
         {
-            (term.authority, term.holder) = (0, 0);
+            term.authority = 0;
+            term.holder = 0;
         }
     }
 }

@@ -356,7 +356,7 @@ fn buggy(bug: Bug, bounds: Bounds) -> Model {
 }
 
 /// A world with a successor and a seeded bug.
-fn bug_succession(bug: Bug) -> Model {
+fn buggy_succession(bug: Bug) -> Model {
     succession(&name_of(bug), bounds(&[&[Acquire]], 2, 1), &with(bug))
 }
 
@@ -431,11 +431,11 @@ fn safety_bugs() -> Vec<Check> {
 fn liveness_bugs() -> Vec<Check> {
     vec![
         Check::violates(PASSES_ON, 2, || {
-            bug_succession(Bug::NeverExpires)
+            buggy_succession(Bug::NeverExpires)
                 .describe("the authority never ends a lease, not even that of a crashed node")
         }),
         Check::violates(PASSES_ON, 2, || {
-            bug_succession(Bug::DenialIsFinal)
+            buggy_succession(Bug::DenialIsFinal)
                 .describe("a denied node does not ask again, although the lease is over soon")
         }),
         Check::violates(SERVES, 5, || {
@@ -450,7 +450,7 @@ fn liveness_bugs() -> Vec<Check> {
     ]
 }
 
-/// The correct machine without one of its assumptions.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     let lying = |node| NodeSet::from_iter([node]);
     vec![

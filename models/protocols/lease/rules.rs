@@ -75,7 +75,8 @@ fn extra_inputs(_: &Lease, state: &VariantState<Lease>) -> Vec<Input<Variant<Lea
             inputs.push(Input::Message { from, message });
         }
     };
-    let (holder, number) = (NodeId(0), state.volatile.requests.max(1));
+    let holder = NodeId(0);
+    let number = state.volatile.requests.max(1);
     // Of two incarnations and two tokens, at most one is the present one.
     for count in [1, 2] {
         let epoch = Epoch(count);
@@ -107,7 +108,7 @@ fn extra_inputs(_: &Lease, state: &VariantState<Lease>) -> Vec<Input<Variant<Lea
     inputs
 }
 
-// The holder.
+// The rules of a holder.
 
 fn is_holder(step: &Step<'_>) -> bool {
     step.machine.holders.contains(step.machine.me)
@@ -187,7 +188,8 @@ fn outcomes(step: &Step<'_>) -> (Vec<(CallId, Outcome)>, Option<Epoch>) {
     let Some(holding) = &holder.holding else {
         return (ended, None);
     };
-    let (epoch, number) = (holding.epoch, holding.writes);
+    let epoch = holding.epoch;
+    let number = holding.writes;
     let is_fenced = step.message() == Some((RESOURCE, &Message::Fenced { epoch }));
     let is_over = matches!(step.input, Input::Timer(Timer::Stop(_)));
     if let Some(renewing) = &holding.renewing {
@@ -210,7 +212,8 @@ fn outcomes(step: &Step<'_>) -> (Vec<(CallId, Outcome)>, Option<Epoch>) {
 }
 
 fn answers_truthfully(step: &Step<'_>) -> bool {
-    let (before, after) = (&step.before.volatile, &step.after.volatile);
+    let before = &step.before.volatile;
+    let after = &step.after.volatile;
     let (ended, epoch) = outcomes(step);
     let mut calls = pending(before);
     if let Input::Call(call) = &step.input {
@@ -250,8 +253,10 @@ fn counted(holder: &Holder) -> BTreeSet<u64> {
 /// True if the events report exactly which terms begin, are held and end. The ghost relies on these
 /// events.
 fn reports_terms(step: &Step<'_>) -> bool {
-    let (before, after) = (&step.before.volatile, &step.after.volatile);
-    let (old, new) = (counted(before), counted(after));
+    let before = &step.before.volatile;
+    let after = &step.after.volatile;
+    let old = counted(before);
+    let new = counted(after);
     let id = |number: &u64| request_id(step, *number);
     let mut expected = Vec::new();
     expected.extend(
@@ -265,7 +270,8 @@ fn reports_terms(step: &Step<'_>) -> bool {
     if let Some(holding) = &after.holding
         && before.holding.as_ref().map(|it| it.number) != Some(holding.number)
     {
-        let (request, epoch) = (id(&holding.number), holding.epoch);
+        let request = id(&holding.number);
+        let epoch = holding.epoch;
         expected.push(Event::Held { request, epoch });
     }
     let mut events = step.events.clone();
@@ -284,7 +290,8 @@ fn unanswered(step: &Step<'_>, holder: &Holder) -> Vec<(NodeId, Message)> {
     let asked = holder.acquiring.as_ref().and_then(|it| it.number);
     let mut messages = Vec::from_iter(asked.map(|number| ask(number, None)));
     if let Some(holding) = &holder.holding {
-        let (epoch, number) = (holding.epoch, holding.writes);
+        let epoch = holding.epoch;
+        let number = holding.writes;
         messages.extend(
             holding
                 .renewing
@@ -321,7 +328,7 @@ fn repeats_requests(step: &Step<'_>) -> bool {
     step.sent == due && (step.fires(&Timer::Retry) || due.iter().all(is_new))
 }
 
-// The authority and the resource.
+// The rules of the authority and of the resource.
 
 fn serves_as_specified(step: &Step<'_>) -> bool {
     let mut disk = step.before.durable.clone();
@@ -365,7 +372,9 @@ fn serves_as_specified(step: &Step<'_>) -> bool {
                 },
             )),
         ) if value.len() <= VALUE_BYTES_MAX => {
-            let (epoch, number, value) = (*epoch, *number, value.clone());
+            let epoch = *epoch;
+            let number = *number;
+            let value = value.clone();
             answer = Some((from, Message::Written { epoch, number }));
             if epoch < disk.resource.epoch {
                 events.push(Event::Refused { epoch });
@@ -387,7 +396,8 @@ fn serves_as_specified(step: &Step<'_>) -> bool {
         events.push(Event::Expired { epoch });
     }
     if let Input::Call(call) = &step.input {
-        let (call_id, outcome) = (call_id(call), Outcome::NoHolder);
+        let call_id = call_id(call);
+        let outcome = Outcome::NoHolder;
         events.push(Event::Done { call_id, outcome });
     }
     step.after.durable == disk && step.events == events && step.sent == Vec::from_iter(answer)
@@ -474,7 +484,7 @@ fn world(name: &str, make: Make<'_, Lease>) -> Model {
     })
 }
 
-/// One holder renews while it writes.
+/// A world in which one holder renews its lease while it writes.
 fn renewing(name: &str, make: Make<'_, Lease>) -> Model {
     (world(name, make).client_at(NodeId(0), script(0, &[Acquire, Renew])))
         .client_at(NodeId(0), script(1, &[Write]))

@@ -172,7 +172,8 @@ const OF_SESSIONS: &[Property] = &[
     Property::ReadYourWrites,
 ];
 
-/// The timers that may fire in a recovery: each node sends its copy to each other one a few times.
+/// The maximum number of timers that fire in a recovery, in which each node sends its copy to every
+/// other node a few times.
 const ROUNDS: u32 = 40;
 
 fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
@@ -273,7 +274,7 @@ impl Cell {
     }
 }
 
-/// All cells: by the level of puts, then by that of gets, then by fault.
+/// All cells, ordered by the level of puts, then by the level of gets, then by fault.
 #[derive(Clone, Debug)]
 pub struct Matrix(pub Vec<Cell>);
 
@@ -281,7 +282,7 @@ pub struct Matrix(pub Vec<Cell>);
 ///
 /// # Panics
 ///
-/// If a world is not exhausted, or violates some other property.
+/// Panics if a world is not exhausted, or violates a property that is not in the table.
 pub fn matrix() -> Matrix {
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let mut cells: Vec<(usize, Cell)> = thread::scope(|scope| {
@@ -315,7 +316,8 @@ fn describe(place: Place) -> String {
         Fault::Crash => "one node may crash",
         Fault::Cut => "one node may be isolated",
     };
-    let (reads, writes) = (nodes(place.reads), nodes(place.writes));
+    let reads = nodes(place.reads);
+    let writes = nodes(place.writes);
     format!("a get needs {reads}, a put needs {writes}; {fault}")
 }
 
@@ -369,7 +371,8 @@ impl Matrix {
         for cells in self.0.chunks(FAULTS.len()) {
             let mut line = String::new();
             if let Some(Cell { place, .. }) = cells.first() {
-                let (reads, writes) = (name_of(place.reads), name_of(place.writes));
+                let reads = name_of(place.reads);
+                let writes = name_of(place.writes);
                 let _ = write!(line, "{reads:<8} {writes:<8}");
             }
             for cell in cells {

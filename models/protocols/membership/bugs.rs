@@ -104,7 +104,8 @@ impl Mutation<Membership> for Bug {
         state: &mut State<Membership>,
         mut outputs: Vec<Output<Membership>>,
     ) -> Vec<Output<Membership>> {
-        let (before, after) = (&before.volatile.singleton, &mut state.volatile.singleton);
+        let before = &before.volatile.singleton;
+        let after = &mut state.volatile.singleton;
         let seen = |service: &singleton::Volatile| {
             (service.view.as_ref()).map_or(0, |(_, reports)| reports.len())
         };

@@ -115,7 +115,7 @@ struct Bounds {
     /// The maximum number of pings that each of the first workers sends to the authority and the
     /// resource. Only a worker's last ping can arrive. Other workers ping only in recoveries.
     pings: &'static [u64],
-    /// The number of requests for the lease after which the timer makes no more.
+    /// The number of requests for the lease after which the timer `KeepLease` no longer fires.
     requests: u64,
     /// The number of writes of each client.
     writes: &'static [u64],
@@ -142,7 +142,7 @@ const WITHOUT_WRITES: Bounds = Bounds {
 struct NodeBounds {
     me: NodeId,
     probes: u64,
-    /// The bounds of all workers: [`Bounds::pings`].
+    /// The maximum number of pings of each worker: see [`Bounds::pings`].
     pings: &'static [u64],
     requests: u64,
 }
@@ -265,7 +265,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     // among them.
     let is_tied = bounds.is_served && workers.len() == 2;
     let may_fail = workers.difference(NodeSet::first(is_tied.into()));
-    let (call_id, value) = (100, "new".into());
+    let call_id = 100;
+    let value = "new".into();
     let written = Event::Singleton(singleton::Event::Lease(lease::Event::Done {
         call_id,
         outcome: Outcome::Written,
@@ -335,7 +336,7 @@ fn lowest_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
         && services.all(|service| service.role == Role::Aside)
 }
 
-/// A world in which a worker is believed dead, and alive again.
+/// A world in which a worker is believed dead, and later believed alive again.
 fn recovering(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     world(name, bounds, make)
         .sometimes_observed("a member believed dead is believed alive again", |seen| {

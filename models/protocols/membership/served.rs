@@ -75,7 +75,8 @@ fn extra_inputs(
 }
 
 fn majority_runs(step: &Step<'_>) -> bool {
-    let (singleton, after) = (&step.machine.singleton, &step.after.volatile);
+    let singleton = &step.machine.singleton;
+    let after = &step.after.volatile;
     let up = singleton.lease.holders;
     if !up.contains(singleton.lease.me) {
         // The service can move only if the authority ends each term, even after a restart.
@@ -124,7 +125,8 @@ fn only_workers_take_part(step: &Step<'_>) -> bool {
     let lease = &step.machine.singleton.lease;
     match &step.input {
         Input::Call(Call::Members { call_id }) => {
-            let (call_id, states) = (*call_id, step.before.volatile.swim.view.clone());
+            let call_id = *call_id;
+            let states = step.before.volatile.swim.view.clone();
             states.is_empty() != lease.holders.contains(lease.me)
                 && step.events == [Event::Swim(swim::Event::Members { call_id, states })]
         }
@@ -256,7 +258,8 @@ fn serves_despite_cuts(world: Model, mut cuts: Vec<Cut>) -> Model {
         }
     };
     let is_written = |event: &Event| {
-        let (call_id, outcome) = (100, lease::Outcome::Written);
+        let call_id = 100;
+        let outcome = lease::Outcome::Written;
         let done = lease::Event::Done { call_id, outcome };
         *event == Event::Singleton(singleton::Event::Lease(done))
     };

@@ -17,7 +17,8 @@ pub(super) struct ForkingLog(Vec<(NodeId, follower::Message)>);
 
 impl ForkingLog {
     pub(super) fn new(size_max: usize, clients: usize) -> Self {
-        let (mut heads, mut proofs) = (BTreeSet::new(), BTreeSet::new());
+        let mut heads = BTreeSet::new();
+        let mut proofs = BTreeSet::new();
         let lists = lists(&LETTERS, size_max);
         for answer in lists.iter().flat_map(|list| follower::answers(list)) {
             if let follower::Message::Answer { head, proof, .. } = answer {
@@ -29,7 +30,8 @@ impl ForkingLog {
         for head in &heads {
             for older in 0..=size_max as u64 {
                 for proof in &proofs {
-                    let (head, proof) = (head.clone(), proof.clone());
+                    let head = head.clone();
+                    let proof = proof.clone();
                     let answer = follower::Message::Answer { older, head, proof };
                     let clients = (1..=clients as u64).map(NodeId);
                     messages.extend(clients.map(|to| (to, answer.clone())));
@@ -50,7 +52,8 @@ impl Byzantine<Follower> for ForkingLog {
     }
 }
 
-/// A client that forwards any head which the log signed, and any other one if heads are not signed.
+/// A Byzantine client. It forwards any head that the log signed, and also forged heads if heads are
+/// not signed.
 pub(super) struct Accuser {
     /// The maximum length of a list whose head the client can forge.
     pub(super) forged_max: usize,

@@ -14,10 +14,10 @@ use crate::prelude::*;
 /// The node of the log.
 pub(super) const LOG: NodeId = NodeId(0);
 
-/// A node.
+/// A node of a world: the log, or a client that follows it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Follower {
-    /// Its role.
+    /// The role of the node.
     pub role: Role,
     /// The rules of clients.
     pub rules: FollowerRules,
@@ -35,7 +35,7 @@ pub enum Role {
     Client { peers: NodeSet },
 }
 
-/// Messages.
+/// A message to a client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// From the log: its head, with a proof of consistency with its head of size `older`. The proof
@@ -49,7 +49,7 @@ pub enum Message {
     Gossip(Head<Term>),
 }
 
-/// Timers.
+/// A spontaneous step of the log or of a client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
     /// The log appends its next entry.
@@ -71,7 +71,7 @@ pub enum Event {
     Accused(Head<Term>, Head<Term>),
 }
 
-/// The disk.
+/// The durable state of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
     /// The head of the log, as far as this node knows.
@@ -87,7 +87,7 @@ pub enum Trust {
     /// The log has yet to prove that this head of another client is consistent with the client's
     /// own head.
     Unproven(Head<Term>),
-    /// The log forked.
+    /// The client has evidence that the log forked.
     Accused,
 }
 

@@ -1,4 +1,4 @@
-//! The history variables of clients.
+//! The ghosts of clients.
 
 use quorate_protocols::values::merkle::Head;
 

@@ -40,7 +40,7 @@ pub const CATCHES_UP: &str = "clients catch up";
 const UNDER_CUTS: &str = "clients catch up while a cut lasts";
 /// No two lists share a root.
 pub const ONE_LIST: &str = "a root has one list of entries";
-/// An entry that a client reads at an index is there in the list under the head.
+/// An entry that a client reads at an index is at that index in the list to which the head commits.
 pub const IN_PLACE: &str = "inclusion proofs are sound";
 /// The only inclusion proof that is accepted is the one that the log computes.
 pub const ONE_FORM: &str = "a proof has one form";
@@ -193,7 +193,7 @@ fn reading_from(
         .sometimes_observed("two lists are read", |seen| seen.ghost.lists.len() == 2)
 }
 
-/// The model, for the registry.
+/// Merkle trees, their worlds and their seeded bugs.
 pub fn protocol() -> Suite {
     let bugs = [follower_bugs(), reader_bugs()];
     Suite {

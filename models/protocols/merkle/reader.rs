@@ -22,7 +22,7 @@ pub(super) enum Message {
     List(Head<Term>, Vec<String>),
 }
 
-/// Requests.
+/// A request of the client, which it makes when this timer fires.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Timer {
     /// Reads the entry at an index.

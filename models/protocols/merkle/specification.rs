@@ -78,7 +78,8 @@ pub fn included_root<H: Hasher>(
     if index >= size {
         return None;
     }
-    let (mut f, mut s) = (index, size - 1);
+    let mut f = index;
+    let mut s = size - 1;
     let mut r = hasher.leaf(entry);
     for p in path {
         if s == 0 {
@@ -114,7 +115,8 @@ pub fn roots<H: Hasher>(
     if older.size.is_power_of_two() {
         path.insert(0, older.root.clone());
     }
-    let (mut f, mut s) = (older.size - 1, newer - 1);
+    let mut f = older.size - 1;
+    let mut s = newer - 1;
     while f & 1 == 1 {
         f >>= 1;
         s >>= 1;

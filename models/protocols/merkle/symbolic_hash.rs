@@ -31,7 +31,7 @@ impl fmt::Debug for Term {
 }
 
 impl Term {
-    /// The entries below, from left to right.
+    /// The entries that this digest covers, from left to right.
     pub fn entries(&self) -> Vec<&[u8]> {
         match self {
             Self::Empty => Vec::new(),

@@ -27,18 +27,19 @@ use crate::prelude::*;
 pub enum Fate {
     /// The copy stays in flight, and can be received once more.
     Stays,
+    /// The copy leaves the network.
     Goes,
 }
 
 /// A copy of a broadcast.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Copy {
-    /// The broadcast. Its value is its number.
+    /// The broadcast, whose value is the number of the broadcast.
     broadcast: Version,
     fate: Fate,
 }
 
-/// A node.
+/// A node that broadcasts updates, and delivers them in causal order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Broadcaster {
     me: NodeId,
@@ -50,7 +51,7 @@ pub struct Broadcaster {
 /// The state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    /// Counts the deliveries.
+    /// The number of delivered broadcasts of each node.
     clock: Vector,
     /// The hold-back queue, sorted.
     held: Vec<Version>,

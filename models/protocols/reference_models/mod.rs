@@ -1,9 +1,9 @@
 //! Reference models: published protocols in the abstraction of their authors, whose states others
 //! have counted.
 //!
-//! They test the checker and measure it, and are not among the protocols that quorate offers. The
-//! model in this file is two-phase commit: `TwoPhase` of Gray and Lamport, *Consensus on
-//! Transaction Commit*, ACM TODS 31(1), 2006, appendix, without time-outs, disks and clients. TLC
+//! These models test the checker and measure it, and are not among the protocols that quorate
+//! offers. The model in this file is two-phase commit: `TwoPhase` of Gray and Lamport, *Consensus
+//! on Transaction Commit*, ACM TODS 31(1), 2006, appendix, without timeouts, disks and clients. TLC
 //! finds 288, 1,568, 8,832 and 50,816 states for three to six resource managers.
 
 use quorate_checker::ghost::NoGhost;
@@ -23,7 +23,7 @@ pub enum TwoPhase {
     Resource { manager: NodeId },
 }
 
-/// Messages.
+/// A message between the transaction manager and a resource manager.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// A resource manager reports that it is prepared.
@@ -152,7 +152,8 @@ pub fn two_phase(resources: usize) -> World<TwoPhase, NoGhost> {
         resources: NodeSet::first(resources),
     });
     World::new("two-phase", machines, NoGhost).always_of_nodes(CONSISTENT, |nodes| {
-        let (mut aborted, mut committed) = (false, false);
+        let mut aborted = false;
+        let mut committed = false;
         for node in &nodes[..nodes.len() - 1] {
             let stage = node.up().map(|state| &state.volatile);
             aborted |= stage == Some(&Stage::Aborted);

@@ -27,10 +27,10 @@ pub enum Proposers {
     Bug,
 }
 
-/// The proposer of a round. The value of a proposer is its id, too.
+/// A round, identified by its proposer. The value that a proposer brings is its own id, too.
 type Round = NodeId;
 
-/// Messages.
+/// A message between a proposer and an acceptor.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// Phase 1a.
@@ -93,7 +93,8 @@ impl Machine for Paxos {
             (Stage::Accepting(promised, accepted), Message::Accept(value))
                 if *promised <= Some(from) && *accepted != Some((from, value)) =>
             {
-                (*promised, *accepted) = (Some(from), Some((from, value)));
+                *promised = Some(from);
+                *accepted = Some((from, value));
                 out.send(from, Message::Accepted);
             }
             (Stage::Preparing(promises, last), Message::Promise(accepted)) => {
@@ -129,7 +130,7 @@ impl Machine for Paxos {
     }
 }
 
-/// The history variable: the values that proposers learned.
+/// The ghost: the values that proposers learned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Chosen(NodeSet);
 
@@ -149,7 +150,8 @@ impl Ghost<Paxos> for Chosen {
 
 /// A world of `count` proposers and `acceptors` acceptors.
 pub fn paxos(count: usize, acceptors: usize, proposers: Proposers) -> World<Paxos, Chosen> {
-    let (first, all) = (NodeSet::first(count), NodeSet::first(count + acceptors));
+    let first = NodeSet::first(count);
+    let all = NodeSet::first(count + acceptors);
     let node = |me| Paxos {
         me,
         acceptors: all.difference(first),
@@ -161,7 +163,7 @@ pub fn paxos(count: usize, acceptors: usize, proposers: Proposers) -> World<Paxo
         .sometimes_observed(CHOSEN, |seen| !seen.ghost.0.is_empty())
 }
 
-/// True if a message never again changes its receiver.
+/// True if the message can never again change the state of its receiver.
 pub fn is_obsolete(envelope: &Envelope<'_, Message>, to: &NodeState<Paxos>) -> bool {
     let Some(state) = to.up() else {
         return false;

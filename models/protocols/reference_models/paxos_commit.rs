@@ -29,7 +29,8 @@ pub struct PaxosCommit {
 enum Role {
     Resource,
     Acceptor,
-    /// The relay. The leader has this role too, and as a Byzantine node never acts in it.
+    /// The relay. The leader's node is given this role too, but it is Byzantine and never runs the
+    /// machine.
     Relay,
 }
 

@@ -1,4 +1,4 @@
-//! The history variable: the calls of clients, the leaders, or the write on which replicas must
+//! The ghost: the calls of clients, the leaders, or the write on which replicas must
 //! converge.
 
 use std::collections::BTreeSet;
@@ -57,7 +57,8 @@ impl<M: Replica> Ghost<Host<M>> for History {
                 Call::Put(_, new),
             ) => {
                 writers.insert(node);
-                (*value, *is_kept) = (new, false);
+                *value = new;
+                *is_kept = false;
                 return;
             }
             _ => return,

@@ -16,6 +16,7 @@ use super::stores::{Replica, Reply};
 
 pub(super) const LOST: NodeId = NodeId(0);
 
+/// A seeded bug. The checks in `mod.rs` describe each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Bug {
     NothingCopied,
@@ -31,10 +32,11 @@ pub(super) enum Bug {
     ForgetsVote,
 }
 
+/// A node that runs a store, and takes part in the replacement of the disk of n0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Host<M: Machine> {
     pub(super) me: NodeId,
-    /// The node that the operator asks after this one; n0 after the last.
+    /// The node that the operator asks after this node. After the last node comes n0.
     pub(super) next: NodeId,
     pub(super) store: Variant<M>,
     pub(super) bug: Option<Bug>,
@@ -53,8 +55,11 @@ pub(super) enum Call<T> {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Message<T, D> {
+    /// A message of the store, with the number of the journal of n0 that the sender admits.
     Session(u8, T),
+    /// The first round of a replacement: the receiver admits only this journal of n0 from now on.
     Fence(u8),
+    /// The second round: collects a copy of each node's disk, from which n0 rebuilds its own.
     Copy(u8, Vec<(NodeId, D)>),
 }
 
@@ -219,7 +224,7 @@ impl<M: Replica> Machine for Host<M> {
 }
 
 impl<M: Replica> Host<M> {
-    /// True if the receiver, with this disk, drops the message, now and ever after.
+    /// True if a receiver with this disk drops the message, and always will.
     pub(super) fn ignores(
         bug: Option<Bug>,
         disk: &Disk<M::Durable>,
@@ -292,9 +297,11 @@ impl<M: Replica> Host<M> {
             return;
         };
         let durable = std::mem::take(&mut disk.store);
-        let (mut inner, mut outputs) = (State { durable, volatile }, Outbox::default());
+        let mut inner = State { durable, volatile };
+        let mut outputs = Outbox::default();
         handler(&mut inner, &mut outputs);
-        (disk.store, memory.store) = (inner.durable, Some(inner.volatile));
+        disk.store = inner.durable;
+        memory.store = Some(inner.volatile);
         for output in outputs.drain() {
             match output {
                 Output::Send { to, message } => {

@@ -321,9 +321,9 @@ fn cap_ap(plan: Plan) -> Model<Cap> {
     })
 }
 
-/// A world of gossip. The digits 0 to 2 of a script begin an exchange with that peer, and 3 begins
-/// a sweep. A script must follow the order in which the node visits its peers, because only one
-/// exchange timer is set at a time.
+/// A world of gossip. In a script, `FireTimer(0)` to `FireTimer(2)` begin an exchange with that
+/// peer, and `FireTimer(3)` begins a sweep. A script must follow the order in which the node visits
+/// its peers, because only one exchange timer is set at a time.
 fn gossip(plan: Plan) -> Model<Gossip> {
     let exchanges = [0, 1, 2].map(NodeId).map(gossip::Timer::Gossip);
     let timers = [&exchanges[..], &[gossip::Timer::Sweep]].concat();

@@ -1,4 +1,5 @@
-//! The roster: n1 judges the journal of n0, which may be swapped for a new one or an older copy.
+//! The model of the roster, which admits or rejects the journal of a peer. Here n1 judges the
+//! journal of n0, which may be swapped for a new journal or for an older copy.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,8 +21,12 @@ pub(super) const REJECTED: &str = "a journal that lost commits is rejected";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Roster {
     Correct,
+    /// The number of the reported journal is not compared with the known number.
     NumberIgnored,
+    /// A report is compared with the latest known count of commits, instead of the count when its
+    /// session began.
     LatestCount,
+    /// A rejection is not recorded, so a later report of the same journal may be admitted.
     RejectionForgotten,
 }
 
@@ -36,7 +41,8 @@ pub(super) enum Call {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Message {
     Hello(u8),
-    /// The session, the mark, and for the ghost whether the journal was swapped.
+    /// The answer to a `Hello`: the session, the mark of the journal, and whether the journal was
+    /// swapped. Only the ghost uses the last field.
     Report(u8, Mark, bool),
 }
 
@@ -45,7 +51,7 @@ pub(super) struct Memory {
     /// At n0, the mark of its journal. At n1, the mark that n1 knows for that journal.
     mark: Mark,
     is_swapped: bool,
-    /// The count of commits when each session without a verdict began.
+    /// For each session without a verdict, the known count of commits when the session began.
     sessions: BTreeMap<u8, u64>,
 }
 
@@ -78,7 +84,11 @@ impl Machine for Roster {
         } = &mut state.volatile;
         match call {
             Call::Commit => mark.commits += 1,
-            Call::Swap(journal) => (mark.journal, mark.commits, *is_swapped) = (journal, 0, true),
+            Call::Swap(journal) => {
+                mark.journal = journal;
+                mark.commits = 0;
+                *is_swapped = true;
+            }
             Call::OpenSession(session) => {
                 sessions.insert(session, mark.commits);
                 out.send(NodeId(0), Message::Hello(session));
@@ -162,8 +172,8 @@ impl Ghost<Roster> for History {
     }
 }
 
-/// Three sessions; between two commits the journal is swapped for one of this number. The original
-/// has 0.
+/// A world of three sessions. Between two commits, n0 swaps its journal for an empty one with the
+/// number `journal`. The original journal has the number 0.
 pub(super) fn world(name: &str, roster: Roster, journal: u64) -> World<Roster, History> {
     World::new(name, vec![roster; 2], History::default())
         .client_at(

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const KEY: &str = "x";
 /// An id that no call has.
 const NO_CALL: CallId = 100;
-/// The value whose put is a delete, where tombstones are collected.
+/// A put of this value stands for a delete, in the stores that collect tombstones.
 pub(super) const DELETED: &str = "-";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -24,9 +24,11 @@ pub(super) enum Reply {
     Elected(u64),
 }
 
+/// A store that can be used as a single register.
 pub(super) trait Replica: Rebuild {
     /// A put of this value, or a get.
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call;
+    /// Translates an event of the store. Returns `None` for an event that the ghost does not need.
     fn reply(event: Self::Event) -> Option<(CallId, Reply)>;
     /// Seeds a bug: drops some metadata from a rebuilt disk.
     fn forget(_: &mut Self::Durable) {}
@@ -34,7 +36,7 @@ pub(super) trait Replica: Rebuild {
     fn forget_vote(_: &mut Self::Durable) {}
     /// A proposal that n3 joins the ring. No two nodes make the same proposal.
     fn join(&self) -> Self::Call {
-        unreachable!("it has no ring")
+        unreachable!("this store has no ring")
     }
 }
 
@@ -132,7 +134,8 @@ impl Convergent for cap::Cap {
 
 impl Replica for gossip::Gossip {
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        let (key, overwrites) = (KEY.into(), gossip::Overwrites::Local);
+        let key = KEY.into();
+        let overwrites = gossip::Overwrites::Local;
         match value {
             Some(value) if value == DELETED => gossip::Call::Delete {
                 call_id,
@@ -165,7 +168,8 @@ impl Convergent for gossip::Gossip {
 
 impl Replica for causal::Causal {
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        let (key, token) = (KEY.into(), Vector::new());
+        let key = KEY.into();
+        let token = Vector::new();
         match value {
             Some(value) => causal::Call::Put {
                 call_id,
@@ -204,8 +208,10 @@ impl Replica for database::Database {
     /// Calls are transactions if the database keeps request ids.
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         use database::Call::{Command, Read, Transact, Write};
-        let (key, now) = (KEY.into(), 1);
-        let (level, token) = (database::Level::Quorum, database::Token::default());
+        let key = KEY.into();
+        let now = 1;
+        let level = database::Level::Quorum;
+        let token = database::Token::default();
         match (value, self.clients_max) {
             (None, 0) => Read {
                 call_id,

@@ -1,4 +1,4 @@
-//! The history variable of the service: the requests, their executions, and the state of each
+//! The ghost of the service: the requests, their executions, and the state of each
 //! caller as its events show it.
 
 use quorate_protocols::clients::service::{
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::prelude::*;
 
-/// A caller.
+/// The state of a caller, as its events show it.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Caller {
     pub(super) breaker: Breaker,
@@ -191,7 +191,8 @@ impl History {
 
     fn set_breaker(&mut self, node: NodeId, breaker: Breaker, generation: u64) {
         let caller = self.caller(node);
-        (caller.breaker, caller.generation) = (breaker, generation);
+        caller.breaker = breaker;
+        caller.generation = generation;
     }
 
     fn on_executed(&mut self, request_id: RequestId, operation: Add, sum: i64) {

@@ -75,7 +75,8 @@ const HEALING: Bounds = Bounds {
     crashes: 1,
 };
 
-/// The view of a detector: these nodes, which reach each other.
+/// The call by which a failure detector reports that it sees these nodes, and that they reach each
+/// other.
 fn sees(nodes: &[u64]) -> Call {
     let seen: NodeSet = nodes.iter().map(|node| NodeId(*node)).collect();
     let roster = Roster {
@@ -169,8 +170,8 @@ fn healing(name: &str, make: Make<'_, Singleton>) -> Model {
         .sometimes_observed("both are to run", |seen| seen.ghost.both_run())
 }
 
-/// A world of four workers, whose steps are judged. The first sees all and then none of the
-/// others, and may ask for the lease twice after each view.
+/// A world of four workers, whose single steps are checked. The first worker sees all other workers
+/// and then none of them, and may ask for the lease twice after each view.
 ///
 /// The [rules](rules::extra_inputs) try every other view in each state.
 fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> Model {
@@ -216,7 +217,7 @@ fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> M
         |_| true,
         |recovery| {
             let recovery = recovery.without_history().without_calls();
-            // Detectors may be wrong, so the others need not be up.
+            // Detectors may be wrong, so a worker that they see may be down.
             recovery.despite(1, workers.difference(first)).then_reaches(
                 workers,
                 view(workers),
@@ -254,7 +255,8 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
     let last_token = |state: &Snapshot<'_, Variant<Singleton>, History>| {
         state.disks().map(|(_, disk)| disk.authority.epoch).max()
     };
-    let (call_id, outcome) = (100, Outcome::Written);
+    let call_id = 100;
+    let outcome = Outcome::Written;
     let is_written =
         move |event: &Event| *event == Event::Lease(lease::Event::Done { call_id, outcome });
     let within = Duration::from_millis(3_200);

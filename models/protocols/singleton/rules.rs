@@ -10,7 +10,8 @@ use crate::lease::timers_of;
 use crate::prelude::*;
 use crate::trials::steps::{Rule, VariantState};
 
-/// A role changes only when a view has settled, and then to what the strategy gives.
+/// A role changes only when a view has settled, and the new role is the one that the strategy
+/// selects.
 pub(super) const ROLES: &str = "roles follow the view";
 /// A node asks for the lease exactly while it runs the service, and keeps no other timers.
 pub(super) const ASKS: &str = "only a running node asks for the lease";
@@ -34,7 +35,8 @@ pub(super) fn extra_inputs(
     singleton: &Singleton,
     _: &VariantState<Singleton>,
 ) -> Vec<Input<Variant<Singleton>>> {
-    let (me, workers) = (singleton.lease.me, singleton.lease.holders);
+    let me = singleton.lease.me;
+    let workers = singleton.lease.holders;
     let last = NodeSet::from(NodeId(workers.len() as u64 - 1));
     let all_up = Roster {
         up: workers,
@@ -122,7 +124,7 @@ fn goes_on(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     }
 }
 
-/// The role that follows from a view, if these workers are passed over.
+/// The role that follows from a view, if the workers in `passed_over` may not run the service.
 pub(crate) fn role_in(
     singleton: &Singleton,
     roster: Roster,
@@ -151,7 +153,8 @@ pub(crate) fn role_in(
 }
 
 fn roles_follow_the_view(step: &Step<'_>) -> bool {
-    let (before, after) = (&step.before.volatile, &step.after.volatile);
+    let before = &step.before.volatile;
+    let after = &step.after.volatile;
     let role = match (&step.input, &before.view) {
         (Input::Timer(Timer::Settle), Some((roster, reports))) => {
             role_in(step.machine, *roster, reports, before.links.passed_over)
@@ -167,7 +170,8 @@ fn roles_follow_the_view(step: &Step<'_>) -> bool {
             after.view == Some((*roster, reports.clone())) && step.started == [Timer::Settle]
         }
         Input::Call(Call::Write { call_id, .. }) if role != Role::Runs => {
-            let (call_id, outcome) = (*call_id, Outcome::NotHolding);
+            let call_id = *call_id;
+            let outcome = Outcome::NotHolding;
             let refusal = Event::Lease(lease::Event::Done { call_id, outcome });
             step.events == [refusal] && step.has_no_effect()
         }
@@ -183,7 +187,8 @@ fn is_worker(step: &Step<'_>) -> bool {
 }
 
 fn asks_while_running(step: &Step<'_>) -> bool {
-    let (before, after) = (&step.before.volatile, &step.after.volatile);
+    let before = &step.before.volatile;
+    let after = &step.after.volatile;
     let budget = if step.fires(&Timer::Settle) {
         step.machine.requests_max
     } else {

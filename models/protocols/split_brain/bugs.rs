@@ -37,13 +37,14 @@ pub(super) enum Bug {
     ServesAfterSteppingAside,
     /// A node that has stepped aside sends no more heartbeats.
     SilentAfterSteppingAside,
-    /// This node sends heartbeats only to the nodes that it receives them from: at first, to all.
+    /// The given node sends heartbeats only to the nodes from which it receives heartbeats. It
+    /// boots as if it had heard from all members.
     HeartbeatsOnlyToReachable(NodeId),
     /// A node with an incomplete view steps aside.
     MajorityStepsAside,
-    /// A new member counts at once.
+    /// A new member counts towards the size of a side at once, without the joining stage.
     CountsAtOnce,
-    /// The members are not on the disk.
+    /// A restarted node forgets the changes of the members.
     MembersForgotten,
 }
 
@@ -85,12 +86,14 @@ impl Mutation<SplitBrain> for Bug {
     ) -> Option<Input<SplitBrain>> {
         match (self, &mut input) {
             (Self::ServesAfterSteppingAside, Input::Call(Call::MayServe { call_id })) => {
-                let (call_id, answer) = (*call_id, Answer::Serve);
+                let call_id = *call_id;
+                let answer = Answer::Serve;
                 out.emit(Event::Answered { call_id, answer });
                 None
             }
             (Self::CountsAtOnce, Input::Call(Call::Admit { call_id, node })) => {
-                let (call_id, node) = (*call_id, *node);
+                let call_id = *call_id;
+                let node = *node;
                 correct.on_call(state, Call::Admit { call_id, node }, out);
                 if let Some(stage) = state.durable.stages.get_mut(&node) {
                     *stage = Stage::Up;

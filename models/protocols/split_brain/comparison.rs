@@ -1,4 +1,5 @@
-//! The comparison of resolvers that the atlas shows: each on all [views] of up to four members.
+//! The comparison of resolvers that the atlas shows. Each resolver is run on all [views] of up to
+//! four members.
 
 use quorate_protocols::membership::split_brain::{Alone, Strategy, View};
 

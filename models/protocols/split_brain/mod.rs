@@ -82,7 +82,7 @@ fn majority(nodes: usize, cuts_max: u32) -> Bounds {
     bounds(nodes, Strategy::KeepMajority, cuts_max)
 }
 
-/// Three nodes, the last of which joins or leaves at the request of a client of the second.
+/// Three nodes. A client asks n1 to add or to remove n2.
 fn changing(stage: Stage) -> Bounds {
     let joins = stage == Stage::Joining;
     Bounds {
@@ -369,7 +369,7 @@ fn bugs_of_time() -> Vec<Check> {
     ]
 }
 
-/// Seeded bugs that serve, or stay aside, against their status.
+/// Seeded bugs by which a node serves although it must not, or never rejoins.
 fn bugs_of_status() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, 13, || {

@@ -88,7 +88,7 @@ pub(super) struct Cluster {
     crashes: u32,
 }
 
-/// The text with letters for the ids of nodes.
+/// Replaces the ids of nodes in a text by letters.
 fn with_letters(text: String) -> String {
     let letters = (0..).zip(["A", "B", "C", "D", "E"]);
     letters.fold(text, |text, (id, letter)| {
@@ -139,7 +139,7 @@ impl fmt::Debug for NodeEvent {
 }
 
 impl Synchronous {
-    /// For each node, the ones that it does not receive from in this cut.
+    /// For each node, the nodes whose messages this cut keeps from it.
     fn unreachable(&self, cut: &Cut) -> [NodeSet; NODES_MAX] {
         let mut unreachable = [NodeSet::EMPTY; NODES_MAX];
         for (to, unreachable) in self.nodes.iter().zip(&mut unreachable) {

@@ -46,7 +46,7 @@ impl Tally {
     }
 }
 
-/// A strategy as a rule.
+/// The rule that decides by this strategy.
 pub fn by(strategy: &Strategy) -> impl Fn(&View) -> Option<NodeSet> + '_ {
     |view| {
         let verdict = resolve(strategy, view);
@@ -54,35 +54,37 @@ pub fn by(strategy: &Strategy) -> impl Fn(&View) -> Option<NodeSet> + '_ {
     }
 }
 
-/// A side of at least half of the members.
+/// A faulty rule that keeps any side with at least half of the members.
 pub fn half_or_more(view: &View) -> Option<NodeSet> {
     let side = view.side()?;
     (2 * side.len() >= view.roster.known().len()).then_some(side)
 }
 
-/// A majority of the reachable nodes, which every side is.
+/// A faulty rule that keeps a majority of the reachable nodes, and so keeps every side.
 pub fn majority_of_the_reachable(view: &View) -> Option<NodeSet> {
     view.side()
 }
 
-/// A side of at least `size` nodes, whatever the number of members.
+/// A faulty rule that keeps any side of at least `size` nodes, whatever the number of members.
 pub fn unguarded(size: usize) -> impl Fn(&View) -> Option<NodeSet> {
     move |view| view.side().filter(|side| side.len() >= size)
 }
 
-/// A majority of the members that are up according to this node, with the tie-break.
+/// A faulty rule that keeps a majority of the members that are up according to this node, with the
+/// usual tie-break.
 pub fn majority_of_known(view: &View) -> Option<NodeSet> {
     let side = view.side()?;
     majority(view.roster.up, side).then_some(side)
 }
 
-/// A majority, where a node assumes that every node it hears from also hears it.
+/// A faulty rule that keeps a majority, but assumes that every link works in both directions.
 pub fn one_way_links(view: &View) -> Option<NodeSet> {
     let reachable: NodeSet = view.reports.keys().copied().collect();
     majority(view.roster.up, reachable).then_some(reachable)
 }
 
-/// A majority, where nodes that are reachable through others are on the same side.
+/// A faulty rule that keeps a majority, but counts nodes that are reachable only through other
+/// nodes.
 pub fn transitive_links(view: &View) -> Option<NodeSet> {
     let reach = view
         .reports
@@ -91,24 +93,26 @@ pub fn transitive_links(view: &View) -> Option<NodeSet> {
     majority(view.roster.up, reach).then_some(reach)
 }
 
-/// A majority with a tie-break by the order of strings: "10" is less than "2".
+/// A rule that keeps a majority, and breaks ties by the order of ids as strings: "10" is less than
+/// "2".
 pub fn lowest_string(view: &View) -> Option<NodeSet> {
     let side = view.side()?;
     let members = view.roster.up;
     let first = members.iter().min_by_key(|node| node.0.to_string())?;
-    let (ours, theirs) = (members.intersection(side), members.difference(side));
+    let ours = members.intersection(side);
+    let theirs = members.difference(side);
     (ours.len() > theirs.len() || ours.len() == theirs.len() && side.contains(first))
         .then_some(side)
 }
 
-/// A side that may ask for the lease first.
+/// A rule that keeps a side if the side may ask for the lease first.
 pub fn first_turn(view: &View) -> Option<NodeSet> {
     let verdict = resolve(&Strategy::LeaseMajority, view);
     view.side()
         .filter(|_| verdict == Verdict::Contend(Turn::First))
 }
 
-/// A side that may ask for the lease at all.
+/// A rule that keeps a side if the side may ask for the lease at all.
 pub fn any_turn(view: &View) -> Option<NodeSet> {
     let verdict = resolve(&Strategy::LeaseMajority, view);
     view.side()
@@ -116,7 +120,8 @@ pub fn any_turn(view: &View) -> Option<NodeSet> {
 }
 
 fn majority(members: NodeSet, side: NodeSet) -> bool {
-    let (ours, theirs) = (members.intersection(side), members.difference(side));
+    let ours = members.intersection(side);
+    let theirs = members.difference(side);
     let is_lowest = members
         .iter()
         .next()
@@ -153,7 +158,7 @@ enum Stage {
     Leaving,
 }
 
-/// The stage as known to sides that do not know of the last step yet, and to those that do.
+/// The steps in the life of a member, each as the stage before the step and the stage after it.
 const STEPS: [[Stage; 2]; 4] = [
     [Stage::Unknown, Stage::Joining],
     [Stage::Joining, Stage::Up],
@@ -237,8 +242,8 @@ fn tally_all(tallies: &mut [Tally], rules: &[Rule<'_>], views: &[View]) {
     }
 }
 
-/// All partitions into sides, with up to `changes_max` joining or leaving members. All members of a
-/// side have the same view, so one decides for all.
+/// Tallies the rules on all partitions into sides, with up to `changes_max` joining or leaving
+/// members. All members of a side have the same view, so one of them decides for the side.
 pub fn partitions(count: usize, changes_max: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     let mut tallies = vec![Tally::default(); rules.len()];
     for partition in sides(count) {
@@ -252,7 +257,8 @@ pub fn partitions(count: usize, changes_max: usize, rules: &[Rule<'_>]) -> Vec<T
     tallies
 }
 
-/// All directed graphs of reachability: each pair in both directions, in either one, or in none.
+/// Tallies the rules on all directed graphs of reachability. Each pair of nodes is linked in both
+/// directions, in either one, or in none.
 pub fn graphs(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     let all = NodeSet::first(count);
     let links: Vec<(NodeId, NodeId)> = (all.iter())
@@ -282,8 +288,8 @@ pub fn graphs(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     tallies
 }
 
-/// All pairs of partitions into sides, where each node decides in the one or in the other. In a
-/// partition with one side no node decides.
+/// Tallies the rules on all pairs of partitions, where each node decides during either partition.
+/// In a partition with a single side, no node decides.
 pub fn unsettled(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     let all = NodeSet::first(count);
     let roster = fixed(count);
@@ -308,7 +314,7 @@ pub fn unsettled(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     tallies
 }
 
-/// Members of which none is joining or leaving.
+/// A roster of `count` members, none of which is joining or leaving.
 fn fixed(count: usize) -> Roster {
     Roster {
         up: NodeSet::first(count),

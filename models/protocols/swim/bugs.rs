@@ -27,7 +27,7 @@ pub(super) enum Bug {
     /// A member refutes with its own incarnation plus one, even if the accusation has a higher
     /// incarnation.
     OwnPlusOne,
-    /// The incarnation is not on the disk.
+    /// The incarnation is not persisted.
     IncarnationForgotten,
     /// A member is suspected when its first answer is late.
     NoIndirectProbe,

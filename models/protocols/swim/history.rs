@@ -9,7 +9,7 @@ use quorate_protocols::membership::swim::{Call, Event, MemberState, MemberStates
 
 use super::Member;
 
-// The properties that are checked as events are folded.
+// The properties that the ghost checks as it observes events.
 
 /// A call returns at once, with the emitted states.
 pub(super) const ANSWERS: &str = "answers match the emitted view";
@@ -171,7 +171,8 @@ impl History {
         self.violations.note(is_stale, NO_REVIVAL);
     }
 
-    /// The answer must have the emitted states, and the initial one of every other member.
+    /// Checks an answer. It must have the states that the node has emitted, and the initial state
+    /// of every other member.
     fn on_answer(&mut self, node: NodeId, states: &MemberStates) {
         self.answered = true;
         let view = self.views.get(&node).cloned().unwrap_or_default();

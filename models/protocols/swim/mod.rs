@@ -43,7 +43,8 @@ struct Setting {
     health_max: u8,
     confirmations_max: u8,
     suspicion: Suspicion,
-    /// The machine of each member, if it has deployed settings in place of the ones above.
+    /// Builds the machine of each member with deployed settings, which then replace the settings
+    /// above.
     served: Option<fn(NodeId) -> Swim>,
     /// The members of which one may fail in a recovery. `None` means any member.
     may_fail: Option<NodeSet>,
@@ -80,14 +81,13 @@ const ONE_PROBES: Setting = Setting {
     probes: [1, 0, 0],
     ..THREE
 };
-/// A member may probe its suspect again, and no other one can confirm.
+/// A member may probe its suspect again, and no third member exists to confirm the suspicion.
 const UNCONFIRMED: Setting = Setting {
     probes: [2, 1, 0],
     confirmations_max: 2,
     ..TWO
 };
-/// Each of three pings only its successor, and nothing is piggybacked: as if every update were
-/// lost.
+/// Each of three members pings only its successor. No update is piggybacked, as if all were lost.
 const PARTIAL: Setting = Setting {
     neighbours_max: Some(1),
     updates_max: 0,

@@ -53,7 +53,7 @@ fn obsolete_at_receiver(
                 let is_old = relay(to, sent.from).is_some_and(|relay| *number <= relay.number);
                 remembers && is_old && knows(to, states)
             }
-            // With its disk a member knows of every number that it has used.
+            // A member that keeps its disk knows every probe number that it has used.
             Message::Outdated { .. } => true,
             Message::View { held, states } => {
                 remembers && (knows_later(to, sent.from, *held) || knows(to, states))
@@ -93,7 +93,7 @@ fn knows_later(node: &NodeState<Member>, other: NodeId, held: Option<MemberState
     held < view.and_then(|view| view.get(&other).copied())
 }
 
-/// True if the probe of this number is not in progress at its origin, now and ever after.
+/// True if the probe with this number is not in progress at its origin, and never will be again.
 fn is_over(node: &NodeState<Member>, number: u64) -> bool {
     node.up().is_none_or(|state| {
         let Volatile {
@@ -111,7 +111,8 @@ fn relay(node: &NodeState<Member>, origin: NodeId) -> Option<&Relay> {
     node.up()?.volatile.relays.get(&origin)
 }
 
-/// True if no answer to this ping on behalf of `origin` is awaited, now and ever after.
+/// True if the node no longer awaits an answer to this ping on behalf of `origin`, and never will
+/// again.
 fn is_relayed(node: &NodeState<Member>, origin: NodeId, number: u64) -> bool {
     relay(node, origin).is_some_and(|relay| {
         number < relay.number || (number == relay.number && relay.target.is_none())

@@ -19,8 +19,8 @@ use super::{Member, Model, Setting};
 /// In a recovery, a member that crashed permanently is eventually declared dead by every other
 /// member.
 pub(super) const COMPLETENESS: &str = "strong completeness";
-/// In a recovery, every member comes to believe every running one alive, in its present
-/// incarnation.
+/// In a recovery, every member comes to believe that each running member is alive, in that member's
+/// present incarnation.
 pub(super) const CONVERGE: &str = "views converge";
 /// In a recovery, a member reaches another through a third.
 pub(super) const RELAY: &str = "helpers relay";
@@ -98,7 +98,7 @@ fn recovers(
         suspicion: Suspicion::TimesOut,
         ..setting
     };
-    // A joining member needs its seed, and a member with a broken link its helper.
+    // A joining member needs its seed, and a member with a broken link needs its helper.
     let may_fail = setting
         .all()
         .difference(NodeSet::first(usize::from(setting.joins)));

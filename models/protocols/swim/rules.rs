@@ -51,7 +51,7 @@ pub(super) const RULES: &[Rule<Swim>] = &[
 /// The incarnation that marks the fully confirmed suspicion among the extra inputs.
 const CONFIRMED: u64 = 8;
 
-/// Both calls, and messages that are rare or that no member sends.
+/// The extra inputs: both kinds of call, and messages that are rare or that no member sends.
 pub(super) fn extra_inputs(swim: &Swim, state: &VariantState<Swim>) -> Vec<Input<Variant<Swim>>> {
     let volatile = &state.volatile;
     let mut others = volatile.view.keys().copied().filter(|it| *it != swim.me);
@@ -143,7 +143,7 @@ fn has_left(swim: &Swim, volatile: &Volatile) -> bool {
     volatile.view[&swim.me].status == Status::Left
 }
 
-/// The other live members, in the order of the circle that begins after this member.
+/// The other live members, in the cyclic order of ids that begins after this member.
 fn live(swim: &Swim, volatile: &Volatile) -> Vec<NodeId> {
     let is_live = |state: &MemberState| state.status <= Status::Suspect;
     let view = volatile.view.iter();
@@ -272,7 +272,8 @@ fn evidence<'a>(step: &'a Step<'_>) -> Option<&'a MemberStates> {
 }
 
 fn follows_the_evidence(step: &Step<'_>) -> bool {
-    let (swim, before) = (step.machine, &step.before.volatile);
+    let swim = step.machine;
+    let before = &step.before.volatile;
     let mut view = before.view.clone();
     let mut events = Vec::new();
     for (node, state) in evidence(step).into_iter().flatten() {
@@ -331,7 +332,8 @@ fn follows_the_evidence(step: &Step<'_>) -> bool {
 
 /// True if the time of each suspicion counts from its start, whatever confirms it later.
 fn counts_suspicions(step: &Step<'_>) -> bool {
-    let (before, after) = (&step.before.volatile, &step.after.volatile);
+    let before = &step.before.volatile;
+    let after = &step.after.volatile;
     after.view.iter().all(|(&peer, state)| {
         let Some(old) = before.view.get(&peer) else {
             return true;
@@ -360,7 +362,9 @@ fn tracks_health(step: &Step<'_>) -> bool {
 // Probes.
 
 fn probes_properly(step: &Step<'_>) -> bool {
-    let (swim, before, after) = (step.machine, &step.before.volatile, &step.after.volatile);
+    let swim = step.machine;
+    let before = &step.before.volatile;
+    let after = &step.after.volatile;
     let number = match (&step.input, received(step)) {
         (Input::Timer(Timer::Probe { .. }), _) => before.number + 1,
         (_, Some((_, Message::Outdated { latest }))) if before.number < *latest => latest + 1,
@@ -399,11 +403,14 @@ fn probes_properly(step: &Step<'_>) -> bool {
 /// True if only a ping or a death takes a member out of the round, and a new round has all
 /// neighbours.
 fn keeps_the_round(step: &Step<'_>) -> bool {
-    let (swim, before, after) = (step.machine, &step.before.volatile, &step.after.volatile);
+    let swim = step.machine;
+    let before = &step.before.volatile;
+    let after = &step.after.volatile;
     if has_left(swim, after) {
         return after.round.is_empty();
     }
-    let (was_live, is_live) = (live(swim, before), live(swim, after));
+    let was_live = live(swim, before);
+    let is_live = live(swim, after);
     let mut round = before.round.clone();
     round.retain(|peer| is_live.contains(peer));
     if let Input::Timer(Timer::Probe { peer, .. }) = step.input {
@@ -482,7 +489,8 @@ fn reply(step: &Step<'_>) -> Option<(NodeId, Message)> {
             if let Some(latest) = latest.filter(|latest| number <= *latest) {
                 return (number < latest).then_some((from, Message::Outdated { latest }));
             }
-            let (origin, states) = (from, about(step, target));
+            let origin = from;
+            let states = about(step, target);
             Some((
                 target,
                 Message::Ping {
@@ -522,7 +530,8 @@ fn reply(step: &Step<'_>) -> Option<(NodeId, Message)> {
 
 /// The members to which the step must announce this member.
 fn announced_to(step: &Step<'_>) -> Vec<NodeId> {
-    let (swim, volatile) = (step.machine, &step.after.volatile);
+    let swim = step.machine;
+    let volatile = &step.after.volatile;
     match step.input {
         Input::Timer(Timer::Announce { peer }) if awaits_contact(swim, volatile, peer) => {
             vec![peer]
@@ -557,7 +566,7 @@ fn next_dead(volatile: &Volatile, after: NodeId) -> Option<NodeId> {
     (dead.map(|(node, _)| *node)).min_by_key(|node| (*node <= after, *node))
 }
 
-/// True for a seed that has not answered, and of a dead member of a full view.
+/// True for a seed that has not answered, and for a dead member if the view is full.
 fn awaits_contact(swim: &Swim, volatile: &Volatile, peer: NodeId) -> bool {
     let state = volatile.view.get(&peer);
     state.map_or(swim.seeds.contains(peer), |state| {
@@ -566,7 +575,8 @@ fn awaits_contact(swim: &Swim, volatile: &Volatile, peer: NodeId) -> bool {
 }
 
 fn sends_with_reason(step: &Step<'_>) -> bool {
-    let (swim, after) = (step.machine, &step.after.volatile);
+    let swim = step.machine;
+    let after = &step.after.volatile;
     let mut expected = Vec::from_iter(reply(step));
     // A helper remembers the last request of each member, and whether it is answered.
     let mut relays = step.before.volatile.relays.clone();
@@ -582,7 +592,8 @@ fn sends_with_reason(step: &Step<'_>) -> bool {
         _ => {}
     }
     for peer in announced_to(step) {
-        let (held, states) = (after.view.get(&peer).copied(), about(step, peer));
+        let held = after.view.get(&peer).copied();
+        let states = about(step, peer);
         expected.push((peer, Message::Announce { held, states }));
     }
     expected.extend(inquiry(step));
@@ -599,9 +610,11 @@ fn sends_with_reason(step: &Step<'_>) -> bool {
         expected.extend(neighbours(swim, after).into_iter().map(leave));
     }
     if let Some(probe) = &after.probe {
-        let (target, number) = (probe.target, probe.number);
+        let target = probe.target;
+        let number = probe.number;
         if let Input::Timer(Timer::Probe { .. }) = step.input {
-            let (origin, states) = (swim.me, with_updates(step, target));
+            let origin = swim.me;
+            let states = with_updates(step, target);
             expected.push((
                 target,
                 Message::Ping {
@@ -653,7 +666,8 @@ fn bounds_relays(step: &Step<'_>) -> bool {
 // Timers.
 
 fn timers_match(step: &Step<'_>) -> bool {
-    let (swim, volatile) = (step.machine, &step.after.volatile);
+    let swim = step.machine;
+    let volatile = &step.after.volatile;
     let is_exchange = |timer: &Timer| matches!(timer, Timer::Exchange { .. });
     if has_left(swim, volatile) {
         return step.timers.iter().all(is_exchange)

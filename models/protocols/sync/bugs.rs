@@ -110,7 +110,8 @@ impl Bug {
             (Self::NeverDescends, Message::Compare { place, digest }) => {
                 let ours = state.volatile.tree.digest(hasher, *shape, *place);
                 if ours != *digest {
-                    let (place, digest) = (*place, ours);
+                    let place = *place;
+                    let digest = ours;
                     out.send(from, Message::Compare { place, digest });
                 }
                 None

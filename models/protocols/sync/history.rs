@@ -6,14 +6,14 @@ use quorate_protocols::values::clock::Stamp;
 use super::{NO_RESURRECTION, NOTHING_BACK, ONE_VALUE};
 use crate::prelude::*;
 
-/// The history variable.
+/// The ghost: the values that were written, and the versions that each replica stored.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct History {
     /// Values by key and version.
     pub(super) values: Map<(String, Stamp), Option<String>>,
-    /// Latest version that each replica stored.
+    /// The latest version of each key that each replica stored.
     pub(super) stored: Map<(NodeId, String), Stamp>,
-    /// Latest tombstone that each replica stored.
+    /// The latest tombstone of each key that each replica stored.
     deleted: Map<(NodeId, String), Stamp>,
     pub(super) violations: Violations,
 }

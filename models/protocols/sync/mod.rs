@@ -57,7 +57,8 @@ const THREE: Line = Line { count: 3, ..TWO };
 
 impl Line {
     fn machine(self, me: NodeId) -> Sync<SymbolicHash> {
-        let (fan_bits, bucket_max) = (1, self.bucket_max);
+        let fan_bits = 1;
+        let bucket_max = self.bucket_max;
         let members = NodeSet::first(self.count).iter();
         let is_wrapped = self.is_ring && me.0 + 1 == self.count as u64;
         let next = if is_wrapped { 0 } else { me.0 + 1 };
@@ -91,8 +92,8 @@ fn script(writes: Script, call_ids: &mut impl Iterator<Item = u64>) -> Vec<Call>
     writes.iter().zip(call_ids).map(call).collect()
 }
 
-/// Timers that may fire in a recovery: a line of three takes two comparisons of each pair, and one
-/// that was interrupted begins again.
+/// The maximum number of timers that fire in a recovery. A line of three replicas needs two
+/// comparisons of each pair, and an interrupted comparison begins again.
 const ROUNDS: u32 = 8;
 
 /// A world with every property.
@@ -127,7 +128,7 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
             states.all(|state| state.volatile.tree == first.tree_of(&state.durable.entries))
         })
         .recovers_with(CONVERGED, ROUNDS, all_are_equal, |recovery| {
-            // Without a replica in the middle, the line is cut.
+            // Only the replicas at the ends may stay down, since any other would cut the line.
             let ends = NodeSet::from_iter([0, line.count as u64 - 1].map(NodeId));
             recovery.without_history().despite(line.count - 2, ends)
         })
@@ -190,7 +191,7 @@ fn buggy(bug: Bug, clients: &[Script]) -> Model {
     world(&name_of(bug), TWO, clients, &with(bug))
 }
 
-/// The model, for the registry.
+/// Data synchronization, its worlds and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "sync",

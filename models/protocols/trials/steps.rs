@@ -127,7 +127,7 @@ pub(crate) fn unbounded<M: Machine, G: Ghost<Variant<M>>>(
     world.machines().map(without_bounds).collect()
 }
 
-/// Adds each rule as a safety property: the rule must hold forevery step from every reachable
+/// Adds each rule as a safety property: the rule must hold for every step from every reachable
 /// state.
 pub(crate) fn with_rules<M: Machine, G: Ghost<Variant<M>>>(
     mut world: World<Variant<M>, G>,
@@ -191,7 +191,7 @@ impl<M: Machine> Judge<M> {
 
     /// The rules that a timer, an extra input or a message of the state breaks at some node.
     fn broken_in<G: Ghost<Variant<M>>>(&self, snapshot: &Snapshot<'_, Variant<M>, G>) -> RuleSet {
-        // The untyped state has the fingerprints already.
+        // The untyped state already holds the fingerprints of its nodes and messages.
         let state = snapshot.to_state();
         let mut broken = 0;
         for ((index, id), node) in (0..).map(NodeId).enumerate().zip(snapshot.nodes()) {
