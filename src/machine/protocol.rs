@@ -189,7 +189,9 @@ impl<P: Protocol> Member<P> {
             out: take(out),
         };
         handler(&mut node);
-        (*durable, *volatile, *out) = (node.durable, node.volatile, node.out);
+        *durable = node.durable;
+        *volatile = node.volatile;
+        *out = node.out;
     }
 }
 

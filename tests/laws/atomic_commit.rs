@@ -24,7 +24,8 @@ fn begin(call_id: CallId, branches: impl IntoIterator<Item = (u64, Writes)>) -> 
 /// Runs a test on one node of three of each protocol. The test gets the function from calls to
 /// events.
 fn for_both(test: impl Fn(&dyn Fn(Vec<Call>) -> Vec<Event>)) {
-    let (me, members) = (NodeId(0), NodeSet::first(3));
+    let me = NodeId(0);
+    let members = NodeSet::first(3);
     let acceptors = Quorums::majority(NodeSet::first(1)).expect("there is an acceptor");
     let two_phase = Commit {
         me,

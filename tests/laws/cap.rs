@@ -41,7 +41,8 @@ impl Simulated {
 }
 
 fn put(call_id: CallId, key: &str, value: &str) -> Input<Cap> {
-    let (key, value) = (key.to_owned(), value.to_owned());
+    let key = key.to_owned();
+    let value = value.to_owned();
     Input::Call(Call::Put {
         call_id,
         key,
@@ -57,7 +58,8 @@ fn get(call_id: CallId, key: &str) -> Input<Cap> {
 #[test]
 fn ap_answers_in_the_same_step_and_sends_nothing() {
     let mut node = Simulated::new(0, 3, Setting::AP);
-    let (call_id, key) = (2, "x".to_owned());
+    let call_id = 2;
+    let key = "x".to_owned();
     let steps = [
         (put(0, "x", "A"), None),
         (get(1, "x"), Some(Some("A"))),
@@ -104,7 +106,8 @@ fn a_refusal_says_whether_the_put_may_still_take_effect() {
         incarnation: 1,
         number: 1,
     };
-    let (from, version) = (NodeId(2), Version::default());
+    let from = NodeId(2);
+    let version = Version::default();
     let message = Message::Answer { operation, version };
     let events = node.events(Input::Message { from, message });
     assert!(matches!(events[..], [Event::Elected { .. }]));
@@ -142,7 +145,8 @@ fn calls_beyond_the_limits_are_refused_at_once() {
         ] => Some(refusal),
         _ => None,
     };
-    let (key, value) = ("k".repeat(KEY_BYTES_MAX), "v".repeat(VALUE_BYTES_MAX));
+    let key = "k".repeat(KEY_BYTES_MAX);
+    let value = "v".repeat(VALUE_BYTES_MAX);
     let long_key = put(0, &format!("{key}k"), "A");
     assert_eq!(refusal(long_key), Some(Refusal::TooLong));
     let long_value = put(1, "x", &format!("{value}v"));
@@ -155,10 +159,8 @@ fn calls_beyond_the_limits_are_refused_at_once() {
 
 #[test]
 fn anti_entropy_sends_everything_in_batches_that_fit_a_datagram() {
-    let (mut one, mut other) = (
-        Simulated::new(0, 3, Setting::AP),
-        Simulated::new(1, 3, Setting::AP),
-    );
+    let mut one = Simulated::new(0, 3, Setting::AP);
+    let mut other = Simulated::new(1, 3, Setting::AP);
     for call_id in 0..30 {
         one.give(put(call_id, &(call_id + 10).to_string(), &"v".repeat(200)));
     }

@@ -53,7 +53,8 @@ fn update(origin: u64, counts: impl IntoIterator<Item = (u64, u64)>, value: &str
 }
 
 fn put(call_id: CallId, token: Vector, value: &str) -> Input<Causal> {
-    let (key, value) = ("x".to_owned(), value.to_owned());
+    let key = "x".to_owned();
+    let value = value.to_owned();
     Input::Call(Call::Put {
         call_id,
         token,
@@ -128,7 +129,9 @@ fn a_call_waits_for_the_updates_in_its_token() {
     assert_eq!(events_of([early.clone()]), []);
     let late = from(1, update(1, [(1, 1)], "A"));
     let events = events_of([early.clone(), late]);
-    let (call_id, value, token) = (7, Some("A".to_owned()), vector([(1, 1)]));
+    let call_id = 7;
+    let value = Some("A".to_owned());
+    let token = vector([(1, 1)]);
     let got = Event::Got {
         call_id,
         value,
@@ -149,7 +152,8 @@ fn a_put_answers_with_the_token_that_a_get_elsewhere_needs() {
         from(1, update(1, [(1, 1)], "A")),
         put(3, vector([(1, 1)]), "B"),
     ]);
-    let (call_id, token) = (3, vector([(0, 1), (1, 1)]));
+    let call_id = 3;
+    let token = vector([(0, 1), (1, 1)]);
     assert_eq!(events.last(), Some(&Event::Done { call_id, token }));
 }
 
@@ -165,7 +169,8 @@ fn a_node_refuses_puts_when_its_count_is_exhausted() {
     }
     let Step { state, sealed } = step(&machine, state, put(0, Vector::new(), "A"));
     assert_eq!(state.durable.clock, all);
-    let (call_id, refusal) = (0, Refusal::Exhausted);
+    let call_id = 0;
+    let refusal = Refusal::Exhausted;
     let outputs = sealed.persist(|_| Ok::<(), ()>(()));
     let refused = Output::Event(Event::Refused { call_id, refusal });
     assert_eq!(outputs, Ok(vec![refused]));

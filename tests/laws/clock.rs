@@ -233,7 +233,8 @@ proptest! {
     fn lamports_clock_is_one_more_than_the_larger(
         moves in vec(prop_oneof![Just(None), (0..9_u64).prop_map(Some)], 0..20),
     ) {
-        let (mut clock, mut expected) = (Lamport::default(), 0);
+        let mut clock = Lamport::default();
+        let mut expected = 0;
         for sent in moves {
             expected = 1 + expected.max(sent.unwrap_or(0));
             let stamp = match sent {
@@ -260,7 +261,9 @@ proptest! {
         other in counts(),
         third in counts(),
     ) {
-        let (a, b, c) = (of(one), of(other), of(third));
+        let a = of(one);
+        let b = of(other);
+        let c = of(third);
         prop_assert_eq!(merged(&a, &b), of(largest(one, other)));
         prop_assert_eq!(merged(&a, &b), merged(&b, &a));
         prop_assert_eq!(merged(&a, &merged(&b, &c)), merged(&merged(&a, &b), &c));

@@ -344,7 +344,8 @@ fn shortest<T: Type>(steps: usize) -> (Option<Vec<Move>>, usize) {
         let mut longer = Vec::new();
         for (run, path) in &runs {
             for what in moves::<T>() {
-                let (mut next, mut path) = (run.clone(), path.clone());
+                let mut next = run.clone();
+                let mut path = path.clone();
                 path.push(what);
                 tried += 1;
                 if !next.step(what) {
@@ -495,7 +496,9 @@ proptest! {
 
 #[test]
 fn add_many_is_repeated_add_or_refused_as_a_whole() {
-    let (me, mut many, mut one_by_one) = (NodeId(1), GCounter::default(), GCounter::default());
+    let me = NodeId(1);
+    let mut many = GCounter::default();
+    let mut one_by_one = GCounter::default();
     for times in [0, 3, 1] {
         many.add_many(me, times).expect("a small count");
         for _ in 0..times {

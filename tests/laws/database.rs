@@ -44,7 +44,8 @@ fn levels_count_from_the_replication_factor() {
 
 #[test]
 fn a_local_quorum_is_one_of_the_coordinators_data_centre() {
-    let (all, local) = (NodeSet::first(6), NodeSet::first(3));
+    let all = NodeSet::first(6);
+    let local = NodeSet::first(3);
     assert!(Level::LocalQuorum.is_met(NodeSet::first(2), all, local));
     assert!(!Level::Quorum.is_met(local, all, local));
     assert!(!Level::LocalQuorum.is_met(all.difference(local), all, local));

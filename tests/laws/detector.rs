@@ -25,7 +25,8 @@ fn handle(state: &mut State<Detector>, input: Input<Detector>) -> Vec<Output<Det
 }
 
 fn receive_heartbeat(state: &mut State<Detector>, incarnation: u64) -> Vec<Output<Detector>> {
-    let (from, message) = (NodeId(1), Message::Heartbeat { incarnation });
+    let from = NodeId(1);
+    let message = Message::Heartbeat { incarnation };
     handle(state, Input::Message { from, message })
 }
 
@@ -73,7 +74,8 @@ fn a_heartbeat_of_an_earlier_run_does_not_count() {
     let mut state = booted();
     receive_heartbeat(&mut state, 1);
     time_out(&mut state);
-    let (to, message) = (NodeId(1), Message::Outdated(1));
+    let to = NodeId(1);
+    let message = Message::Outdated(1);
     assert_eq!(
         receive_heartbeat(&mut state, 0),
         [Output::Send { to, message }]
@@ -94,10 +96,12 @@ fn a_heartbeat_of_an_earlier_run_does_not_count() {
 fn a_node_that_lost_its_disk_goes_on_above_its_known_incarnation() {
     let mut state = booted();
     for known in [5, 6, 2] {
-        let (from, message) = (NodeId(1), Message::Outdated(known));
+        let from = NodeId(1);
+        let message = Message::Outdated(known);
         handle(&mut state, Input::Message { from, message });
     }
-    let (to, message) = (NodeId(1), Message::Heartbeat { incarnation: 6 });
+    let to = NodeId(1);
+    let message = Message::Heartbeat { incarnation: 6 };
     assert!(
         handle(&mut state, Input::Timer(Timer::Heartbeat)).contains(&Output::Send { to, message })
     );

@@ -106,16 +106,19 @@ fn a_write_is_later_than_what_its_client_read_elsewhere() {
     let [Event::Done { dot, .. }] = events.as_slice() else {
         panic!("{events:?}");
     };
-    let (node, counter) = (NodeId(0), 42);
+    let node = NodeId(0);
+    let counter = 42;
     assert_eq!(*dot, Dot { node, counter });
 }
 
 #[test]
 fn trees_span_all_with_small_views_and_tours_visit_all() {
     for count in (1..40).chain([216, 217, 1_000]) {
-        let (group, me) = (Group::first(count), NodeId(count as u64 / 3));
+        let group = Group::first(count);
+        let me = NodeId(count as u64 / 3);
         let depth = (0..5).find(|it| count <= 6_usize.pow(*it)).unwrap();
-        let (mut level, mut all) = (vec![me], vec![me]);
+        let mut level = vec![me];
+        let mut all = vec![me];
         for _ in 0..depth {
             for parent in std::mem::take(&mut level) {
                 let children = group.children(6, me, parent);
@@ -267,11 +270,13 @@ fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
 /// then without faults. All must end with the values that no write superseded, and without
 /// tombstones.
 fn converges(conflicts: Conflicts, moves: Vec<(u8, usize, usize)>) {
-    let (mut cluster, mut writes) = (Cluster::new(&machine(6, conflicts), 6), Vec::new());
+    let mut cluster = Cluster::new(&machine(6, conflicts), 6);
+    let mut writes = Vec::new();
     for (kind, at, choice) in moves {
         match kind {
             0..4 => {
-                let (key, overwrites) = ((choice % 4).to_string(), Overwrites::Local);
+                let key = (choice % 4).to_string();
+                let overwrites = Overwrites::Local;
                 let value = (kind > 0).then(|| writes.len().to_string());
                 let call = match &value {
                     Some(value) => put(0, &key, value, overwrites),

@@ -57,10 +57,8 @@ fn outcomes_of_holder(more: impl IntoIterator<Item = Input<Lease>>) -> Vec<Outco
 
 #[test]
 fn a_holder_stops_before_the_authority_expires_by_as_much_as_clocks_may_differ() {
-    let (stop, expire) = (
-        node(0).delay(&Timer::Stop(1)),
-        node(2).delay(&Timer::Expire),
-    );
+    let stop = node(0).delay(&Timer::Stop(1));
+    let expire = node(2).delay(&Timer::Expire);
     assert_eq!(stop.end.as_millis(), 9_500);
     assert_eq!(expire.start.as_millis(), 10_000);
 }

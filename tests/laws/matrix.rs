@@ -49,7 +49,8 @@ fn no_cell_is_linearizable_and_available_during_a_cut() {
 #[test]
 fn quorums_are_linearizable_and_available_without_a_cut() {
     for fault in [Fault::None, Fault::Crash] {
-        let (reads, writes) = (Level::Quorum, Level::Quorum);
+        let reads = Level::Quorum;
+        let writes = Level::Quorum;
         let place = Place {
             reads,
             writes,
@@ -70,7 +71,8 @@ fn overlapping_quorums_are_not_enough_to_be_linearizable() {
         Level::All => 3,
     };
     for cell in &MATRIX.0 {
-        let (reads, writes) = (size(cell.place.reads), size(cell.place.writes));
+        let reads = size(cell.place.reads);
+        let writes = size(cell.place.writes);
         let overlap = reads + writes > 3;
         assert_eq!(cell.has(Property::ReadYourWrites), overlap, "{cell:?}");
         let majorities = reads.min(writes) > 1;

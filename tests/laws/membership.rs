@@ -14,7 +14,8 @@ const AUTHORITY: NodeId = NodeId(3);
 const RESOURCE: NodeId = NodeId(4);
 
 fn machine(me: u64) -> Membership {
-    let (me, workers) = (NodeId(me), NodeSet::first(3));
+    let me = NodeId(me);
+    let workers = NodeSet::first(3);
     Membership {
         swim: Swim {
             me,
@@ -169,7 +170,8 @@ fn the_authority_and_the_resource_take_no_part_in_swim() {
 #[test]
 fn a_write_is_refused_at_a_node_that_does_not_run() {
     let mut node = Simulated::new(1);
-    let (call_id, value) = (7, "x".to_owned());
+    let call_id = 7;
+    let value = "x".to_owned();
     node.handle(Input::Call(Call::Write { call_id, value }));
     let outcome = Outcome::NotHolding;
     let done = singleton::Event::Lease(lease::Event::Done { call_id, outcome });

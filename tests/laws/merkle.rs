@@ -134,7 +134,8 @@ fn the_only_inclusion_proofs_accepted_are_those_of_the_log() {
         let mut accepted = 0;
         for (at, entry) in (0..size).flat_map(|at| entries.map(|entry| (at, entry))) {
             for path in paths(&digests, inclusion_length(at, size)) {
-                let (at, bytes) = (at as u64, entry.as_bytes());
+                let at = at as u64;
+                let bytes = entry.as_bytes();
                 let root = included_root(&SymbolicHash, bytes, at, size as u64, &path);
                 let head = Head {
                     size: size as u64,
@@ -289,7 +290,8 @@ fn each_refusal_gives_the_reason() {
     let verify = |older, newer| prefix.verify(&SymbolicHash, older, newer);
     assert_eq!(verify(&heads[3], &heads[5]), Ok(()));
     assert_eq!(verify(&heads[0], &heads[5]), Err(Refusal::NothingOlder));
-    let (older, newer) = (5, 3);
+    let older = 5;
+    let newer = 3;
     let shrunk = Err(Refusal::Shrunk { older, newer });
     assert_eq!(verify(&heads[5], &heads[3]), shrunk);
     let forged = |size, entries: &[&str]| Head {

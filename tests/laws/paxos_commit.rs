@@ -22,7 +22,8 @@ fn led(round: u64, leader: u64, incarnation: u64) -> Ballot {
 /// Neither two leaders of one round nor two incarnations of a leader share a ballot.
 #[test]
 fn no_ballot_follows_the_last_round() {
-    let (me, members) = (NodeId(0), NodeSet::first(3));
+    let me = NodeId(0);
+    let members = NodeSet::first(3);
     let acceptors = Quorums::majority(members).expect("there are members");
     let machine = PaxosCommit {
         me,

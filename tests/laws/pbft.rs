@@ -21,7 +21,8 @@ use serde::Serialize;
 fn two_quorums_share_a_correct_replica_and_correct_replicas_form_one() {
     for count in 1..=64 {
         let sizes = Sizes::of(count);
-        let (faults, quorum) = (sizes.honest - 1, sizes.commits);
+        let faults = sizes.honest - 1;
+        let quorum = sizes.commits;
         assert!(3 * faults < count, "n > 3f at {count}");
         assert!(
             faults + count < 2 * quorum,
@@ -335,7 +336,8 @@ fn view_change(by: u64, view: u64, prepared: &[(u64, Digest)]) -> (NodeId, Signe
 #[test]
 fn of_two_certificates_the_one_of_the_later_view_wins() {
     let machine = replica(2);
-    let (early, late) = (Digest([1; 32]), Digest([2; 32]));
+    let early = Digest([1; 32]);
+    let late = Digest([2; 32]);
     for nodes in [[0, 1, 3], [3, 1, 0], [1, 0, 3]] {
         let [one, other, nobody] = nodes;
         let changes = [

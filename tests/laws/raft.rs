@@ -454,7 +454,8 @@ impl Simulated {
     }
 
     fn votes_for(&mut self, request: Message) -> bool {
-        let (to, term) = (NodeId(1), Term(2));
+        let to = NodeId(1);
+        let term = Term(2);
         let message = Message::Vote { term };
         self.receive(request).has(&Output::Send { to, message })
     }
@@ -547,7 +548,8 @@ fn a_leader_that_transfers_its_leadership_has_no_more_leases() {
 
 #[test]
 fn with_leases_a_follower_votes_only_for_a_transferee_until_its_election_timer_fires() {
-    let (term, last) = (Term(2), Position::default());
+    let term = Term(2);
+    let last = Position::default();
     let request = || Message::RequestVote { term, last };
     let mut node = Simulated::new(LEASE);
     assert!(!node.votes_for(request()), "it may have promised that");

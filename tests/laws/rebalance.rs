@@ -35,7 +35,8 @@ fn every_rule_is_needed() {
         let violated = effect.and_then(|effect| effect.violated);
         (rule, violated.expect("a violation"))
     });
-    let (regular, monotonic) = ("regular", "reads do not go back");
+    let regular = "regular";
+    let monotonic = "reads do not go back";
     let expected = [
         (Rule::FencedWrites, (regular, 18)),
         (Rule::FencedReads, (regular, 23)),
@@ -174,7 +175,8 @@ fn the_log_answers_a_poll_with_the_next_step() {
 #[test]
 fn a_node_learns_the_next_step_alone() {
     let learned = |inputs| learned(&node(0), inputs);
-    let (announced, switched) = (stage(1, Step::Announced), stage(1, Step::Switched));
+    let announced = stage(1, Step::Announced);
+    let switched = stage(1, Step::Switched);
     assert_eq!(learned(vec![learn(switched, None)]), []);
     let in_order = vec![learn(announced, Some(join(3))), learn(switched, None)];
     assert_eq!(learned(in_order), [announced, switched]);
@@ -217,7 +219,8 @@ fn only_its_opposite_aborts_a_change_and_only_before_the_switch() {
             .try_fold(first.clone(), |view, step| view.advanced(*step))?;
         Some((view.stage(), view.members().len()))
     };
-    let (add, remove) = (Some(join(3)), Some(Proposal::Leave { node: NodeId(3) }));
+    let add = Some(join(3));
+    let remove = Some(Proposal::Leave { node: NodeId(3) });
     assert_eq!(after(&[add, remove]), Some((stage(2, Step::Settled), 3)));
     assert_eq!(
         after(&[add, None, None, remove, add]),
@@ -249,7 +252,8 @@ fn a_disk_is_rebuilt_from_all_members_of_one_settled_ring_with_their_votes() {
             },
         )
     };
-    let (machine, accepted) = (replicated(0), Some(((1, LOG), Some(join(3)))));
+    let machine = replicated(0);
+    let accepted = Some(((1, LOG), Some(join(3))));
     let mut copies = [voted(3, 1, None), voted(1, 1, accepted), voted(2, 2, None)];
     assert_eq!(machine.rebuild(&copies), Ok(voted(0, 2, accepted).1));
     let missing = replace::Refusal::Missing(NodeSet::from_iter([NodeId(2)]));
@@ -315,7 +319,8 @@ fn a_node_ignores_databases_of_other_stages() {
         };
         sent.filter(is_answer).count()
     };
-    let (settled, announced) = (stage(1, Step::Settled), stage(1, Step::Announced));
+    let settled = stage(1, Step::Settled);
+    let announced = stage(1, Step::Announced);
     assert_eq!(answers(vec![read(settled)]), 1);
     assert_eq!(answers(vec![read(announced)]), 0, "a later stage");
     let learned = learn(announced, Some(join(3)));
@@ -377,7 +382,9 @@ fn a_stream_has_every_moving_key_once_in_chunks_that_fit_a_message() {
     let (keys, durable) = forty_keys();
     let mut state = boot(&source, durable.clone()).state;
     give(&source, &mut state, learn(announced, Some(join(3))));
-    let (mut after, mut streamed, mut chunks) = (None, Vec::new(), 0);
+    let mut after = None;
+    let mut streamed = Vec::new();
+    let mut chunks = 0;
     loop {
         let pull = Message::Pull {
             stage: announced,
@@ -428,7 +435,8 @@ fn a_node_hands_over_the_cells_it_no_longer_replicates_and_then_drops_them() {
     ] {
         state = step(&machine, state, learn(stage, proposal)).state;
     }
-    let (mut handed, mut rounds) = (0, 0);
+    let mut handed = 0;
+    let mut rounds = 0;
     while state.volatile.cleanup != Cleanup::Done || !state.durable.database.hints.is_empty() {
         rounds += 1;
         assert!(rounds < 100, "{handed} so far");

@@ -53,7 +53,8 @@ impl Layout {
     fn text(&self) -> String {
         let members = self.members.iter().map(|(node, member)| {
             let tokens: Vec<String> = member.tokens.iter().map(|token| name(token.0)).collect();
-            let (rack, tokens) = (member.rack.0, tokens.join(" and "));
+            let rack = member.rack.0;
+            let tokens = tokens.join(" and ");
             format!("{node} of rack {rack} at {tokens}")
         });
         let members: Vec<String> = members.collect();
@@ -92,7 +93,8 @@ enum Bug {
 
 /// The specification, or a seeded bug of it: the replicas of the keys with these tokens.
 fn specified(layout: &Layout, bug: Option<Bug>, tokens: &[i64]) -> Vec<Vec<NodeId>> {
-    let (owners, racks) = (owners(layout, bug), layout.racks().len());
+    let owners = owners(layout, bug);
+    let racks = layout.racks().len();
     let replicas = |token: &i64| match bug {
         Some(Bug::HashModN) => {
             let hash = SPACE.iter().position(|other| other == token);
@@ -160,7 +162,8 @@ fn choose(layout: &Layout, bug: Option<Bug>, racks: usize, mut walk: Vec<NodeId>
         Some(Bug::RacksInsistedOn) => 0,
         _ => factor.saturating_sub(racks),
     };
-    let (mut replicas, mut seen) = (Vec::new(), Vec::new());
+    let mut replicas = Vec::new();
+    let mut seen = Vec::new();
     for node in nodes {
         let rack = layout.rack(node);
         let is_first = !seen.contains(&rack);
@@ -205,7 +208,8 @@ fn replicas_are_of_many_racks(placement: &Placement, layout: &Layout) -> Result<
     for (token, nodes) in SPACE.iter().zip(placement(layout)) {
         let racks: BTreeSet<Rack> = nodes.iter().map(|node| layout.rack(*node)).collect();
         if racks.len() != layout.racks().len().min(layout.factor as usize) {
-            let (token, all) = (name(*token), layout.racks().len());
+            let token = name(*token);
+            let all = layout.racks().len();
             return Err(format!(
                 "the key {token} has its replicas on one rack of {all}, {nodes:?}"
             ));
@@ -218,7 +222,8 @@ fn the_order_of_joining_does_not_matter(
     placement: &Placement,
     layout: &Layout,
 ) -> Result<(), String> {
-    let (one, other) = (placement(layout), placement(&layout.reversed()));
+    let one = placement(layout);
+    let other = placement(&layout.reversed());
     for (token, (one, other)) in SPACE.iter().zip(one.iter().zip(&other)) {
         if one != other {
             let token = name(*token);
@@ -239,7 +244,8 @@ fn only_the_joiners_keys_move(placement: &Placement, layout: &Layout) -> Result<
             continue;
         }
         for (token, (new, old)) in SPACE.iter().zip(with.iter().zip(placement(&less))) {
-            let (new, old) = (set(new), set(&old));
+            let new = set(new);
+            let old = set(&old);
             let gains = new.difference(old);
             if new != old && !gains.iter().eq([*joiner]) {
                 let token = name(*token);
@@ -266,7 +272,8 @@ fn ranges_are_the_replicas(placement: &Placement, layout: &Layout) -> Result<(),
                     let TokenRange { after, up_to } = range;
                     format!("after {} and up to {}", name(after.0), name(up_to.0))
                 });
-                let (token, kept) = (name(*token), kept.collect::<Vec<_>>().join(", or "));
+                let token = name(*token);
+                let kept = kept.collect::<Vec<_>>().join(", or ");
                 return Err(format!(
                     "the key {token} is on {nodes:?}; {node} keeps what is {kept}"
                 ));
@@ -332,7 +339,8 @@ static SMALL: LazyLock<Vec<Layout>> = LazyLock::new(|| {
 /// Every ring of two nodes with one token each, which may be the same.
 static CLASHING: LazyLock<Vec<Layout>> = LazyLock::new(|| {
     let member = |node, token| {
-        let (rack, tokens) = (Rack(node), vec![Token(token)]);
+        let rack = Rack(node);
+        let tokens = vec![Token(token)];
         (NodeId(node), Member { rack, tokens })
     };
     let pairs = SPACE
@@ -474,7 +482,8 @@ fn every_bug_of_a_clash_violates_a_property() {
 fn moves_are_the_difference(old: &Ring, new: &Ring, tokens: &[i64]) {
     let moved = moves(old, new);
     for token in tokens.iter().copied().map(Token) {
-        let (before, after) = (old.replica_set(token), new.replica_set(token));
+        let before = old.replica_set(token);
+        let after = new.replica_set(token);
         let found = moved.iter().filter(|one| one.range.contains(token));
         match found.collect::<Vec<&Move>>().as_slice() {
             [] => assert_eq!(before, after, "{token:?} of {old:?} to {new:?}"),

@@ -140,7 +140,8 @@ proptest! {
             wait_ms_max: 200,
         };
         let mut budget = Budget::new(limits);
-        let (mut calls, mut retries) = (0, 0);
+        let mut calls = 0;
+        let mut retries = 0;
         for call in all {
             if call {
                 budget.earn(limits);

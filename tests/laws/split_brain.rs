@@ -203,7 +203,8 @@ fn a_member_that_has_joined_on_one_side_only_may_not_decide() {
 
 #[test]
 fn the_lowest_member_has_the_lowest_number_and_not_the_first_string() {
-    let (two, ten) = (view(&[2], of(&[2, 10])), view(&[10], of(&[2, 10])));
+    let two = view(&[2], of(&[2, 10]));
+    let ten = view(&[10], of(&[2, 10]));
     assert_eq!(resolve(&Rules::KeepMajority, &two), Verdict::Stay);
     assert_eq!(resolve(&Rules::KeepMajority, &ten), Verdict::Leave);
     assert_eq!(views::lowest_string(&two), None);
@@ -306,7 +307,9 @@ impl Simulated {
     }
 
     fn receives(&mut self, from: u64, reachable: &[u64], stages: &Stages) -> &mut Self {
-        let (from, reachable, stages) = (NodeId(from), set(reachable), stages.clone());
+        let from = NodeId(from);
+        let reachable = set(reachable);
+        let stages = stages.clone();
         let message = Message::Heartbeat { reachable, stages };
         self.handle(Input::Message { from, message })
     }
@@ -326,7 +329,8 @@ impl Simulated {
 
 #[test]
 fn the_last_member_is_not_retired() {
-    let (call_id, node) = (1, NodeId(0));
+    let call_id = 1;
+    let node = NodeId(0);
     let mut member = Simulated::new(0, 1);
     let answer = member.answer_to(Call::Retire { call_id, node });
     assert_eq!(answer, Answer::IsLastMember);
@@ -335,7 +339,8 @@ fn the_last_member_is_not_retired() {
 
 #[test]
 fn no_member_is_admitted_whose_absence_would_stop_the_others() {
-    let (call_id, node) = (1, NodeId(3));
+    let call_id = 1;
+    let node = NodeId(3);
     for (quorum, expected) in [(2, Answer::WouldStopService), (3, Answer::Begun)] {
         let mut member = Simulated::new(0, 3);
         member.machine.strategy = Rules::StaticQuorum(quorum);
@@ -348,7 +353,8 @@ fn no_member_is_admitted_whose_absence_would_stop_the_others() {
 
 #[test]
 fn a_member_advances_once_all_have_reported_its_stage() {
-    let (call_id, node) = (1, NodeId(2));
+    let call_id = 1;
+    let node = NodeId(2);
     let admit = Call::Admit { call_id, node };
     let mut member = Simulated::new(0, 2);
     assert_eq!(

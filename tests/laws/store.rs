@@ -31,7 +31,8 @@ fn get(call_id: CallId, key: &str) -> Call {
 }
 
 fn put(call_id: CallId, key: &str, value: &str) -> Call {
-    let (key, value) = (key.into(), value.into());
+    let key = key.into();
+    let value = value.into();
     Call::Put {
         call_id,
         key,
@@ -303,8 +304,10 @@ fn a_member_ignores_messages_of_earlier_terms() {
     members.deliver();
     let before = members.states[2].clone();
     assert_eq!(before.durable.term, Term(2));
-    let (term, key) = (Term(1), "x".to_owned());
-    let (number, write) = (9, Write::new(1, "A".into()));
+    let term = Term(1);
+    let key = "x".to_owned();
+    let number = 9;
+    let write = Write::new(1, "A".into());
     let over = [
         Message::RequestVote { term },
         Message::Heartbeat { term },
@@ -369,7 +372,8 @@ fn keys_and_values_that_fit_no_datagram_are_refused() {
 fn the_longest_messages_fit_a_datagram() {
     let term = Term(u64::MAX);
     let number = u64::MAX;
-    let (key, value) = ("k".repeat(KEY_BYTES_MAX), "v".repeat(VALUE_BYTES_MAX));
+    let key = "k".repeat(KEY_BYTES_MAX);
+    let value = "v".repeat(VALUE_BYTES_MAX);
     let write = Write::new(u64::MAX, value);
     let record = Some(Record::prepared(term, write.clone()).committed());
     let report = Message::Report {
@@ -429,7 +433,8 @@ fn nodes_that_are_no_members_neither_vote_nor_stand() {
     let Step { state, sealed } = boot(&outsider, Durable::default());
     let outputs = released(sealed);
     assert_eq!(outputs, [], "it is no candidate");
-    let (from, term) = (NodeId(0), Term(1));
+    let from = NodeId(0);
+    let term = Term(1);
     let message = Message::RequestVote { term };
     let asked = step(&outsider, state.clone(), Input::Message { from, message });
     assert_eq!(asked.state, state);
@@ -437,7 +442,8 @@ fn nodes_that_are_no_members_neither_vote_nor_stand() {
     let mut members = Members::new(3);
     members.give(0, Input::Timer(Timer::Election));
     let before = members.states[0].clone();
-    let (from, message) = (NodeId(7), Message::Vote { term });
+    let from = NodeId(7);
+    let message = Message::Vote { term };
     members.give(0, Input::Message { from, message });
     assert_eq!(members.states[0], before);
 }

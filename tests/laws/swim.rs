@@ -169,7 +169,9 @@ fn two_helpers_are_asked_and_others_for_the_next_probe() {
 #[test]
 fn a_request_is_relayed_once_and_so_is_its_answer() {
     let mut member = Member::new(machine(0, 3));
-    let (origin, target, number) = (NodeId(1), NodeId(2), 7);
+    let origin = NodeId(1);
+    let target = NodeId(2);
+    let number = 7;
     let states = MemberStates::new();
     let request = Message::PingRequest {
         target,
@@ -304,7 +306,8 @@ fn a_ping_among_1000_members_fits_a_datagram_and_needs_three_timers() {
 fn each_confirmation_halves_a_suspicion_and_restarts_no_timer() {
     let timer = Timer::Suspicion { peer: NodeId(1) };
     for (confirmations, timeouts) in [(0, 4), (1, 2), (2, 1)] {
-        let (mut member, mut suspect) = (Member::new(machine(0, 5)), at(Status::Suspect, 0));
+        let mut member = Member::new(machine(0, 5));
+        let mut suspect = at(Status::Suspect, 0);
         member.receive(2, message_about(1, suspect));
         suspect.confirmations = confirmations;
         member.receive(2, message_about(1, suspect));
@@ -359,7 +362,9 @@ fn a_member_that_left_answers_pings_and_sends_none() {
     }
     member.receive(1, message_about(0, at(Status::Dead, 9)));
     assert_eq!(member.member_state(0), Some(at(Status::Left, 0)));
-    let (origin, number, states) = (NodeId(1), 1, MemberStates::new());
+    let origin = NodeId(1);
+    let number = 1;
+    let states = MemberStates::new();
     let ping = Message::Ping {
         origin,
         number,

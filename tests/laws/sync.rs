@@ -166,7 +166,8 @@ fn comparisons_are_proportional_to_differences() {
     for differing in [0_u32, 1, 10, 100] {
         let mut other = one.clone();
         for number in 0..differing {
-            let (key, leaf) = (format!("key-{number}"), Sha256.leaf(b"other"));
+            let key = format!("key-{number}");
+            let leaf = Sha256.leaf(b"other");
             other.insert(&Sha256, SHAPE, &key, leaf);
         }
         let found = one.difference(&Sha256, SHAPE, &other);
@@ -228,7 +229,8 @@ fn synchronize(states: &mut [State<Sync<Sha256>>; 2]) -> usize {
 }
 
 fn put(state: &mut State<Sync<Sha256>>, me: u64, key: &str, value: &str) {
-    let (key, value) = (key.into(), Some(value.into()));
+    let key = key.into();
+    let value = Some(value.into());
     let call = Call::Put {
         call_id: 1,
         key,
@@ -266,7 +268,8 @@ fn writes_that_are_too_long_or_follow_the_last_time_are_refused() {
     let machine = replica(0);
     let mut state = boot(&machine, Durable::default()).state;
     let refused = |state: &State<Sync<Sha256>>, key: &str, value: &str| {
-        let (key, value) = (key.into(), Some(value.into()));
+        let key = key.into();
+        let value = Some(value.into());
         let call = Call::Put {
             call_id: 7,
             key,
@@ -279,8 +282,10 @@ fn writes_that_are_too_long_or_follow_the_last_time_are_refused() {
     };
     refused(&state, &"k".repeat(129), "value");
     refused(&state, "key", &"v".repeat(769));
-    let (time, node) = (u64::MAX, NodeId(9));
-    let (version, value) = (Stamp { time, node }, None);
+    let time = u64::MAX;
+    let node = NodeId(9);
+    let version = Stamp { time, node };
+    let value = None;
     let message = Message::Push {
         key: "key".into(),
         entry: Entry { version, value },

@@ -28,14 +28,17 @@ fn membership() -> Membership {
 
 #[test]
 fn a_timeout_outlasts_the_retry_that_it_waits_for() {
-    let (default, conflict) = (&cap::Timeouts::DEFAULT, cap::Timeouts::conflict);
+    let default = &cap::Timeouts::DEFAULT;
+    let conflict = cap::Timeouts::conflict;
     assert_boundary(default, conflict, |it| &mut it.give_up_ms, 201, 200);
 
-    let (default, conflict) = (&causal::Timeouts::DEFAULT, causal::Timeouts::conflict);
+    let default = &causal::Timeouts::DEFAULT;
+    let conflict = causal::Timeouts::conflict;
     assert_boundary(default, conflict, |it| &mut it.inquire_ms, 201, 200);
     assert_boundary(default, conflict, |it| &mut it.give_up_ms, 201, 200);
 
-    let (default, conflict) = (&gossip::Timeouts::DEFAULT, gossip::Timeouts::conflict);
+    let default = &gossip::Timeouts::DEFAULT;
+    let conflict = gossip::Timeouts::conflict;
     assert_boundary(default, conflict, |it| &mut it.overdue_ms, 1_001, 1_000);
     assert_boundary(
         default,
@@ -49,7 +52,8 @@ fn a_timeout_outlasts_the_retry_that_it_waits_for() {
 #[test]
 fn replicas_outwait_coordinators_and_hints_outlast_their_delivery() {
     let node = Rebalance::new(NodeId(0), NodeSet::first(3), NodeSet::EMPTY).expect("members");
-    let (default, conflict) = (&node.database, database::Database::conflict);
+    let default = &node.database;
+    let conflict = database::Database::conflict;
     assert_boundary(
         default,
         conflict,

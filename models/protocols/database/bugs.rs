@@ -87,7 +87,8 @@ impl Mutation<Database> for Bug {
     ) -> Option<Input<Database>> {
         match (self, input) {
             (Self::QuorumOfTheUnsuspected, input) => {
-                let (members, suspects) = (correct.placement.members(), state.volatile.suspects);
+                let members = correct.placement.members();
+                let suspects = state.volatile.suspects;
                 let present = Database {
                     placement: Placement::Full(members.difference(suspects)),
                     ..correct.clone()
@@ -169,7 +170,8 @@ impl Bug {
                     let is_here = table.cell(key).values() == cell.values();
                     if let (false, Cell::Last(version)) = (is_here, cell) {
                         state.durable.time.counter += 1;
-                        let (time, writer) = (state.durable.time, correct.me);
+                        let time = state.durable.time;
+                        let writer = correct.me;
                         version.stamp = Stamp { time, writer };
                     }
                 }

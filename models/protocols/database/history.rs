@@ -141,7 +141,8 @@ impl History {
             let is_deleted = self.may_be_deleted || newest <= began.deleted;
             stamp < newest && !(stamp.is_none() && is_deleted)
         };
-        let (stale, backwards) = (is_older(began.written), is_older(began.read));
+        let stale = is_older(began.written);
+        let backwards = is_older(began.read);
         self.violations.note(stale, REGULAR);
         self.violations.note(backwards, MONOTONIC);
         let is_back = !values.is_empty() && stamp < began.deleted;

@@ -126,7 +126,8 @@ impl Ghost<Variant<Database>> for History {
 /// 20 at its second, and so on.
 fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
-    let (mut serial, mut now) = (0, 0_i64);
+    let mut serial = 0;
+    let mut now = 0_i64;
     let mut incremented = 0;
     for &op in ops {
         if op == SetClockBack {
@@ -135,7 +136,8 @@ fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
         }
         now += 10;
         let now = u64::try_from(now).unwrap_or(0);
-        let (call_id, key) = (*call_ids, KEY.to_owned());
+        let call_id = *call_ids;
+        let key = KEY.to_owned();
         *call_ids += 1;
         if let Increment | FreshIncrement = op {
             serial += 1;

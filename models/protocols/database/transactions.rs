@@ -287,7 +287,10 @@ impl History {
 /// Translates a script into the calls of one client.
 pub(crate) fn script(ops: TransactionScript, call_ids: &mut CallId) -> Vec<Call> {
     let call = |op: TransactionOp| {
-        let (call_id, key, now, level) = (*call_ids, KEY.to_owned(), 10, Level::Quorum);
+        let call_id = *call_ids;
+        let key = KEY.to_owned();
+        let now = 10;
+        let level = Level::Quorum;
         *call_ids += 1;
         let token = Token::default();
         let change = match op {

@@ -65,7 +65,8 @@ impl Mutation<Server> for Bug {
                 },
             ) => request_id.serial += state.durable.term.0,
             (Self::ReadsAtFollower, Input::Call(Call::Read { call_id, key })) => {
-                let (call_id, reply) = (*call_id, store.values.read(key));
+                let call_id = *call_id;
+                let reply = store.values.read(key);
                 out.emit(Event::Replied { call_id, reply });
                 return None;
             }

@@ -191,7 +191,8 @@ fn operations() -> Vec<Operation> {
 }
 
 fn numbers() -> Model {
-    let (least, most) = (i64::MIN.to_string(), i64::MAX.to_string());
+    let least = i64::MIN.to_string();
+    let most = i64::MAX.to_string();
     let values = [
         "0",
         "-0",

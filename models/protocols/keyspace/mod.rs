@@ -96,7 +96,8 @@ fn calls(
         } else {
             0
         };
-        let (from, to) = (("x", Action::Increment(-1)), ("y", Action::Increment(1)));
+        let from = ("x", Action::Increment(-1));
+        let to = ("y", Action::Increment(1));
         let steps = match op {
             Transfer => vec![from, to],
             Watch => vec![("x", Action::Watch)],

@@ -430,8 +430,10 @@ fn prefer_lowest(leading: &mut Leading, accepted: &mut Ballot, values: &mut Valu
         return;
     };
     if *accepted < *highest && !values.instances().is_empty() {
-        (*highest, *found) = (*accepted, *values);
+        *highest = *accepted;
+        *found = *values;
     } else if *highest < *accepted && !found.instances().is_empty() {
-        (*accepted, *values) = (*highest, *found);
+        *accepted = *highest;
+        *values = *found;
     }
 }

@@ -346,7 +346,8 @@ fn new_view(view: View, changes: Map<NodeId, Signed<ViewChange>>) -> NewView {
 /// Invalid new-view messages for view 1, whose primary is node 1, and one in the name of the
 /// receiver.
 pub(super) fn false_new_views(to: NodeId, checkpoint: Checkpoint) -> Vec<Message> {
-    let (view, primary) = (View(1), NodeId(1));
+    let view = View(1);
+    let primary = NodeId(1);
     let changes = |view, count| -> Map<NodeId, Signed<ViewChange>> {
         let change = |by| (by, signed(by, view_change(view, checkpoint)));
         (0..count).map(NodeId).map(change).collect()

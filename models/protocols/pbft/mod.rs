@@ -152,7 +152,8 @@ enum RequestIds {
 
 /// A request of a Byzantine client: a new value of x.
 fn put(client: u64, value: &str) -> Signed<Request> {
-    let (key, value) = ("x".into(), value.into());
+    let key = "x".into();
+    let value = value.into();
     Signed {
         by: NodeId(client),
         value: Request {
@@ -219,13 +220,15 @@ impl Config {
 
     /// Allows `count` sequence numbers, all within the watermarks.
     fn sequences(mut self, count: u64) -> Self {
-        (self.last_sequence, self.watermarks.window) = (Sequence(count), count);
+        self.last_sequence = Sequence(count);
+        self.watermarks.window = count;
         self
     }
 
     /// Allows `count` sequence numbers, with a checkpoint at each.
     fn checkpoints(mut self, count: u64) -> Self {
-        (self.last_sequence, self.watermarks.interval) = (Sequence(count), 1);
+        self.last_sequence = Sequence(count);
+        self.watermarks.interval = 1;
         self
     }
 

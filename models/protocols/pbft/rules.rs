@@ -227,7 +227,8 @@ impl Step<'_> {
 
     /// Checks the effects of a valid message that no rule on states implies.
     fn check_effect(&self, message: &Message, found: &mut Breaches) {
-        let (before, after) = (&self.before.volatile, &self.after.volatile);
+        let before = &self.before.volatile;
+        let after = &self.after.volatile;
         if let Message::Request(request) = message {
             let is_kept = before.pending == after.pending && before.arrivals == after.arrivals;
             let is_new = self.duty_to_request(request) == Duty::Record;
@@ -280,7 +281,8 @@ impl Step<'_> {
     }
 
     fn check_execution(&self, found: &mut Breaches) {
-        let (old, new) = (&self.before.durable.service, &self.after.durable.service);
+        let old = &self.before.durable.service;
+        let new = &self.after.durable.service;
         for event in self.events() {
             // A later batch of the same step may expire the session of a request whose id claims a
             // future sequence number.
@@ -369,7 +371,8 @@ impl Step<'_> {
     }
 
     fn check_view(&self, found: &mut Breaches) {
-        let (old, new) = (&self.before.durable, &self.after.durable);
+        let old = &self.before.durable;
+        let new = &self.after.durable;
         if let Input::Message {
             message: Message::ViewChange(change),
             ..

@@ -432,7 +432,10 @@ impl Mutation<Raft> for Bug {
     ) -> Volatile {
         match self {
             Self::VoteForgotten => durable.vote = None,
-            Self::TermForgotten => (durable.term, durable.vote) = (Term(0), None),
+            Self::TermForgotten => {
+                durable.term = Term(0);
+                durable.vote = None;
+            }
             Self::LogForgotten => durable.log.truncate(Index(0)),
             _ => {}
         }
@@ -575,7 +578,8 @@ impl Bug {
         (mut from, mut message): (NodeId, Message),
         out: &mut Outbox<Raft>,
     ) -> Option<Input<Raft>> {
-        let (own, now) = (state.durable.log.last(), state.durable.term);
+        let own = state.durable.log.last();
+        let now = state.durable.term;
         match (self, &mut message, &mut state.volatile.role) {
             (Self::NoUpToDateCheck, Message::RequestVote { last, .. }, _) => *last = own.max(*last),
             (Self::LastTermAlone, Message::RequestVote { last, .. }, _) => {
@@ -651,7 +655,9 @@ impl Bug {
                 }
             }
             Self::CommitsItsOwnTail | Self::CommitsOnConflict => {
-                let (term, previous, commit) = (*term, *previous, *commit);
+                let term = *term;
+                let previous = *previous;
+                let commit = *commit;
                 correct.on_message(state, from, message, out);
                 let log = &state.durable.log;
                 let is_conflict = !log.contains(previous);
@@ -705,7 +711,8 @@ impl Bug {
     /// Pretends that all other members agree as soon as half of the members do.
     fn count_half(self, correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft>) {
         let is_half = |count: usize| correct.members.len() <= 2 * count;
-        let (term, last) = (state.durable.term, state.durable.log.last().index);
+        let term = state.durable.term;
+        let last = state.durable.log.last().index;
         for other in correct.members {
             match (&state.volatile.role, self) {
                 (Role::Candidate { votes }, Self::HalfElects) if is_half(votes.len()) => {

@@ -505,7 +505,8 @@ impl Bug {
     /// True if the node begins a change that the correct machine would refuse, or would let take
     /// effect sooner.
     fn begins_change(self, correct: &Raft, state: &State<Raft>) -> bool {
-        let (log, commit) = (&state.durable.log, state.volatile.commit);
+        let log = &state.durable.log;
+        let commit = state.volatile.commit;
         let committed = log.position(commit);
         let has_committed = committed.is_some_and(|position| position.term == state.durable.term);
         let is_pending = commit < correct.members_at(&state.durable, log.last().index).index;

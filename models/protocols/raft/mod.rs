@@ -195,7 +195,9 @@ impl Bound<Raft> for Terms {
 
 /// Translates a script into the calls of a client.
 fn calls(client: u64, script: Script) -> Vec<Call> {
-    let (mut request_id, mut number, mut attempt) = (RequestId::new(client, 0), 0, 0);
+    let mut request_id = RequestId::new(client, 0);
+    let mut number = 0;
+    let mut attempt = 0;
     let mut calls: Vec<Call> = Vec::new();
     for &op in script {
         match op {
@@ -210,10 +212,12 @@ fn calls(client: u64, script: Script) -> Vec<Call> {
             Retry => attempt += 1,
             Put(_) | Get | Increment => {
                 request_id.serial += 1;
-                (number, attempt) = (number + 1, 0);
+                number = number + 1;
+                attempt = 0;
             }
         }
-        let (call_id, key) = (call_id(client, number, attempt), "x".to_owned());
+        let call_id = call_id(client, number, attempt);
+        let key = "x".to_owned();
         let operation = match (op, calls.last()) {
             (Get, _) => {
                 calls.push(Call::Read { call_id, key });

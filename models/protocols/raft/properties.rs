@@ -250,7 +250,8 @@ pub(super) fn has_converged<'a, A: Application>(
 ) -> bool {
     let running: Vec<_> = running.collect();
     running.iter().any(|Running { id, disk, memory }| {
-        let (last, members) = (disk.log.last(), memory.members.membership);
+        let last = disk.log.last();
+        let members = memory.members.membership;
         let mut followers = running
             .iter()
             .filter(|Running { id, .. }| members.everyone().contains(*id));

@@ -263,7 +263,8 @@ impl Scenario {
         M: HasServer + Machine<Call = Call>,
         G: HasHistory<M>,
     {
-        let (all, server) = (self.nodes(), self.server(NodeId(0)));
+        let all = self.nodes();
+        let server = self.server(NodeId(0));
         let first = NodeSet::first(self.members);
         with_safety(world, first)
             .always(STORES, move |snapshot| stores(snapshot, self.clients_max))
@@ -324,7 +325,8 @@ fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str
         world = world.sometimes_observed(TRANSFERRED, |seen| seen.ghost.as_ref().has_transferred);
     }
     if shown.contains(&RESTARTED) {
-        let (nodes, budget) = (world.len(), world.fault_budget().crashes);
+        let nodes = world.len();
+        let budget = world.fault_budget().crashes;
         world = world.sometimes_without_messages(RESTARTED, move |state| {
             state.adversary.crashes < budget && state.running().count() == nodes
         });

@@ -357,7 +357,8 @@ impl Mutation<Raft> for Bug {
                 });
             }
             Self::KeepsTheLog => {
-                let (log, base) = (&before.durable.log, state.durable.log.base());
+                let log = &before.durable.log;
+                let base = state.durable.log.base();
                 if log.base() < base && !log.contains(base) {
                     state.durable.log = log.clone();
                 }

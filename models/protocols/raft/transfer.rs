@@ -17,7 +17,8 @@ use super::{
 pub(super) const TRANSFERRED: &str = "a leadership is handed over";
 
 fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Raft>) -> Model {
-    let (call_id, to) = (100, NodeId(2));
+    let call_id = 100;
+    let to = NodeId(2);
     world::<History>(name, cluster, clients, make)
         .client([Call::Transfer { call_id, to }])
         .recovers(TRANSFER_ENDS, ROUNDS, |snapshot| {

@@ -252,7 +252,8 @@ impl Bug {
         from: NodeId,
         message: Message,
     ) -> Vec<Output<Rebalance>> {
-        let (before, mut out) = (state.clone(), Outbox::default());
+        let before = state.clone();
+        let mut out = Outbox::default();
         correct.on_message(state, from, message, &mut out);
         self.mutate_output(correct, &before, state, out.drain().collect())
     }
@@ -270,7 +271,8 @@ impl Bug {
         } else if self == Self::NotHandedOver {
             state.volatile.cleanup = Cleanup::Done;
         } else if self == Self::DropsOnlyCopy {
-            let (me, view) = (correct.database.me, correct.view(&state.durable));
+            let me = correct.database.me;
+            let view = correct.view(&state.durable);
             let cells = &mut state.durable.database.table.cells;
             cells.retain(|key, _| view.writers(key).all().contains(me));
         }
@@ -280,7 +282,8 @@ impl Bug {
     /// proceeds without the real one. Returns `None` if the buggy node waits too.
     fn imagine(self, correct: &Rebalance, state: &State<Rebalance>) -> Option<(NodeId, Message)> {
         let view = correct.view(&state.durable);
-        let (me, stage) = (correct.database.me, view.stage());
+        let me = correct.database.me;
+        let stage = view.stage();
         let skips_barrier = self.is_without(Rule::Barrier) && correct.log == Log::Node(me);
         if skips_barrier && stage.step == Step::Switched {
             let missing = view.old().members().difference(state.volatile.ready);

@@ -130,7 +130,8 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &RebalanceNode, is_fen
                 }
                 None => false,
             };
-            let (ours, theirs) = ((known, promised), (Some(*stage), vote.promised));
+            let ours = (known, promised);
+            let theirs = (Some(*stage), vote.promised);
             ours > theirs || (ours == theirs && !counts)
         }
         Message::Chunk { stage, .. } => has_streamed(to, *stage),

@@ -114,7 +114,8 @@ fn world<G: Ghost<Variant<Database>>>(
     }
     let fires = deployment.fires;
     let tolerated = (deployment.members.min(3) - 1) / 2;
-    let (timed, resting) = (settings(&world), settings(&world));
+    let timed = settings(&world);
+    let resting = settings(&world);
     let has_ended = scripts_ended(&world);
     world
         .fires_only_in_recovery(move |timer| !fires(timer))
@@ -159,7 +160,8 @@ fn ledgered(
     };
     let ledger = Ledger::new(&deployment.stored);
     let world = world(name, deployment, clients, ledger, is_right, make);
-    let (keeping, reading) = (settings(&world), settings(&world));
+    let keeping = settings(&world);
+    let reading = settings(&world);
     let stored = deployment.stored.clone();
     world
         .always_observed(AS_ONE_MAP, |seen| !seen.ghost.calls.has_false_answer)
@@ -302,7 +304,8 @@ fn commands(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
         },
         ..Deployment::new(2, 0)
     };
-    let (long_key, long_value) = ("k".repeat(KEY_BYTES_MAX), "v".repeat(VALUE_BYTES_MAX));
+    let long_key = "k".repeat(KEY_BYTES_MAX);
+    let long_value = "v".repeat(VALUE_BYTES_MAX);
     let key = || "n".to_owned();
     let calls = [
         read("here"),

@@ -42,7 +42,9 @@ fn level_one(contact: u64) -> Scenario {
 /// The reads and writes of each client. Each write has a different value.
 fn scripts(scenario: Scenario) -> Vec<Vec<database::Call>> {
     let call = |call_id: u64, op| {
-        let (key, token, level) = (KEY.into(), database::Token::default(), scenario.level);
+        let key = KEY.into();
+        let token = database::Token::default();
+        let level = scenario.level;
         match op {
             Write => database::Call::Write {
                 call_id,
@@ -309,7 +311,8 @@ fn steps() -> Vec<Check> {
 fn cleanup() -> Vec<Check> {
     vec![
         Check::violates(HINTED, 6, || {
-            let (hints, bug) = (true, Bug::HintsNotRedirected);
+            let hints = true;
+            let bug = Bug::HintsNotRedirected;
             let hints = Scenario {
                 hints,
                 ..level_one(0)
@@ -324,7 +327,8 @@ fn cleanup() -> Vec<Check> {
                 .describe("a node keeps the cells that it no longer replicates")
         }),
         Check::violates(CONVERGE, 6, || {
-            let (anti_entropy, bug) = (true, Bug::DropsOnlyCopy);
+            let anti_entropy = true;
+            let bug = Bug::DropsOnlyCopy;
             let compared = Scenario {
                 anti_entropy,
                 ..level_one(1)

@@ -214,7 +214,8 @@ impl Bug {
         for other in correct.quorums.members() {
             if is_storing(state, number) == storing && state.volatile.pending.contains_key(&number)
             {
-                let (before, mut inner) = (state.clone(), Outbox::default());
+                let before = state.clone();
+                let mut inner = Outbox::default();
                 correct.on_message(state, other, agreement.clone(), &mut inner);
                 let outputs = inner.drain().collect();
                 for output in self.mutate_output(correct, &before, state, outputs) {

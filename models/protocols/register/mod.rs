@@ -149,7 +149,9 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
             clients.len().try_into().unwrap_or(u32::MAX),
             |state| nobody_waits(state.clients),
             |recovery| {
-                let (call_id, key, value) = (99, "x".into(), "new".into());
+                let call_id = 99;
+                let key = "x".into();
+                let value = "new".into();
                 recovery
                     .without_history()
                     .despite(

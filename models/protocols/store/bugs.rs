@@ -61,7 +61,10 @@ impl Mutation<Store> for MemberBug {
         let may_have_led = durable.vote == Some(self.me);
         match self.bug {
             Bug::ForgetsVote => durable.vote = None,
-            Bug::ForgetsTerm => (durable.term, durable.vote) = (Term(0), None),
+            Bug::ForgetsTerm => {
+                durable.term = Term(0);
+                durable.vote = None;
+            }
             Bug::NoDecisionLog if may_have_led => {
                 let term = durable.term;
                 durable.records.retain(|_, record| record.term != term);
@@ -222,7 +225,8 @@ impl Bug {
                 return None;
             }
             (Self::CommitsOnPrepare, Message::Prepare { term, key, .. }) => {
-                let (term, key) = (*term, key.clone());
+                let term = *term;
+                let key = key.clone();
                 correct.on_message(state, from, message, out);
                 let records = &mut state.durable.records;
                 if term == state.durable.term
@@ -319,7 +323,8 @@ impl Bug {
             let Some((key, work)) = skipped else {
                 return;
             };
-            let (key, work) = (key.clone(), work.clone());
+            let key = key.clone();
+            let work = work.clone();
             assume_agreement(correct, state, (&key, &work), out);
         }
     }
@@ -405,7 +410,9 @@ fn assume_agreement(
     (key, work): (&String, &Work),
     out: &mut Outbox<Store>,
 ) {
-    let (term, number, key) = (state.durable.term, work.number, key.clone());
+    let term = state.durable.term;
+    let number = work.number;
+    let key = key.clone();
     let answer = match work.phase {
         Phase::Inquiring { .. } => Message::Report {
             term,

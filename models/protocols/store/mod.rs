@@ -125,7 +125,8 @@ impl Member for Variant<Server> {
 /// Translates a script into the calls of one client.
 fn script(client: u64, ops: Script, call_ids: &mut RangeFrom<CallId>) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
-    let (mut key, mut serial) = ("x", 0);
+    let mut key = "x";
+    let mut serial = 0;
     for &op in ops {
         let mut last = calls.last().cloned();
         if let (Retry, Some(Call::Command { call_id, .. })) = (op, &mut last) {
@@ -137,7 +138,8 @@ fn script(client: u64, ops: Script, call_ids: &mut RangeFrom<CallId>) -> Vec<Cal
             key = "y";
             continue;
         }
-        let (call_id, key) = (call_ids.next().unwrap_or_default(), key.to_owned());
+        let call_id = call_ids.next().unwrap_or_default();
+        let key = key.to_owned();
         serial += u64::from(op == Increment);
         let request_id = RequestId::new(client, serial);
         calls.push(match op {
@@ -189,7 +191,9 @@ fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     let world = world
         .crashes(cluster.all(), cluster.crashes)
         .cuts(Cut::all(cluster.members as u64), cluster.cuts);
-    let (call_id, key, value) = (u64::MAX, "x".into(), "new".into());
+    let call_id = u64::MAX;
+    let key = "x".into();
+    let value = "new".into();
     safety(world, cluster.all()).recovers_with(SERVES, ROUNDS, has_leader, |recovery| {
         recovery
             .without_history()

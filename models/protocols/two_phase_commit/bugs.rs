@@ -150,7 +150,8 @@ impl Bug {
                 },
             ) => assume_yes(correct, state, *transaction, out),
             (Self::VoteNotLogged, Message::Prepare { transaction, .. }) => {
-                let (transaction, vote) = (*transaction, Vote::Yes);
+                let transaction = *transaction;
+                let vote = Vote::Yes;
                 out.emit(Event::Voted { transaction, vote });
                 out.send(from, Message::Vote { transaction, vote });
             }

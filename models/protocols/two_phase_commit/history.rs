@@ -35,7 +35,8 @@ impl Record {
 
     /// True if both transactions write a common key at this node.
     fn conflicts(&self, other: &Self, node: NodeId) -> bool {
-        let (ours, theirs) = (self.branches.get(&node), other.branches.get(&node));
+        let ours = self.branches.get(&node);
+        let theirs = other.branches.get(&node);
         let (Some(ours), Some(theirs)) = (ours, theirs) else {
             return false;
         };

@@ -84,7 +84,8 @@ impl Mutation<Replica> for Bug {
             ) if view > volatile.view && volatile.status == Status::Normal => {
                 let after = volatile.log.commit;
                 volatile.log.requests.truncate(after);
-                (volatile.view, volatile.last_normal) = (view, view);
+                volatile.view = view;
+                volatile.last_normal = view;
                 out.send(*from, Message::GetState { view, after });
                 out.set_timer(Timer::Timeout);
                 return None;

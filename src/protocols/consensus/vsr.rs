@@ -422,7 +422,8 @@ fn on_request(node: &mut Replica, request: Request) {
 
 fn send_prepare_or_commit(node: &mut Replica) {
     let Volatile { view, ref log, .. } = node.volatile;
-    let (op, commit) = (log.requests.len(), log.commit);
+    let op = log.requests.len();
+    let commit = log.commit;
     node.broadcast(match log.requests.last().cloned() {
         Some(request) if commit < op => Message::Prepare {
             view,
@@ -550,7 +551,8 @@ fn check_quorum(node: &mut Replica) {
 
 fn start_view_change(node: &mut Replica, view: u64) {
     if view > node.volatile.view {
-        let (started, logs) = (node.id.into(), BTreeMap::new());
+        let started = node.id.into();
+        let logs = BTreeMap::new();
         node.volatile.status = Status::ViewChange { started, logs };
         node.volatile.view = view;
         node.volatile.suspecting = NodeSet::EMPTY;
@@ -570,7 +572,8 @@ fn on_start_view_change(node: &mut Replica, from: NodeId, view: u64, crashes: Cr
         && started.insert(from)
         && started.len() == node.members.majority()
     {
-        let (last_normal, log) = (node.volatile.last_normal, node.volatile.log.clone());
+        let last_normal = node.volatile.last_normal;
+        let log = node.volatile.log.clone();
         let message = Message::DoViewChange {
             view,
             last_normal,
@@ -606,7 +609,9 @@ fn on_do_view_change(node: &mut Replica, from: NodeId, view: u64, last_normal: u
 /// or a recovery.
 fn enter_view(node: &mut Replica, view: u64, log: Log) {
     let volatile = &mut node.volatile;
-    (volatile.status, volatile.view, volatile.last_normal) = (Status::Normal, view, view);
+    volatile.status = Status::Normal;
+    volatile.view = view;
+    volatile.last_normal = view;
     volatile.log.requests = log.requests;
     volatile.prepared.clear();
     volatile.suspecting = NodeSet::EMPTY;
@@ -687,7 +692,8 @@ fn merge_crashes(volatile: &mut Volatile, from: NodeId, crashes: CrashVector) ->
 fn on_get_state(node: &mut Replica, from: NodeId, view: u64, after: usize) {
     if node.volatile.is_normal_in(view) {
         let log = &node.volatile.log;
-        let (commit, requests) = (log.commit, log.requests.suffix(after).cloned().collect());
+        let commit = log.commit;
+        let requests = log.requests.suffix(after).cloned().collect();
         node.send(
             from,
             Message::NewState {

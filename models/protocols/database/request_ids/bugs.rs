@@ -186,7 +186,8 @@ impl Bug {
                     ..
                 },
             ) if is_superseded(&state.durable, version) => {
-                let (operation, ballot) = (*operation, *ballot);
+                let operation = *operation;
+                let ballot = *ballot;
                 let promise = state.durable.promises.get_mut(&KEY.to_owned());
                 if let Some(promise) = promise.filter(|promise| promise.promised <= ballot) {
                     promise.promised = ballot;

@@ -348,7 +348,8 @@ fn log_at(replica: &Replica, durable: &Durable, sequence: Sequence) -> Vec<Topic
 /// The messages that tell the other replicas how this step has changed the disk.
 fn announcements(step: &Step<'_>) -> Mail {
     let replica = step.replica;
-    let (old, new) = (&step.before.durable, &step.after.durable);
+    let old = &step.before.durable;
+    let new = &step.after.durable;
     let is_primary = primary(replica, new.view) == replica.me;
     let is_same_view = old.view == new.view && old.status == new.status;
     let mut topics = Vec::new();
@@ -509,7 +510,8 @@ fn state_after(durable: &Durable, sequence: Sequence) -> Option<Topic> {
 
 /// The messages that the step must send, if it is a pure retransmission (thesis §5.2).
 fn retransmission(step: &Step<'_>) -> Option<Mail> {
-    let (replica, state) = (step.replica, step.before);
+    let replica = step.replica;
+    let state = step.before;
     let durable = &state.durable;
     let is_changing = durable.status == ViewStatus::Changing;
     let mut topics = Vec::new();

@@ -98,7 +98,8 @@ pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
     let is_spread = started.iter().all(|it| !step.replica.delay(it).is_empty());
     found.require(TIMERS, "a delay is drawn from a range", is_spread);
 
-    let (old, new) = (&step.before.durable, &step.after.durable);
+    let old = &step.before.durable;
+    let new = &step.after.durable;
     let is_new_view = matches!(
         step.input,
         Input::Message {
@@ -125,7 +126,8 @@ pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
 /// requests does not count as progress. Otherwise a Byzantine primary could leave that request out
 /// forever.
 fn has_progressed(step: &Step<'_>) -> bool {
-    let (before, after) = (step.before, step.after);
+    let before = step.before;
+    let after = step.after;
     let oldest = |state: &State<Replica>| {
         let request = state
             .volatile

@@ -361,7 +361,8 @@ impl Mutation<Server> for Bug {
                 return None;
             }
             (Self::AnswersChangeAtOnce, Input::Call(Call::Members { call_id, .. }), _) => {
-                let (call_id, reply) = (*call_id, Reply::Done);
+                let call_id = *call_id;
+                let reply = Reply::Done;
                 out.emit(Event::Replied { call_id, reply });
             }
             _ => {}

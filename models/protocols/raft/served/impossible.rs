@@ -37,10 +37,13 @@ fn ignores_timers(trial: &Trial<Server>) -> bool {
 }
 
 fn ignores_messages(trial: &Trial<Server>) -> bool {
-    let (me, state) = (trial.machine().raft.me, &trial.state);
+    let me = trial.machine().raft.me;
+    let state = &trial.state;
     let peer = NodeId(u64::from(me.0 == 0));
-    let (term, last) = (state.durable.term, state.durable.log.last());
-    let (next, later) = (Term(term.0 + 1), Term(term.0 + 2));
+    let term = state.durable.term;
+    let last = state.durable.log.last();
+    let next = Term(term.0 + 1);
+    let later = Term(term.0 + 2);
     let base = state.durable.log.base();
     let mut impossible = vec![
         append(next, last, &[later]),

@@ -133,8 +133,10 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
     else {
         return false;
     };
-    let (disk, memory) = (&state.durable, M::server(&state.volatile));
-    let (snapshot, commit) = (disk.snapshot.position.index.0, memory.raft.commit.0);
+    let disk = &state.durable;
+    let memory = M::server(&state.volatile);
+    let snapshot = disk.snapshot.position.index.0;
+    let commit = memory.raft.commit.0;
     let applied = (snapshot + 1..=commit).filter_map(|index| disk.log.get(Index(index)));
     let is_compacted = commit - snapshot < entries.into()
         && encoded(applied) < server.snapshot_bytes

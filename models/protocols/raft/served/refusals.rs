@@ -69,7 +69,8 @@ fn refusal_by_raft(server: &Server, state: &State<Member>, call: Call) -> Option
 }
 
 fn is_judged_right(trial: &Trial<Server>, call: &Call) -> bool {
-    let (server, state) = (trial.machine(), &trial.state);
+    let server = trial.machine();
+    let state = &trial.state;
     let expected = expected(server, state, call);
     let mut after = trial.clone();
     let refusal = after.call(call.clone()).events.iter().find_map(refusal_in);
@@ -95,7 +96,8 @@ fn is_judged_right(trial: &Trial<Server>, call: &Call) -> bool {
 
 /// The members after Raft has accepted a call, or the reason why it must refuse the call.
 fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membership, Refusal> {
-    let (raft, memory) = (&server.raft, &state.volatile.raft);
+    let raft = &server.raft;
+    let memory = &state.volatile.raft;
     let members = memory.members.membership;
     let refuse_if = |is_refused: bool, refusal| if is_refused { Err(refusal) } else { Ok(()) };
     let is_read = matches!(call, Call::Read { .. });
@@ -145,7 +147,8 @@ fn changed(
     leader: &Leader<Keyspace>,
     change: MemberChange,
 ) -> Option<Membership> {
-    let (raft, memory) = (&server.raft, &state.volatile.raft);
+    let raft = &server.raft;
+    let memory = &state.volatile.raft;
     let Membership {
         voters, learners, ..
     } = memory.members.membership;

@@ -29,7 +29,8 @@ impl Ruled for Server {
 /// When a server gives up a command, it reports a refusal only if no leader ever got the command.
 /// It reports the command as abandoned only if some leader did.
 fn notes_forwarding(step: &Step<'_, Server>) -> bool {
-    let (before, after) = (&step.before.volatile, &step.after.volatile);
+    let before = &step.before.volatile;
+    let after = &step.after.volatile;
     let knows_leader = matches!(
         after.raft.role,
         Role::Leader(_) | Role::Follower { leader: Some(_) }

@@ -72,7 +72,8 @@ fn prefers_another_rack(ring: &Ring, samples: &[Token]) -> bool {
 }
 
 pub(super) fn is_placed(view: &View) -> bool {
-    let (old, new) = (view.old(), view.next());
+    let old = view.old();
+    let new = view.next();
     // Replicas change only from a node's token to the token after it.
     let tokens = old.tokens().chain(new.tokens());
     let samples = tokens.flat_map(|(token, _)| [token, Token(token.0.wrapping_add(1))]);
@@ -80,7 +81,8 @@ pub(super) fn is_placed(view: &View) -> bool {
     let moves = view.moves();
     let ranges: Vec<TokenRange> = moves.iter().map(|one| one.range).collect();
     let moves_rightly = |token: &Token| {
-        let (from, to) = (old.replica_set(*token), new.replica_set(*token));
+        let from = old.replica_set(*token);
+        let to = new.replica_set(*token);
         let mut own = moves.iter().filter(|one| one.range.contains(*token));
         is_covered(&ranges, *token, from != to)
             && own

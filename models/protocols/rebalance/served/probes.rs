@@ -187,7 +187,8 @@ fn text(bytes: usize) -> String {
 
 /// Calls that each exceed one limit by as little as possible.
 fn malformed_calls() -> Vec<Call> {
-    let (long_key, long_value) = (text(KEY_BYTES_MAX + 1), text(VALUE_BYTES_MAX + 1));
+    let long_key = text(KEY_BYTES_MAX + 1);
+    let long_value = text(VALUE_BYTES_MAX + 1);
     let cell = |key: &str, bytes| (key.to_owned(), Some(text(bytes)));
     let half = WRITE_BYTES_MAX / 2;
     vec![
@@ -392,7 +393,8 @@ fn about_the_ring(view: &View, proposal: Proposal) -> Vec<Message> {
 
 pub(super) fn ignores_strays(node: Probed<'_>) -> bool {
     let settings = &node.machine.machine().database;
-    let (me, view) = (settings.me, node.view());
+    let me = settings.me;
+    let view = node.view();
     let stage = view.stage();
     let Some(peer) = settings.nearby.iter().find(|peer| *peer != me) else {
         return true;

@@ -26,7 +26,8 @@ pub(super) fn watch(
     if before.durable == after.durable {
         return;
     }
-    let (old, new) = (&before.durable.database, &after.durable.database);
+    let old = &before.durable.database;
+    let new = &after.durable.database;
     let database = machine.database_for(&machine.view(&after.durable));
     assert!(
         only_advances(&database, old, new),

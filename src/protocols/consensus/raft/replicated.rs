@@ -207,12 +207,14 @@ impl<S: StateMachine> Replicated<S> {
         handler: impl FnOnce(&RaftOf<S>, &mut State<RaftOf<S>>, &mut Outbox<RaftOf<S>>),
     ) {
         let raft = self.raft(node.id, node.members);
-        let (mut durable, mut out) = (take(&mut node.durable), Outbox::default());
+        let mut durable = take(&mut node.durable);
+        let mut out = Outbox::default();
         let volatile = node.volatile.raft.take();
         let volatile = volatile.unwrap_or_else(|| raft.boot(&mut durable, &mut out));
         let mut state = State { durable, volatile };
         handler(&raft, &mut state, &mut out);
-        (node.durable, node.volatile.raft) = (state.durable, Some(state.volatile));
+        node.durable = state.durable;
+        node.volatile.raft = Some(state.volatile);
         for output in out.drain() {
             match output {
                 Output::Send { to, message } => node.send(to, message),
@@ -264,10 +266,8 @@ impl<S: StateMachine> Replicated<S> {
     /// could still be committed.
     fn take_session(node: &mut Node<Self>, call_id: CallId) -> Option<RequestId> {
         let term = Self::applied_term(node).filter(|term| *term == node.durable.term)?;
-        let (index, pending) = (
-            node.durable.log.last().index.next(),
-            &mut node.volatile.pending,
-        );
+        let index = node.durable.log.last().index.next();
+        let pending = &mut node.volatile.pending;
         let mut sessions = (node.id.0 * PENDING_MAX as u64..).take(PENDING_MAX);
         let client = sessions.find(|client| !pending.contains_key(client))?;
         pending.insert(client, (call_id, Position { term, index }));
