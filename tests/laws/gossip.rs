@@ -266,13 +266,29 @@ fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
     assert_eq!(exchange(Vec::new()).0, 1);
 }
 
+/// One random step of [`converges`].
+#[derive(Clone, Copy, Debug)]
+struct RandomStep {
+    /// A number below 100 that selects a write, a delete, a restart, a timer or a delivery.
+    kind: u8,
+    /// The node that acts. For a delivery, a larger number selects a more recent message.
+    at: usize,
+    /// Selects the key of a write, or the message of a delivery.
+    choice: usize,
+}
+
+fn random_step() -> impl Strategy<Value = RandomStep> {
+    let numbers = (0..100_u8, 0..6_usize, 0..256_usize);
+    numbers.prop_map(|(kind, at, choice)| RandomStep { kind, at, choice })
+}
+
 /// Runs six nodes with four keys through writes, deletes, restarts, and messages in any order, and
 /// then without faults. All must end with the values that no write superseded, and without
 /// tombstones.
-fn converges(conflicts: Conflicts, moves: Vec<(u8, usize, usize)>) {
+fn converges(conflicts: Conflicts, moves: Vec<RandomStep>) {
     let mut cluster = Cluster::new(&machine(6, conflicts), 6);
     let mut writes = Vec::new();
-    for (kind, at, choice) in moves {
+    for RandomStep { kind, at, choice } in moves {
         match kind {
             0..4 => {
                 let key = (choice % 4).to_string();
@@ -487,7 +503,7 @@ fn one_move() -> impl Strategy<Value = Move<Gossip>> {
 
 proptest! {
     #[test]
-    fn six_nodes_converge(moves in vec((0..100_u8, 0..6_usize, 0..256_usize), 0..1_000)) {
+    fn six_nodes_converge(moves in vec(random_step(), 0..1_000)) {
         converges(Conflicts::Siblings, moves.clone());
         converges(Conflicts::LastWriterWins, moves);
     }
