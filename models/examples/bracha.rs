@@ -78,7 +78,7 @@ impl Bracha {
                 .count()
         };
         for bit in [false, true] {
-            // More than F votes include one of a correct node, so that node has seen a quorum.
+            // More than F votes include a correct node's, so some correct node has seen a quorum.
             if count(&votes.echoes, votes.echo, bit) >= quorum
                 || count(&votes.readies, None, bit) > F
             {

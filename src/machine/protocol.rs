@@ -15,7 +15,7 @@ use crate::{CallId, Data, Durable, Machine, NodeId, NodeSet, Outbox, State};
 ///
 /// [`Member`] turns a `Protocol` into a [`Machine`], so the rules for machines apply. Handlers must
 /// be deterministic and must never panic. A message may arrive late, twice or never. Changes to the
-/// disk are persisted before the handler's messages and replies leave the node.
+/// durable state are persisted before the handler's messages and replies leave the node.
 pub trait Protocol: Data {
     /// A request from a client, such as a read or a write.
     type Call: Data;
@@ -25,8 +25,8 @@ pub trait Protocol: Data {
     type Message: Data;
     /// Identifies a timer. Use `()` if the protocol has at most one timer.
     type Timer: Data;
-    /// The state that survives a crash. Use any [`Data`] type with a default, which is rewritten
-    /// whole at each change, or implement [`Durable`] to write only the changes.
+    /// The state that survives a crash. Any [`Data`] type with a default will do, and is then
+    /// rewritten as a whole at each change. To write only the changes, implement [`Durable`].
     type Durable: Durable;
     /// The state that a crash resets to its default.
     type Volatile: Data + Default;
@@ -75,9 +75,9 @@ pub trait Protocol: Data {
 /// One node, as the handlers of a [`Protocol`] see it.
 #[derive(Debug)]
 pub struct Node<P: Protocol> {
-    /// This node.
+    /// The id of this node.
     pub id: NodeId,
-    /// All nodes, numbered from 0.
+    /// The ids of all nodes, including this one. They are numbered from 0.
     pub members: NodeSet,
     /// The state that survives a crash.
     pub durable: P::Durable,
@@ -165,9 +165,9 @@ pub enum Answer<R> {
 pub struct Member<P> {
     /// The protocol, with its settings.
     pub protocol: P,
-    /// This node.
+    /// The id of this node.
     pub id: NodeId,
-    /// All nodes.
+    /// The ids of all nodes, including this one.
     pub members: NodeSet,
 }
 

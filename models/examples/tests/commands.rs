@@ -1,4 +1,4 @@
-//! The commands of the guide, with real processes.
+//! Runs the commands of the tutorial, with real processes.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

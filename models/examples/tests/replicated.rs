@@ -1,4 +1,5 @@
-//! Raft with another state machine: its world finds mistakes, and large states arrive.
+//! Tests of Raft with a user's own state machine: its world finds mistakes in that state machine,
+//! and a large state reaches a lagging member.
 
 use std::collections::VecDeque;
 
@@ -13,7 +14,8 @@ use quorate::simulator::replicated::{RESTORES, TRANSFERS};
 use Command::{Append, Clear, Get, Mark};
 
 state! {
-    /// `Clear` and `Mark` are mistakes.
+    /// `Clear` and `Mark` are deliberate mistakes. `Clear` writes although it is declared a read,
+    /// and `Mark` sets a field that snapshots lose.
     #[derive(Default)] struct Text { text: String, #[serde(skip)] is_marked: bool }
     enum Command { Append(String), Get, Clear, Mark }
 }
@@ -40,7 +42,7 @@ impl StateMachine for Text {
 
 type M = Member<Replicated<Text>>;
 
-/// A wrong end for the commands of a deposed leader.
+/// A seeded bug in how a deposed leader ends its pending commands.
 #[derive(Clone, Debug, PartialEq)]
 enum Deposed {
     Refuses,
@@ -84,8 +86,9 @@ fn each_property_is_violated_by_some_mistake() {
         let report = check.run("text", &Settings::default(), &mut ignore_progress);
         assert_eq!(report.unwrap().refuted, property);
     }
-    // A field that a snapshot loses breaks a rule, which ends the check before the property is
-    // asked. The world of a seeded bug is not tested for the rules, so there the property finds it.
+    // A field that a snapshot loses breaks one of the checker's rules for machines, which ends the
+    // check before the property is evaluated. Those rules are not tested in the world of a seeded
+    // bug, so in such a world the property finds the mistake.
     let run = |check: Check| check.run("text", &Settings::default(), &mut ignore_progress);
     let error = run(Check::unpinned(move || world(1, &[Mark]))).unwrap_err();
     assert!(error.to_string().contains("is_marked` differs"), "{error}");
@@ -103,7 +106,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Handles an input, and all messages that follow but those to the deaf.
+    /// Handles an input at the member `at`, and then all messages that follow. Messages to the
+    /// members in `deaf` are lost.
     fn run(&mut self, at: u64, input: Input<M>, deaf: &[u64]) {
         let mut inputs = VecDeque::from([(NodeId(at), input)]);
         while let Some((id, input)) = inputs.pop_front() {

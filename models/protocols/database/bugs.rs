@@ -38,7 +38,7 @@ pub(super) enum Bug {
     IncarnationForgotten,
     /// Of two writes with equal times, the one that arrived first stays.
     NoTieBreak,
-    /// A hint is kept only from the first timeout on.
+    /// A hint is stored only after the first timeout, not when the write begins.
     HintsOnlyOnTimeout,
     /// A hint is dropped when the first replica has acknowledged the write.
     HintForgottenTooEarly,
@@ -308,7 +308,7 @@ fn uncounted(
     }
 }
 
-/// Keeps the hint that the correct machine keeps from the beginning.
+/// Stores the hint that the correct machine would have stored when the write began.
 fn keep_hint(
     correct: &Database,
     state: &mut State<Database>,
@@ -332,7 +332,7 @@ fn keep_hint(
     state.durable.hints.insert(operation, hint);
 }
 
-/// Ends a transaction that proposes to change nothing, and returns its outcome.
+/// If a transaction is about to propose no change, ends it at once and answers its call.
 fn answer_without_proposal(
     before: &State<Database>,
     state: &mut State<Database>,
@@ -387,8 +387,8 @@ fn answer_before_repair(
     }
 }
 
-/// The seeded bug in which a read does not repair the replica that coordinates it. That replica
-/// ignores its own repairs as if it were fenced.
+/// The seeded bug in which a read does not repair the replica that coordinates it. The bug puts up
+/// a fence for the duration of one step, so that the replica ignores its own repair.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CoordinatorNotRepaired;
 

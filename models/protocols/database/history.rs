@@ -18,17 +18,18 @@ pub(crate) struct History {
     stamps: Map<String, Stamp>,
     open: Map<CallId, OpenCall>,
     pub(crate) violations: Violations,
-    /// A read has returned a value.
+    /// True once a read has returned a value.
     pub(super) is_found: bool,
-    /// A read has returned a write that had not returned.
+    /// True once a read has returned the value of a write that had not returned yet.
     pub(crate) is_found_early: bool,
     pub(super) is_refused: bool,
     pub(super) is_failed: bool,
-    /// A delete has failed: it may have taken effect, and its tombstone may have been collected.
+    /// True once a delete has failed. Such a delete may have taken effect, and its tombstone may
+    /// have been collected.
     may_be_deleted: bool,
 }
 
-/// Newest stamps that clients saw.
+/// The newest stamps that clients have seen.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Newest {
     /// The newest stamp of the writes that returned.
@@ -131,7 +132,8 @@ impl History {
     }
 
     fn on_read(&mut self, began: Newest, values: &[String], reported: Option<Stamp>) {
-        // The coordinator of a write that returned knows its stamp best.
+        // For a write that has returned, use the stamp that its coordinator reported. A buggy
+        // replica may have given the write another stamp.
         let known = values.first().and_then(|value| self.stamps.get(value));
         let stamp = known.copied().or(reported);
         self.is_found |= !values.is_empty();

@@ -39,7 +39,7 @@ pub(crate) const KEY: &str = "x";
 /// The maximum number of timers that fire in a recovery: a few for each pair of nodes.
 const ROUNDS: u32 = 30;
 
-/// A cluster, and the levels of its clients.
+/// A cluster, and the consistency levels of its clients.
 #[derive(Clone, Copy)]
 struct Cluster {
     /// The number of nodes that replicate all keys.
@@ -246,7 +246,7 @@ pub(crate) fn new_write() -> Call {
     write_call(writes, QUORUM, NEW_CALL, NEW_CALL)
 }
 
-/// True for the answer to a call after a recovery, if it succeeded.
+/// True if the event is a successful answer to the call that is made after a recovery.
 pub(crate) fn is_served(event: &Event) -> bool {
     answered_call(event) == NEW_CALL
         && matches!(
@@ -272,7 +272,8 @@ fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
     call: Call,
     database: fn(&M::Volatile) -> &Volatile,
 ) -> World<M, G> {
-    // A call at ALL needs the failed node, and so may a session that has written at ONE.
+    // A call at ALL may wait for a node that stays down. So may a read in a session that has
+    // written at ONE.
     let may_wait = matches!(cluster.write, Level::One | Level::All);
     world.recovers_with(
         SERVED,
@@ -351,14 +352,16 @@ fn correct(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
 /// The time in which a cluster must serve again after a cut has begun.
 pub(crate) const UNDER_A_CUT: Duration = Duration::from_secs(5);
 
-/// One node that reaches a majority despite the cut: an end of the broken link, if there is one.
+/// Returns one node that reaches a majority despite the cut. A node at an end of the broken link is
+/// preferred, because the cut affects it most.
 pub(crate) fn worst_placed(cut: &Cut, nodes: NodeSet) -> NodeSet {
     let able = cut.with_majority(nodes);
     let affected = able.difference(cut.well_connected(nodes));
     affected.iter().chain(able).take(1).collect()
 }
 
-/// Three replicas, two of which take a write and a read. A transaction follows the cut.
+/// Three replicas, two of which receive a write and a read. Then a cut begins, and a transaction
+/// must succeed while it lasts.
 fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
         coordinators: 0,
@@ -385,7 +388,7 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
         )
 }
 
-/// A world with a seeded bug. It keeps obsolete messages, since they may matter to the buggy
+/// A world with a seeded bug. The world keeps obsolete messages, since they may matter to the buggy
 /// machine.
 fn buggy(cluster: Cluster, ops: &[Script], bug: Bug) -> Model {
     world(&name_of(bug), cluster, ops, &with(bug))

@@ -11,7 +11,7 @@ use crate::prelude::*;
 #[derive(Clone, Copy)]
 pub(crate) struct Replica<'a> {
     pub(crate) durable: Option<&'a Durable>,
-    /// None at a node that is down.
+    /// The volatile state, or `None` if the node is down.
     pub(crate) volatile: Option<&'a Volatile>,
 }
 
@@ -65,7 +65,8 @@ impl<'a> Replica<'a> {
             | Message::Entries { .. }
             | Message::Fenced { .. }
             | Message::Swept { .. } => true,
-            // A replica that has swept says so in its answer, which ends the sender's collection.
+            // A replica that has collected its tombstones says so in its answer, which ends the
+            // sender's collection.
             Message::Fence { group, upto } => self
                 .durable
                 .is_none_or(|disk| has_swept(disk, *group, *upto)),
@@ -160,7 +161,8 @@ impl<'a> Replica<'a> {
         is_pending || hint.is_some_and(|hint| hint.missing.contains(replica))
     }
 
-    /// True if the coordinator, in this ballot, still waits for the message or for an answer to it.
+    /// True if the coordinator is still in this ballot, and waits for the message or for an answer
+    /// to it.
     fn awaits_in_ballot(
         self,
         operation: OperationId,
@@ -189,8 +191,8 @@ impl<'a> Replica<'a> {
                 Phase::Commit { .. },
                 Message::Prepare { .. } | Message::Propose { .. } | Message::Accepted { .. },
             ) => false,
-            // A replica that has answered may have promised a later ballot since, and reject a
-            // repetition.
+            // A replica that has answered may since have promised a later ballot, and would then
+            // reject a duplicate of the request.
             _ => true,
         }
     }
@@ -210,7 +212,8 @@ fn has_swept(disk: &Durable, group: NodeSet, upto: Stamp) -> bool {
     Some(upto) <= disk.fences.get(&group).and_then(|fence| fence.swept)
 }
 
-/// True if the disk has this cell or a newer one, or had it before it collected tombstones.
+/// True if the disk has this cell or a newer one, or has collected its tombstones up to the cell's
+/// stamp.
 fn covers(disk: &Durable, key: &str, cell: &Cell) -> bool {
     let is_swept = |fence: &Fence| cell.stamp().is_some() && cell.stamp() <= fence.swept;
     disk.table.cell(key).covers(cell) || disk.fences.values().any(is_swept)

@@ -22,7 +22,8 @@ pub(super) const CALLS_RETURN: &str = "calls return";
 pub(super) const RETURN_ON_FAIR_RUNS: &str = "calls return on every fair run";
 /// Once faults end a new call succeeds, even if a minority of the replicas fails permanently.
 pub(crate) const SERVED: &str = "new calls are served";
-/// While a cut lasts, calls end at every node that reaches a majority, and a new one succeeds.
+/// While a cut lasts, the calls in progress end at every node that reaches a majority, and a new
+/// call succeeds there.
 pub(crate) const SERVES_UNDER_CUTS: &str = "serves while a cut lasts";
 /// Once faults end, all replicas become equal.
 pub(crate) const CONVERGE: &str = "replicas converge";
@@ -30,23 +31,23 @@ pub(crate) const CONVERGE: &str = "replicas converge";
 pub(crate) const HINTED: &str = "begun writes arrive";
 /// Once faults end, either all writes of a batch are at their replicas, or none of them is.
 pub(super) const WHOLE: &str = "batches are whole in the end";
-/// Both of two concurrent writes are kept.
+/// If two writes are concurrent, the values of both are kept.
 pub(super) const CONCURRENT_STAY: &str = "concurrent writes are kept";
 /// A read returns no value that was deleted before the read began.
 pub(crate) const DELETED_STAYS: &str = "deleted keys stay deleted";
 /// A replica stores nothing older than the tombstones that it collected.
 pub(super) const SWEPT_STAYS: &str = "no resurrection at a replica";
 /// A write supersedes every write that returned before it began. The database does not guarantee
-/// this, because it would need synchronized clocks.
+/// this, because that would need synchronized clocks.
 pub(super) const NEWER_WINS: &str = "later writes win";
 
 /// Transactions take effect at one moment between call and return.
 pub(crate) const LINEARIZABLE: &str = "linearizable";
-/// A transaction that timed out is seen by every transaction that begins later, or never takes
-/// effect.
+/// A transaction that timed out either is seen by every transaction that begins later, or never
+/// takes effect.
 pub(crate) const SETTLED: &str = "strictly linearizable";
-/// A command and its retries all get the same reply, except for a reply that the command is
-/// forgotten.
+/// A command and its retries all get the same reply, unless a reply says that the command's request
+/// id has expired.
 pub(super) const ONCE: &str = "a command has one result";
 /// The records of all replicas agree on when a command took effect.
 pub(super) const ONE_MOMENT: &str = "a command takes effect at one moment";
@@ -90,7 +91,8 @@ fn stamped<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<(String, Stamp)
         .collect()
 }
 
-/// The values on a disk, each of which is written once, and their stamps.
+/// The values on a disk, with their stamps. The scripts write each value only once, so a value
+/// identifies its write.
 pub(super) fn stamps_kept(disk: &Durable) -> Vec<(String, Stamp)> {
     stamped(disk.table.cells.values())
 }
@@ -141,7 +143,7 @@ pub(super) fn have_newest(snapshot: &View<'_>, cluster: Cluster) -> bool {
     })
 }
 
-/// True if one of the keys `x` and `y`, at the nodes 0 and 1, was written, and the other was not.
+/// True if a batch is half written: node 0 has the key `x` or node 1 has the key `y`, but not both.
 pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
     let has = |node, key| {
         let disk = snapshot.node(NodeId(node)).and_then(|node| node.durable());

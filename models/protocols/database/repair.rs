@@ -289,7 +289,8 @@ fn cell_worlds() -> Vec<Check> {
                 .describe("two concurrent writes, called at replicas")
                 .never("deliver Compare")
                 .never("deliver Entries")
-                // One replica is enough, and there are no hints.
+                // At level ONE the coordinator's own copy is enough, and there are no hints, so
+                // nobody waits for an acknowledgement.
                 .never("deliver Written")
         })
         .cross_checked(),

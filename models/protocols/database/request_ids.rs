@@ -1,5 +1,5 @@
-//! Commands with request ids. Each takes effect once, even if it is retried at another coordinator
-//! or after other writes and deletes.
+//! Commands with request ids. Each command takes effect once, even if it is retried at another
+//! coordinator or after other writes and deletes.
 
 use quorate_checker::histories::OperationId;
 use quorate_protocols::storage::database::{
@@ -31,8 +31,8 @@ use bugs::Bug;
 
 const GONE: &str = "a tombstone is collected with its request ids";
 
-/// A hybrid time whose counter is almost full. It results from one write by a clock that was an
-/// hour ahead, followed by 65,534 more writes.
+/// A hybrid time whose counter is almost full. Such a time results from one write with a clock that
+/// was an hour ahead, followed by 65,534 more writes.
 const ALMOST_FULL: HybridTime = HybridTime {
     physical: 3_600_000,
     counter: 65_534,
@@ -187,7 +187,8 @@ fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
 
 type Model = World<Variant<Database>, History>;
 
-/// A world of clients that call two of the replicas, or the coordinators.
+/// A world whose clients call the separate coordinators or, if there are none, the first two
+/// replicas.
 fn world(
     name: &str,
     cluster: Cluster,
@@ -254,7 +255,7 @@ fn nothing_superseded_is_accepted(nodes: &[&NodeState<Variant<Database>>]) -> bo
     })
 }
 
-/// True for a version that a collected tombstone superseded here.
+/// True if a tombstone that this disk has collected may have superseded the version.
 fn is_superseded(disk: &Durable, version: &Version) -> bool {
     let swept = disk.fences.values().filter_map(|fence| fence.swept).max();
     Some(version.stamp) <= swept

@@ -16,10 +16,10 @@ use super::{
 };
 use crate::prelude::*;
 
-/// Newest writes that each client wrote and read.
+/// For each client, the newest stamp that it has written and the newest stamp that it has read.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct History {
-    /// Client of each call in progress.
+    /// The client of each call in progress.
     client_of: Map<CallId, usize>,
     written: Map<usize, Stamp>,
     read: Map<usize, Stamp>,
@@ -97,7 +97,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 struct WithTokens {
     database: Database,
     contacts: NodeSet,
-    /// Calls of each session, in order.
+    /// The call ids of each session, in order.
     sessions: Vec<Vec<CallId>>,
 }
 
@@ -105,16 +105,16 @@ struct WithTokens {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 enum Carried {
     Database(Message),
-    /// Token of a client after this call.
+    /// The token of a client after the call with this id.
     Token(CallId, Token),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Memory {
     database: Volatile,
-    /// Calls whose token has not arrived.
+    /// The calls whose token has not arrived yet.
     waiting: Vec<Call>,
-    /// Tokens of the calls in progress.
+    /// The tokens of the calls in progress.
     tokens: Map<CallId, Token>,
 }
 
@@ -247,7 +247,8 @@ impl WithTokens {
         }
     }
 
-    /// Sends the token of a client to its next call, if it makes one.
+    /// Sends a client's token to all nodes that clients call, unless `call_id` was the client's
+    /// last call.
     fn send_token(&self, call_id: CallId, token: Token, out: &mut Outbox<Self>) {
         let has_next = |calls: &Vec<_>| calls.contains(&call_id) && calls.last() != Some(&call_id);
         if self.sessions.iter().any(has_next) {
@@ -256,7 +257,8 @@ impl WithTokens {
     }
 }
 
-/// The message as one between databases, and the node as a database. None for a token.
+/// Unwraps a message between databases, and the node's database. Returns `None` if the message is a
+/// token.
 fn as_database<'a>(
     envelope: &Envelope<'a, Carried>,
     node: &'a NodeState<WithTokens>,
@@ -303,7 +305,7 @@ fn with_tokens(name: &str, cluster: Cluster, ops: &[Script]) -> World<WithTokens
     .never("fire Retry")
 }
 
-/// A world of sessions without tokens: they violate all four guarantees.
+/// A world of sessions without tokens. Such sessions violate all four session guarantees.
 fn without_tokens(name: &str, ops: &[Script]) -> World<Variant<Database>, History> {
     guaranteed(clients(
         name,
@@ -358,7 +360,7 @@ pub(super) fn worlds() -> Vec<Check> {
             )
             .describe("two clients carry tokens, and their clocks are set back before they write")
             .symmetric(LEVEL_ONE.replicas())
-            // This covers only the calls whose token has arrived.
+            // The goal covers only the calls whose token has arrived.
             .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
                 let mut running = snapshot.running();
                 running.all(|(_, state)| state.volatile.database.pending.is_empty())

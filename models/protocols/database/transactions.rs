@@ -1,4 +1,5 @@
-//! Transactions, and plain reads and writes among them, as operations on one linearizable register.
+//! Transactions, mixed with plain reads and writes. All are checked as operations on one
+//! linearizable register.
 
 use quorate_checker::histories::{self, OperationId, Specification};
 use quorate_protocols::storage::database::{
@@ -13,20 +14,20 @@ use super::script::{TransactionOp, TransactionScript};
 use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, serving};
 use crate::prelude::*;
 
-/// A transaction gives up after two ballots.
+/// A cluster in which a transaction gives up after two ballots.
 pub(super) const TWO_BALLOTS: Cluster = Cluster {
     coordinators: 0,
     retries_max: Some(1),
     ..QUORUM
 };
 
-/// A transaction gives up after one ballot.
+/// A cluster in which a transaction gives up after one ballot.
 pub(super) const ONE_BALLOT: Cluster = Cluster {
     retries_max: Some(0),
     ..TWO_BALLOTS
 };
 
-/// History of the calls, and whether it is linearizable.
+/// The history of the calls, and whether that history is linearizable.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     calls: histories::History<Request, Reply>,
@@ -62,7 +63,7 @@ impl fmt::Debug for History {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Request {
-    /// A compare-and-set, or a read for `None`.
+    /// A compare-and-set, or a serial read if the value is `None`.
     Transact(Option<CompareAndSet>),
     /// A plain write.
     Put(Value),
@@ -241,7 +242,7 @@ impl History {
         });
     }
 
-    /// True if the history of these events alone is linearizable.
+    /// True if the history is linearizable after all events that fail `is_kept` are removed.
     fn is_linearizable_if(
         &self,
         is_kept: impl Fn(&histories::Event<Request, Reply>) -> bool,

@@ -1,8 +1,8 @@
 //! A member of PBFT that signs a request with a time from the future.
 //!
 //! Four replicas begin with a key that has a deadline. The faulty member skips every check of
-//! clocks, and otherwise follows the protocol; the worlds of `pbft` have Byzantine replicas that do
-//! anything else. n3 takes part only in the recovery, and so do timers and view changes.
+//! clocks, and otherwise follows the protocol. The worlds of `pbft` cover all other Byzantine
+//! behaviour. Until the recovery, n3 takes no part, no timer fires, and the view does not change.
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::ghost::NoGhost;
@@ -19,14 +19,15 @@ const SERVED: &str = "members with right clocks are served";
 
 const REAL_TIME: u64 = 100;
 const TOLERANCE: u64 = 10;
-/// The key outlives the latest time that a backup accepts from the primary.
+/// The deadline of the key, which is after the latest time that a backup accepts from the primary.
 const DEADLINE: u64 = REAL_TIME + 3 * TOLERANCE + 1;
 const SILENT: NodeId = NodeId(3);
 
 type Replica = Pbft<Symbolic>;
 type Model = World<Variant<Replica>, NoGhost>;
 
-/// The server around a replica: it drops the messages whose times are not admitted.
+/// The server around a replica. The server drops messages whose times are too far from its own
+/// clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Host {
     Correct,

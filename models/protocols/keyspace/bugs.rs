@@ -28,7 +28,7 @@ pub(super) enum Bug {
     ExpiresOnlyNamedKeys,
 }
 
-/// Brings back the rows that a step has removed.
+/// Restores the rows that a step has removed.
 fn keep_rows(before: &Keyspace, after: &mut Keyspace) {
     let mut rows = after.rows().clone();
     rows.merge_left(before.rows());
@@ -164,7 +164,7 @@ pub(super) enum ReplicaBug {
     StampsNeverDropped,
 }
 
-/// True if the command is one watch of a key that has a stamp already.
+/// True if the command begins with a watch of a key that already has a stamp.
 fn renews_watch(command: &replica::Command, before: &State<replica::Replica>) -> bool {
     let replica::Command::Transactions { transactions, .. } = command else {
         return false;

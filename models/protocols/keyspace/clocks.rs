@@ -1,7 +1,8 @@
 //! The comparison of clocks by which a member decides whether its time may enter the log.
 //!
-//! The worlds `expiry-*` show what clocks within a bound guarantee to clients. These worlds show
-//! that a clock beyond the bound is not used. All members are alike, so only n0 sends probes.
+//! The worlds `expiry-*` show what clients can rely on if all clocks are within a bound. The worlds
+//! here show that a clock beyond the bound is not used. All members are alike, so only n0 sends
+//! probes.
 
 use quorate_checker::ghost::NoGhost;
 use quorate_machine::Never;
@@ -12,7 +13,8 @@ use crate::prelude::*;
 const STAMPS_NOTHING: &str = "one wrong clock stamps nothing";
 const SERVE: &str = "members with right clocks serve, and no others";
 
-/// The real time. It makes no progress, while the uptime of n0 grows by 1 with each probe.
+/// The real time, which is constant. Only the uptime of n0 advances, by 1 with each round of
+/// probes.
 const REAL_TIME: u64 = 1_000;
 const AHEAD: u64 = 2_000;
 const BEHIND: u64 = 0;
@@ -141,8 +143,9 @@ type Model = World<Variant<Member>, NoGhost>;
 /// A world of `count` Raft members, in which n0 sends `rounds` rounds of probes before the
 /// recovery.
 ///
-/// In the recovery n1 may be down, which leaves most of the running clocks right in every world.
-/// The failure of a right clock beside a wrong one can leave a tie, which no comparison decides.
+/// In the recovery n1 may be down, which leaves most of the running clocks right in every world. If
+/// other nodes could fail, as many right as wrong clocks might be left, and no comparison can
+/// decide such a tie.
 fn members(count: usize, rounds: u64) -> Model {
     let all = NodeSet::first(count);
     let member = |me: NodeId| {
@@ -176,8 +179,8 @@ fn one_wrong(wrong: NodeId) -> Model {
         })
 }
 
-/// Of five members, two have clocks that step ahead by the same amount. They may agree with each
-/// other before they have heard from the others, so only the recovery is checked.
+/// Of five members, two have clocks that step ahead by the same amount. These two may agree with
+/// each other before they have heard from the other members, so only the recovery is checked.
 fn two_wrong() -> Model {
     members(5, 1)
         .client_at(JUDGE, [SetClock(AHEAD)])

@@ -15,8 +15,8 @@ use crate::prelude::*;
 
 /// The time of most commands.
 pub(super) const NOW: u64 = 10;
-/// A key that begins with the byte by which the keyspace marks its own rows. Unless the key is
-/// escaped, it is the row that holds the deadline of `x`.
+/// A key that begins with the byte that marks the keyspace's internal rows. If the keyspace did not
+/// escape this key, it would collide with the row that holds the deadline of `x`.
 pub(super) const ESCAPED: &[u8] = b"\xff\x01x";
 
 /// A replica with the deployed limits, which accepts `commands_max` commands other than reads.
@@ -62,7 +62,7 @@ pub(super) fn logged(now: u64, steps: &[Step]) -> Operation {
     })
 }
 
-/// Runs a command before all others.
+/// Makes the world begin after `command` has run.
 pub(super) fn after(command: Command, world: Model) -> Model {
     world
         .client([command])
@@ -162,7 +162,7 @@ fn transactions() -> Model {
         })
 }
 
-/// Operations on `x` of every kind. Any two differ, but each has a neighbour that is nearly equal.
+/// Operations on `x` of every kind. No two are equal, but each differs only slightly from another.
 fn operations() -> Vec<Operation> {
     let key = || String::from("x");
     let put = |key: &str, value: &str| Operation::Put {
@@ -315,7 +315,7 @@ fn keeping(watches_max: u64, commands_max: u64) -> Replica {
     }
 }
 
-/// A write of `x`, and for each key a watch and a check of every stamp.
+/// A write of `x`, and for each key a watch and a check against every possible stamp.
 fn watches_and_checks(keys: &[&str]) -> Vec<Command> {
     let mut commands = vec![transaction(NOW, &[on("x", set("1", Expiry::Never))])];
     for key in keys {
@@ -334,7 +334,7 @@ fn renewed_watches() -> Model {
     watched_world(keeping(2, 6), watches_and_checks(&["x", "y", "z"]))
 }
 
-/// Limits that a value reaches by growing byte by byte.
+/// Limits that are so small that a value can reach them by growing one byte at a time.
 const SMALL: Limits = Limits {
     value_bytes_max: 70,
     transaction_cost_max: 92,
@@ -376,9 +376,9 @@ fn pattern_costs() -> Model {
         alone(60, "*b".into()),
         alone(60, "a".repeat(59) + "b"),
         alone(1, "[bcdefghijklmnopqrstuvwxyz]".into()),
-        // The outcome alone is within the limit, but not together with the work.
+        // The outcome of this scan is within the limit, but not together with the work of matching.
         alone(40, "?".repeat(40)),
-        // The work alone is so much that the matching is cut short.
+        // The work of this scan alone exceeds the limit, so the matching is cut short.
         alone(200, "?".repeat(200)),
     ];
     let replica = Replica {

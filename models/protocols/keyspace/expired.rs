@@ -11,8 +11,8 @@ use super::script::Op::SetWithDeadline;
 use super::{Client, Model, raft};
 use crate::prelude::*;
 
-/// A command on another key after the deadline removes the expired key, with all of its rows, at
-/// every member that runs, after any failure that Raft tolerates.
+/// After any failure that Raft tolerates, a command on another key after the deadline removes the
+/// expired key and all of its rows, at every running member.
 pub(super) const FREED: &str = "expired keys are freed";
 /// Expired keys are also freed at the well-connected members while a cut lasts.
 pub(super) const FREED_UNDER_CUTS: &str = "expired keys are freed while a cut lasts";

@@ -1,4 +1,5 @@
-//! The specification of glob patterns, after `stringmatchlen` of Redis: plain, and exponential.
+//! The specification of glob patterns, after `stringmatchlen` of Redis. It is written to be
+//! obviously correct, and takes exponential time.
 
 /// True if the pattern matches the whole key.
 pub(super) fn matches(pattern: &[u8], key: &[u8]) -> bool {

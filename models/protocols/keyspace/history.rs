@@ -1,4 +1,4 @@
-//! The calls of clients and their replies, judged without the keyspace's own code.
+//! The calls of clients and their replies, which are checked without using the keyspace's own code.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,11 +16,11 @@ use quorate_protocols::values::transaction::{Action, Outcome};
 use super::specification::Keys;
 use crate::pbft::Symbolic;
 
-/// Each transaction takes effect at one instant between its call and its reply, unless it is
-/// refused, or a key that it watches was written before that instant.
+/// Each transaction takes effect at one instant between its call and its reply. The exceptions are
+/// a transaction that is refused, and one whose watched key was written before that instant.
 pub(super) const LINEARIZABLE: &str = "linearizable";
-/// No read misses the key until its time to live, less the difference of the clocks, has passed
-/// since the write was sent.
+/// Every read finds the key until its time to live, minus the maximum difference of the clocks, has
+/// passed since the write was sent.
 pub(super) const NOT_EARLY: &str = "no key expires early";
 /// A read must miss the key if the time between the write's reply and the read's call exceeds the
 /// time to live plus the difference of the clocks.
@@ -94,7 +94,7 @@ impl History {
         }
     }
 
-    /// Notes a reply, or a refusal.
+    /// Records the reply to a call, or a refusal if `reply` is `None`.
     fn returned(&mut self, call_id: CallId, reply: Option<&Reply>) {
         if !self.is_timed {
             let is_repeated = self.calls.returned(id(call_id), reply.cloned()).is_err();

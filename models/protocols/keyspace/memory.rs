@@ -1,5 +1,5 @@
-//! The worlds of one [`Replica`] that concern its memory: the quota, flushes, slices of expired
-//! keys, and the packing of rows.
+//! The worlds of one [`Replica`] that concern its use of memory: the quota, flushes, the removal of
+//! expired keys in slices, and the packing of rows into pages.
 
 use quorate_checker::variant::Mutation;
 use quorate_protocols::values::keyspace::{Limits, Packing};
@@ -12,7 +12,7 @@ use super::commands::{
 use super::replica::{CONTENTS, Command, Model, REPLIES, Replica, world};
 use crate::prelude::*;
 
-/// Pages of two or three rows, as soon as there is one loose row.
+/// Settings that pack rows into pages of two or three, as soon as there is one unpacked row.
 const TINY_PAGES: Packing = Packing {
     entries_min: 1,
     page_bytes_max: 24,
@@ -65,8 +65,9 @@ fn quota() -> Model {
     })
 }
 
-/// The quota holds the value of `x`, and the quarter of the quota that replies may use holds one
-/// reply with that value. `y` fits only while no such reply is remembered.
+/// A world in which remembered replies count towards the quota. The value of `x` fits the quota,
+/// and one reply with that value fits the quarter of the quota that replies may use. `y` fits only
+/// while no such reply is remembered.
 fn replies(commands_per_moment: u64) -> Model {
     let once =
         |client, serial, step| Command::Once(RequestId::new(client, serial), logged(NOW, &[step]));

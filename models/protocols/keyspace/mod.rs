@@ -2,8 +2,8 @@
 //!
 //! Raft and PBFT themselves have larger worlds of their own. The worlds here begin after the first
 //! election, and heartbeats, retries by timers and view changes happen only in their recoveries.
-//! The commands themselves are tried on one replica without consensus, in `commands.rs`. Both kinds
-//! of world are judged by `specification.rs`.
+//! The commands themselves are tried on one replica without consensus, in `commands.rs`. In both
+//! kinds of world, replies are compared with `specification.rs`.
 
 mod agreed_time;
 mod bugs;
@@ -126,11 +126,14 @@ fn calls(
     })
 }
 
+/// A world of these machines and clients. `call` converts a call of PBFT into a call of `M`. In a
+/// recovery, all calls must return `within` the given time, even if `failures` nodes stay down.
 fn world<M: Machine>(
     machines: Vec<Variant<M>>,
     clients: &[Client],
     call: fn(pbft::Call) -> M::Call,
-    (failures, seconds): (usize, u64),
+    failures: usize,
+    within: Duration,
 ) -> Model<M>
 where
     History: Ghost<Variant<M>>,
@@ -162,7 +165,7 @@ where
     }
     world.recovers_with(
         RETURNS,
-        Duration::from_secs(seconds),
+        within,
         |it| nobody_waits(it.clients),
         |it| {
             it.despite(failures, all)
@@ -269,6 +272,8 @@ fn raft_call(call: pbft::Call) -> Call {
     }
 }
 
+/// A world of Raft members that begins after the election of n0. If `gives_up` is set, a member may
+/// give up a call at any time.
 fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
     let all = NodeSet::first(members);
     let reads = clients
@@ -291,9 +296,11 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         bounded.collect(),
         clients,
         raft_call,
-        (members - all.majority(), 2),
+        members - all.majority(),
+        Duration::from_secs(2),
     );
-    // Old votes still do something: like any message, they make the leader write.
+    // Late votes still change the state: like any message, they make the leader write its log. So
+    // `deliver Vote` is not in this list.
     let elections = "deliver RequestVote,fire Raft Election,fire Raft Quorum";
     let idle = elections
         .split(',')
@@ -334,7 +341,8 @@ fn in_recoveries(world: Model<Server>, bug: Bug) -> Model<Server> {
     world.recovery_machines(machines)
 }
 
-/// The key is written at n0. The clock of n1 is ahead of that of n0 by `error`.
+/// A world in which a key with a deadline is written at n0. The clock of n1 is ahead of the clock
+/// of n0 by `error`, which may be negative.
 fn expiry(error: i64) -> Model<Server> {
     let clients = if 0 < error {
         [
@@ -371,7 +379,8 @@ fn pbft() -> Model<Pbft<Symbolic>> {
         sizes.replicas.iter().map(replica).collect(),
         WATCHING,
         |call| call,
-        (0, 10),
+        0,
+        Duration::from_secs(10),
     )
     .timers_fire_if(|_, _| false)
     .never("fire Resend")

@@ -1,8 +1,8 @@
 //! One replica without consensus, and the ghost that compares each step with the specification.
 //!
-//! Behind Raft every order of commands is a state of its own, because the log remembers it. Here
-//! orders that lead to equal contents share one state, so that a world can try all short sequences
-//! of many commands.
+//! With Raft, every order of commands leads to a different state, because the log records the
+//! order. Here, orders that lead to equal contents share one state, so that a world can try all
+//! short sequences of many commands.
 
 use std::sync::Arc;
 
@@ -25,22 +25,25 @@ pub(super) const REPLIES: &str = "replies are as specified";
 pub(super) const CONTENTS: &str = "contents are as specified";
 /// The size estimates by which messages are split are upper bounds on the encoded sizes.
 pub(super) const SIZES: &str = "sizes bound encodings";
-/// A check of a stamp aborts only if the key was written, or `watches_max` watches were made, since
-/// the latest watch that returned the stamp.
+/// A check of a stamp aborts only if, since the latest watch that returned the stamp, the key was
+/// written or `watches_max` further watches were made.
 pub(super) const WATCH_LASTS: &str = "no watch ends early";
 /// At most `watches_max` keys have a stamp.
 pub(super) const WATCHES_BOUNDED: &str = "watches are bounded";
 
-/// The bytes of an encoded reply that [`Reply::bytes`] leaves out: variants, and one length.
+/// The bytes of an encoded reply that [`Reply::bytes`] leaves out: the tags of enum variants, and
+/// one length.
 const REPLY_HEAD_BYTES: usize = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Replica {
-    /// The limits of commands without a request id. The others have the deployed limits.
+    /// The limits for commands without a request id. Commands with a request id have the deployed
+    /// limits.
     pub(super) limits: Limits,
     /// The number of sessions that are kept.
     pub(super) clients_max: u32,
-    /// The number of commands that share a moment: one in Raft, and a whole batch in PBFT.
+    /// The number of commands that share a moment, which is their position in the log. This is one
+    /// in Raft, and a whole batch in PBFT.
     pub(super) commands_per_moment: u64,
     /// The number of commands after which only reads are accepted, or `None` if the world is finite
     /// anyway.
@@ -60,7 +63,7 @@ pub(super) enum Command {
     Once(RequestId, Operation),
     /// An operation on a map of strings, which is the state of the other stores.
     OnStrings(Operation),
-    /// Replaces keys and sessions by their decoded encoding, as a restart from a snapshot does.
+    /// Encodes and decodes the keys and sessions, as a restart from a snapshot does.
     Reload,
     /// Inserts the session of a client, as a state transfer or a journal does.
     Install(u64, Record),
@@ -172,8 +175,9 @@ impl Machine for Replica {
         Memory::default()
     }
 
-    /// Takes a command in JSON, as the members of a Maelstrom cluster exchange them. The event
-    /// names the command as it was sent, so that the ghost notices if the encoding changes it.
+    /// Passes the command through JSON, as the members of a Maelstrom cluster do, and executes it.
+    /// The event contains the original command, so that the ghost notices if the encoding has
+    /// changed the command.
     fn on_call(&self, state: &mut State<Self>, command: Command, out: &mut Outbox<Self>) {
         let text = serde_json::to_string(&command).expect("a command is encodable");
         let decoded = serde_json::from_str(&text).expect("a command is decodable");
@@ -220,11 +224,11 @@ pub(super) struct Twin {
     watchers: Option<Watchers>,
 }
 
-/// The view of the clients that watch. This view follows the replica's replies, and not the
-/// specification, which once had the same fault as the replica.
+/// The watches as clients see them. This view follows the replica's replies rather than the
+/// specification, which once had the same bug as the replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Watchers {
-    /// The latest watch of each key, for as long as it has to last.
+    /// The latest watch of each key, for as long as that watch must stay valid.
     watches: BTreeMap<Bytes, Watch>,
     has_ended_early: bool,
 }
@@ -236,7 +240,7 @@ struct Watch {
 }
 
 impl Watchers {
-    /// Follows a batch whose transactions have one step each.
+    /// Updates the watches for a batch whose transactions have one step each.
     fn follow(&mut self, operation: &Operation, reply: &Reply, watches_max: u64) {
         let (Operation::Batch(batch), Reply::Batch(verdicts)) = (operation, reply) else {
             return;
@@ -419,7 +423,7 @@ fn unjudged(replica: Replica, commands: Vec<Command>, watchers: Option<Watchers>
         .contacts(NodeSet::first(1))
 }
 
-/// A world of any of these commands, which is judged by what watching clients were promised.
+/// A world of these commands in any order, which checks the guarantees that watching clients have.
 pub(super) fn watched_world(replica: Replica, commands: Vec<Command>) -> Model {
     let watches_max = replica.limits.watches_max;
     let has_ended_early = |twin: &Twin| twin.watchers.iter().any(|it| it.has_ended_early);
@@ -436,7 +440,7 @@ pub(super) fn watched_world(replica: Replica, commands: Vec<Command>) -> Model {
         })
 }
 
-/// A world of any of these commands, which is judged by the specification.
+/// A world of these commands in any order, which compares the replica with the specification.
 pub(super) fn world(replica: Replica, commands: Vec<Command>) -> Model {
     unjudged(replica, commands, None)
         .always_observed(REPLIES, |it| it.ghost.missed_reply.is_none())

@@ -29,7 +29,7 @@ fn with_client(world: Model<Server>, node: u64, script: Vec<Operation>) -> Model
 }
 
 /// Two clients compete for a lock as Redlock does on one server: `SET NX PX`, and a delete by the
-/// holder alone. The second client's clock is past the deadline of the first.
+/// holder alone. By the second client's clock, the first client's lock has expired.
 pub(super) fn lock() -> Model<Server> {
     let acquire = |holder: &str| {
         let action = Action::Set(holder.into(), Condition::Absent, Expiry::In(5));
@@ -86,7 +86,7 @@ pub(super) fn snapshots() -> Model<Server> {
         ),
         at(9, &[on("x", Action::Increment(1)), on("", Action::Count)]),
     ];
-    let world = world(vec![member], &[], raft_call, (0, 2));
+    let world = world(vec![member], &[], raft_call, 0, Duration::from_secs(2));
     let world = with_client(world, 0, script);
     let delete = at(4, &[on("x", Action::Delete(Condition::Expiring))]);
     with_client(world, 0, vec![delete])

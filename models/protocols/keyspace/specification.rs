@@ -20,12 +20,14 @@ use crate::kv::OneStore;
 pub(super) struct Keys {
     pub(super) values: BTreeMap<Bytes, Bytes>,
     pub(super) deadlines: BTreeMap<Bytes, u64>,
-    /// The stamps of the watched keys that were not written since. An absent key may have one.
+    /// The stamps of the keys that were watched and have not been written since. A key without a
+    /// value may have a stamp too.
     pub(super) stamps: BTreeMap<Bytes, u64>,
     /// The number of the latest watch of each key that has a stamp.
     latest_watches: BTreeMap<Bytes, u64>,
     last_watch: u64,
-    /// The expired keys that still take memory. They have no value, so no command can see them.
+    /// The expired keys that still take memory. These keys have no value, so no command can see
+    /// them.
     pub(super) backlog: BTreeMap<Bytes, Unfreed>,
     /// The earliest time at which a batch runs while there is a backlog.
     backlog_time: u64,
@@ -67,7 +69,8 @@ fn number(number: impl TryInto<i64>) -> Outcome {
     Outcome::Number(number.try_into().unwrap_or(i64::MAX))
 }
 
-/// The integer that a value spells. As in Redis, it must be spelled as the server would print it.
+/// Parses a value as an integer. As in Redis, the value must be spelled exactly as the server would
+/// print that integer.
 fn integer(value: &[u8]) -> Option<i64> {
     let integer: i64 = str::from_utf8(value).ok()?.parse().ok()?;
     (integer.to_string().as_bytes() == value).then_some(integer)
@@ -97,7 +100,7 @@ impl Keys {
         let old = self.values.get(&key);
         let old = old.map(|value| String::from_utf8_lossy(value).into_owned());
         let (new, reply) = OneStore::apply(&old, operation);
-        // Putting the value that a key has already is a write, too: it ends a watch.
+        // Putting the value that a key already has counts as a write, because it ends a watch.
         if reply == Reply::Done || new != old {
             let mut after = self.clone();
             after.remove(&key);
@@ -152,7 +155,8 @@ impl Keys {
         verdicts
     }
 
-    /// Deletes all expired keys at once. Only their memory is freed in slices.
+    /// Deletes all expired keys at once. Their memory is freed later, at most `slice` keys in each
+    /// batch.
     fn expire(&mut self, expired: Vec<Bytes>, now: u64, slice: usize) {
         for key in expired {
             let bytes = self.bytes_of(&key);
@@ -166,8 +170,8 @@ impl Keys {
         keys.iter().take(slice).for_each(|key| self.free(key));
     }
 
-    /// Frees a key of the backlog with its stamp. A step frees its key first, so no step sees the
-    /// stamp of an expired key.
+    /// Frees a key of the backlog, together with its stamp. Each step frees its key first, so no
+    /// step sees the stamp of an expired key.
     fn free(&mut self, key: &Bytes) {
         if self.backlog.remove(key).is_some() {
             self.remove(key);
@@ -210,7 +214,8 @@ impl Keys {
         self.quota.unwrap_or(2 << 30)
     }
 
-    /// True if the data has grown since `before`, and does not fit the quota beside the replies.
+    /// True if the data has grown since `before`, and exceeds the quota together with the
+    /// remembered replies.
     fn has_outgrown(&self, before: &Self) -> bool {
         let used = self.data_bytes() + self.reply_bytes.min(self.quota() / 4);
         before.data_bytes() < self.data_bytes() && self.quota() < used
@@ -330,7 +335,7 @@ impl Transaction<'_> {
         Ok(outcome)
     }
 
-    /// True if a write that would give the key this deadline meets the condition.
+    /// True if the condition holds for a write that would give the key the deadline `new`.
     fn is_met(&self, condition: &Condition, key: &Bytes, new: Option<u64>) -> bool {
         let value = self.keys.values.get(key);
         let old = self.keys.deadlines.get(key).copied();
@@ -341,8 +346,7 @@ impl Transaction<'_> {
             Condition::Equals(expected) => value == Some(expected),
             Condition::Persistent => old.is_none(),
             Condition::Expiring => old.is_some(),
-            // For GT and LT, Redis takes a key without a deadline for one with an infinite
-            // deadline.
+            // For GT and LT, Redis treats a key without a deadline as having an infinite deadline.
             Condition::Later => old.is_some_and(|old| new.is_none_or(|new| old < new)),
             Condition::Earlier => new.is_some_and(|new| old.is_none_or(|old| new < old)),
             Condition::ExpiringAndEarlier => new.zip(old).is_some_and(|(new, old)| new < old),
@@ -440,7 +444,7 @@ pub(super) struct Session {
 }
 
 impl Sessions {
-    /// The reply to a command that must not be executed.
+    /// The reply to a command that must not be executed, or `None` if the command is new.
     pub(super) fn known(&self, id: RequestId, operation: &Operation, now: u64) -> Option<Reply> {
         if let Some(last) = self.of.get(&id.client) {
             if id.serial < last.serial {
@@ -461,7 +465,8 @@ impl Sessions {
         (!is_new).then_some(Reply::Forgotten)
     }
 
-    /// Notes an executed command. Sessions of one moment expire together, the oldest first.
+    /// Records an executed command. If there are then too many sessions, all sessions of the oldest
+    /// moment expire together.
     pub(super) fn note(&mut self, client: u64, session: Session, clients_max: usize) {
         self.of.insert(client, session);
         if clients_max < self.of.len() {
@@ -470,8 +475,8 @@ impl Sessions {
         }
     }
 
-    /// Forgets the oldest long replies before `now`, until the rest fit `bytes_max`. Returns the
-    /// size of the rest.
+    /// Forgets long replies from before `now`, the oldest first, until the remaining ones fit into
+    /// `bytes_max`. Returns the size of the remaining long replies.
     pub(super) fn trim_replies(&mut self, now: u64, bytes_max: u64) -> u64 {
         let mut long: Vec<&mut Session> = self.of.values_mut().collect();
         long.retain(|session| 128 < session.reply.bytes());

@@ -60,7 +60,7 @@ pub(super) enum Bug {
     VoteForgotten,
     /// A participant that restarts in doubt sets no timer.
     NoTimerAfterRestart,
-    /// Each request to prepare restarts the delay of the timer to lead.
+    /// Each request to prepare restarts the timer after which a participant becomes a leader.
     DuplicateResetsTimer,
     /// A coordinator that restarts uses the transaction ids of its last incarnation again.
     IncarnationForgotten,
@@ -140,7 +140,7 @@ impl Mutation<PaxosCommit> for Bug {
                 if let Some(leading) = state.volatile.leading.get_mut(&transaction) {
                     leading.phase_2(Values::default().or_aborted(leading.participants));
                 }
-                // The timer makes the leader send the request of its phase.
+                // Firing the timer makes the leader send the request of its new phase.
                 let mut out = Outbox::default();
                 correct.on_timer(state, Timer::Lead(transaction), &mut out);
                 outputs.extend(out.drain());
@@ -181,7 +181,7 @@ impl Bug {
         }
     }
 
-    /// Changes a promise, or a message that reports a higher ballot.
+    /// Changes a promise, or a message that reports a higher ballot, before a leader handles it.
     fn mutate_promise(self, volatile: &mut Volatile, message: &mut Message) {
         let leading = &mut volatile.leading;
         match (self, message) {
@@ -228,7 +228,8 @@ impl Bug {
                     && leading.ballot == *ballot
                 {
                     *leading = Leading::phase_1(leading.participants, *ballot);
-                    // The correct machine ignores this as the message of another ballot.
+                    // Make the correct machine ignore the message, as one that belongs to another
+                    // ballot.
                     *ballot = Ballot::Zero;
                 }
             }
@@ -236,7 +237,7 @@ impl Bug {
         }
     }
 
-    /// Changes an acceptance.
+    /// Changes an acceptance before a leader handles it.
     fn mutate_acceptance(
         self,
         correct: &PaxosCommit,
@@ -301,8 +302,8 @@ impl Bug {
         }
     }
 
-    /// Handles a message, and changes the result. Returns the message if the correct machine is to
-    /// handle it.
+    /// Handles a message, and then changes the resulting state. Returns the message unhandled if
+    /// this bug does not concern it.
     fn mutate_result(
         self,
         correct: &PaxosCommit,
@@ -418,8 +419,8 @@ fn abort(state: &mut State<PaxosCommit>, transaction: Transaction, out: &mut Out
     }
 }
 
-/// Exchanges the values of a promise and those of earlier ones, so that the correct machine prefers
-/// the lowest ballot.
+/// Of the new promise and the earlier ones, overwrites the values of the higher ballot with those
+/// of the lower. The correct machine then proposes the values of the lowest ballot.
 fn prefer_lowest(leading: &mut Leading, accepted: &mut Ballot, values: &mut Values) {
     let Phase::One {
         accepted: highest,

@@ -9,8 +9,8 @@ use crate::prelude::*;
 use crate::two_phase_commit::script::Script;
 use crate::two_phase_commit::{History, with_clients};
 
-/// The roles of the nodes, and the bounds. Participants are the first nodes, then come a
-/// coordinator and acceptors without another role.
+/// The roles of the nodes, and the bounds of a world. The participants are the first nodes. They
+/// are followed by the coordinator and the acceptors, if those are separate nodes.
 #[derive(Clone, Copy)]
 pub(super) struct Cluster {
     pub(super) participants: usize,
@@ -39,7 +39,7 @@ pub(super) enum Acceptors {
     First(usize),
 }
 
-/// Two participants, one of which coordinates, and a third node; the three are the acceptors.
+/// Two participants, one of which coordinates, and a third node. All three nodes are acceptors.
 pub(super) const PAIR: Cluster = Cluster {
     participants: 2,
     coordinator: Coordinator::Among(1),
@@ -49,13 +49,13 @@ pub(super) const PAIR: Cluster = Cluster {
     quorums: None,
 };
 
-/// Three participants, one of which coordinates; the three are the acceptors.
+/// Three participants, one of which coordinates. All three nodes are acceptors.
 pub(super) const ALL: Cluster = Cluster {
     participants: 3,
     ..PAIR
 };
 
-/// Two participants and a coordinator; the three are the acceptors.
+/// Two participants and a coordinator. All three nodes are acceptors.
 pub(super) const THREE: Cluster = Cluster {
     coordinator: Coordinator::Apart,
     ..PAIR
@@ -111,7 +111,7 @@ impl Cluster {
         Self { rounds, ..self }
     }
 
-    /// Any participant may begin a transaction.
+    /// Lets any participant begin a transaction.
     pub(super) const fn open(self) -> Self {
         Self {
             coordinator: Coordinator::Among(self.participants),
@@ -157,7 +157,7 @@ impl Cluster {
         }
     }
 
-    /// The number of acceptors that both quorums can do without.
+    /// The number of acceptors that may fail without blocking either phase.
     pub(super) fn tolerated(self) -> usize {
         let acceptors = self.acceptors();
         acceptors.len()

@@ -30,8 +30,8 @@ type Participant = Variant<PaxosCommit>;
 type Member = NodeState<Participant>;
 type Model = World<Participant, History>;
 
-/// The retry timer. It matters only in recoveries, because a retry repeats messages that are
-/// already in the network.
+/// The kind of step in which the retry timer fires. This timer matters only in recoveries, because
+/// a retry repeats messages that are already in the network.
 const RETRY: &str = "fire Retry";
 
 /// Applies the reductions: drops obsolete messages, and treats acceptors without another role as
@@ -50,13 +50,13 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     if clients.concat().len() < 2 {
         world.never(RETRY)
     } else {
-        // A coordinator whose own key is locked handles its request again, and learns of its own no
-        // vote.
+        // With two transactions a retry can change the state: a coordinator whose own key is locked
+        // handles its request again, and learns of its own no vote.
         world
     }
 }
 
-/// A world in which nodes that crash never restart. Messages to them are obsolete.
+/// A world in which nodes that crash never restart. Messages to crashed nodes are obsolete.
 fn stopped(name: &str, cluster: Cluster, tolerated: usize) -> Model {
     let world = stopping(name, cluster, tolerated, &Variant::correct);
     (reduced(world, cluster).never(RETRY)).drop_obsolete(obsolete_at_sender, |sent, to| {
@@ -74,7 +74,7 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
 fn buggy_reduced(bug: Bug, cluster: Cluster) -> Model {
     let world = reduced(buggy(bug, cluster, &[&[Transact("A")]]), cluster);
     world.drop_obsolete(obsolete_at_sender, |sent, to| {
-        // A leader may count late answers.
+        // A buggy leader may count late acceptances, so these are never obsolete.
         !matches!(sent.message, Message::Phase2b { .. }) && obsolete_at_receiver(sent, to)
     })
 }
@@ -152,7 +152,7 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-/// Both participants have voted yes, and only they have accepted the votes.
+/// Both participants have voted yes, and they are the only acceptors that have accepted the votes.
 const VOTED: [&str; 4] = [
     "client 0 calls n0",
     "n1 receives from n0: Prepare",

@@ -1,8 +1,8 @@
 //! Obsolete messages of Paxos Commit.
 //!
-//! Each rule rests on something that only grows: the promises of an acceptor, and its values within
-//! one ballot; the answers to a leader within its ballot, to which it never returns; the votes and
-//! decisions of a participant.
+//! Each rule relies on state that only grows. For an acceptor, that is its promises, and its values
+//! within one ballot. For a leader, it is the answers within a ballot; a leader never returns to an
+//! earlier ballot. For a participant, it is its votes and decisions.
 
 use quorate_protocols::commit::paxos_commit::{Acceptance, Ballot, Message, Phase, Values};
 use quorate_protocols::commit::two_phase_commit::{Branch, Transaction};
@@ -77,7 +77,7 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Member) ->
             participants,
             ..
         } => knows_the_outcome(from, sent.from, *transaction, *participants),
-        // The answer may be a higher ballot.
+        // The answer may report a higher ballot.
         Message::Phase1a {
             transaction,
             ballot,

@@ -15,9 +15,9 @@ use crate::two_phase_commit::{
 /// A participant remembers each transaction for which it voted yes.
 pub(super) const VOTES_KEPT: &str = "yes votes are kept";
 
-/// The maximum number of timers that fire in a recovery. A coordinator sends requests up to twenty
-/// times before it leads, for each of two transactions; each node in doubt leads, and may be
-/// preempted.
+/// The maximum number of timers that fire in a recovery. For each of two transactions, a
+/// coordinator resends its requests up to twenty times before it begins a ballot. Each node in
+/// doubt also begins a ballot, and may be preempted.
 pub(super) const ROUNDS: u32 = 80;
 
 /// The nodes and clients of a cluster, and the properties that do not depend on restarts.
@@ -87,9 +87,9 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
     )
 }
 
-/// A world in which nodes that crash never restart. *AC5* replaces *recovery*, which would restart
-/// them, and covers the transactions that have begun. It holds while at most `tolerated` acceptors
-/// have crashed.
+/// A world in which nodes that crash never restart. The property *recovery* would restart these
+/// nodes, so *AC5* replaces it. *AC5* covers the transactions that have begun, and holds while at
+/// most `tolerated` acceptors have crashed.
 pub(super) fn stopping(
     name: &str,
     cluster: Cluster,
@@ -127,7 +127,7 @@ pub(super) fn stopping(
         )
 }
 
-/// The ballots above 0 of all running leaders: participants and phase.
+/// The participants and the phase of each ballot above 0 that a running node leads.
 fn led<'a>(
     snapshot: &Snapshot<'a, Participant, History>,
 ) -> impl Iterator<Item = (NodeSet, &'a Phase)> {
@@ -138,7 +138,8 @@ fn led<'a>(
     higher.map(|leading| (leading.participants, &leading.phase))
 }
 
-/// A participant never decides a transaction whose yes vote it has forgotten.
+/// True if each participant that voted yes for a transaction still has that transaction on its
+/// disk.
 fn every_vote_is_kept(snapshot: &Snapshot<'_, Participant, History>) -> bool {
     snapshot.ghost.yes_votes().all(|(transaction, node)| {
         let disk = snapshot.node(node).and_then(|node| node.durable());

@@ -12,11 +12,11 @@ use quorate_protocols::consensus::pbft::{Durable, Volatile};
 use super::Replica;
 use super::rules::{Breach, Step, breaches_at_boot};
 
-/// Runs this replica, which may have a seeded bug, and audits it.
+/// Wraps a replica, which may have a seeded bug, and audits each of its steps.
 #[derive(Debug)]
 pub(super) struct Audit(pub(super) Variant<Replica>);
 
-/// True if the failure comes from an audit, and names this property.
+/// True if the failure is the panic of an audit that names this property.
 pub(super) fn violates(failure: Option<&Failure>, property: &str) -> bool {
     failure
         .is_some_and(|it| matches!(&it.bug, FailureKind::Panic(words) if words.contains(property)))
@@ -54,6 +54,7 @@ impl Mutation<Replica> for Audit {
             durable: state.durable.clone(),
             volatile: state.volatile.clone(),
         };
+        // `Input` is generic in the machine, so the same input must be rebuilt for `Variant`.
         let given = match input.clone() {
             Input::Call(call) => Input::Call(call),
             Input::Message { from, message } => Input::Message { from, message },

@@ -10,11 +10,11 @@ use super::Replica;
 /// The part of a replica that a world contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
-    /// Everything.
+    /// The whole replica.
     Whole,
     /// The part on which safety depends. The timer that suspects the primary is always set, so the
-    /// adversary can move a replica to the next view at any time. Mechanisms that only make this
-    /// happen *in time* are left out, which loses no behaviour:
+    /// adversary can move a replica to the next view at any time. Mechanisms that only serve
+    /// progress are left out. This loses no behaviour:
     ///
     /// - A replica does not follow others into a view, because its own timer has the same effect.
     /// - It requests no retransmission, because every sent message may arrive again.
@@ -23,7 +23,7 @@ pub(super) enum Scope {
     Safety,
 }
 
-/// Ends a world at a view in which nobody suspects the primary.
+/// Bounds a world by a last view, in which no replica suspects the primary.
 #[derive(Debug)]
 pub(super) struct Bounds {
     pub(super) last_view: View,
@@ -97,7 +97,7 @@ impl Mutation<Replica> for Bounds {
 }
 
 impl Bounds {
-    /// False for timers that these bounds control themselves.
+    /// False if the output sets or cancels a timer that these bounds control themselves.
     fn keeps(&self, output: &Output<Replica>) -> bool {
         match output {
             Output::SetTimer(timer) | Output::CancelTimer(timer) => match timer {

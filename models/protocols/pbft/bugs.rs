@@ -39,7 +39,7 @@ pub(super) enum Bug {
     StaysAfterLeaving,
     /// Certificates are not verified.
     CertificatesUnchecked,
-    /// The orders of a new view are not compared with its certificates.
+    /// The orders in a new-view message are not compared with the certificates in that message.
     OrdersTrusted,
     /// View changes contain no certificates.
     NothingCarried,
@@ -49,7 +49,7 @@ pub(super) enum Bug {
     ExecutedNotCarried,
     /// View changes contain certificates of the previous view only.
     OneViewCarried,
-    /// Of two certificates for a sequence number, the one of the earlier view wins.
+    /// Of two certificates for a sequence number, the one from the earlier view wins.
     OldestCertificateWins,
     /// Nobody suspects the primary.
     NoViewChange,
@@ -58,8 +58,8 @@ pub(super) enum Bug {
     TimesOutAlone,
     /// A restart forgets the replica's own votes for checkpoints.
     CheckpointVoteForgotten,
-    /// A primary that makes a batch does not count the votes that waited for it at an earlier
-    /// sequence number.
+    /// When a primary forms a batch, it does not count the votes that were waiting for the same
+    /// batch at an earlier sequence number.
     LateBatchUnnoticed,
     /// A committed batch is executed before earlier ones.
     ExecutesOutOfOrder,
@@ -94,12 +94,12 @@ pub(super) enum Bug {
     /// A node takes any number of calls.
     CallsUnlimited,
     /// A request whose id claims a future sequence number is not marked as done after its
-    /// execution. If it is sent again, it stays pending, and the primary does not order it a second
-    /// time.
+    /// execution. If the request is sent again, it stays pending, and the primary does not order it
+    /// a second time.
     FutureIdStaysPending,
-    /// A request gets no answer once a later one of its client was executed.
+    /// A request gets no answer once a later request of its client was executed.
     OldSerialUnanswered,
-    /// Each message of the primary restarts the timer that suspects it, as a heartbeat would.
+    /// Each message from the primary restarts a backup's view-change timer, as a heartbeat would.
     TalkingPrimaryTrusted,
     /// Only an execution resets the timeout.
     IdleTimeoutStays,
@@ -498,7 +498,7 @@ fn validate(change: &mut ViewChange) {
     }
 }
 
-/// A valid certificate for an order, as of the view before.
+/// A valid certificate for the order, dated to the previous view.
 fn earlier(order: &Assignment) -> Certificate {
     Certificate {
         assignment: Assignment {
@@ -538,7 +538,8 @@ fn is_awaited(correct: &Replica, durable: &Durable, change: &ViewChange) -> bool
         && correct.sizes.primary(change.view) == correct.me
 }
 
-/// Keeps the oldest certificates of the primary, of the known view changes and of the received one.
+/// Keeps only the oldest certificate for each sequence number, among the primary's own
+/// certificates, the known view changes and the received view change.
 fn keep_oldest(state: &mut State<Replica>, received: &mut ViewChange) {
     let changes = &mut state.volatile.view_changes;
     let known = changes.values().flat_map(|change| &change.value.prepared);

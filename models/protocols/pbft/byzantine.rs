@@ -1,9 +1,9 @@
 //! Byzantine nodes: every message that they can sign, to every correct replica.
 //!
 //! A Byzantine node has no state. It sends any message that it can sign, to anyone, at any time,
-//! repeatedly and with different content. Only the signatures of *others* depend on the past: it
-//! knows those in the messages that it received, and combines them into certificates and new views
-//! in every way that correct replicas accept. Byzantine nodes share their keys.
+//! repeatedly and with different content. Only the signatures of *others* depend on the past: the
+//! node knows the signatures in the messages that it received, and combines them into certificates
+//! and new views in every way that correct replicas accept. Byzantine nodes share their keys.
 //!
 //! Within the bounds of a world (views, sequence numbers, requests) Byzantine nodes send:
 //!
@@ -17,10 +17,10 @@
 //! | checkpoint | of each state that a correct replica signed, and of one that does not exist |
 //! | answer, reading | each listed reply, to each request |
 //!
-//! Correct replicas refuse everything else at once, so that it changes nothing: forged signatures,
-//! invalid certificates and quorums, new views with other orders. For worlds whose replicas skip
-//! these checks, [`Forger::forges`] adds such messages. The worlds of correct replicas with this
-//! forger assume these refusals, and those of [`super::served`] check them.
+//! Correct replicas refuse all other messages at once, so those messages change nothing: forged
+//! signatures, invalid certificates and quorums, and new views with other orders. For worlds whose
+//! replicas skip these checks, [`Forger::forges`] adds such messages. Worlds that combine correct
+//! replicas with this forger assume these refusals. The worlds of [`super::served`] check them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ use quorate_protocols::consensus::pbft::{
 use super::Replica;
 use super::symbolic::{enough, forged};
 
-/// The messages of Byzantine nodes.
+/// Generates the messages of Byzantine nodes.
 pub(super) struct Forger {
     /// A correct replica, which supplies the sizes, the watermarks and the keys.
     pub(super) correct: Replica,
@@ -49,11 +49,13 @@ pub(super) struct Forger {
     pub(super) requests: Vec<Signed<Request>>,
     /// The batches that Byzantine primaries order.
     pub(super) batches: Vec<Batch>,
-    /// The ordered requests of correct clients, and the replies to them.
+    /// The ordered requests of correct clients.
     pub(super) ordered: Vec<(NodeId, Request)>,
+    /// The replies that Byzantine replicas give to the `ordered` requests.
     pub(super) replies: Vec<Reply>,
-    /// The optimistic reads of correct clients, and the replies to them.
+    /// The optimistic reads of correct clients.
     pub(super) reads: Vec<(NodeId, Request)>,
+    /// The replies that Byzantine replicas give to the `reads`.
     pub(super) readings: Vec<Reply>,
     /// Whether Byzantine nodes forge the signatures of others and send invalid certificates.
     pub(super) forges: bool,
@@ -215,7 +217,7 @@ impl Forger {
             messages.push(Message::Prepare(self.signed(by, Prepare(assignment))));
             messages.push(Message::Commit(self.signed(by, Commit(assignment))));
         }
-        // Null requests, which fill gaps in a new view.
+        // Also vote for the null request, which fills gaps in a new view.
         let digest = self.correct.keys.digest(&Batch::default());
         for view in self.views().skip(1) {
             for sequence in (1..self.last_sequence.0).map(Sequence) {
@@ -230,7 +232,7 @@ impl Forger {
         }
     }
 
-    /// The certificates that Byzantine nodes have of views before `view`, by sequence number.
+    /// The certificates that Byzantine nodes can build for views before `view`, by sequence number.
     fn certificates(
         &self,
         received: &Received,
@@ -270,7 +272,8 @@ impl Forger {
         certificates
     }
 
-    /// The checkpoints that a quorum signed, Byzantine nodes included.
+    /// The stable checkpoints that a view change can name: none, or any checkpoint that a quorum
+    /// has signed. Byzantine nodes count towards that quorum.
     fn stables(&self, received: &Received) -> Vec<Option<Stable>> {
         let sizes = &self.correct.sizes;
         let enough_of = |by: &NodeSet| {
@@ -396,7 +399,8 @@ impl Forger {
         std::iter::once(Vec::new()).chain(some).collect()
     }
 
-    /// Signs checkpoints: those that correct replicas signed, and others.
+    /// Signs each checkpoint that a correct replica has signed, and a copy of it with a false
+    /// digest.
     fn sign_checkpoints(&self, me: NodeId, received: &Received, messages: &mut Vec<Message>) {
         let unknown = Digest([0xFF; 32]);
         for checkpoint in received.checkpoints.keys() {

@@ -15,7 +15,7 @@ use super::byzantine::Forger;
 use super::history::Clients;
 use super::script::Op::{Get, Increment, Put};
 use super::script::{Op, Script};
-use super::{Config, EXECUTED, LINEARIZABLE, Replica, RequestIds};
+use super::{Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds};
 use crate::kv::RETRY;
 
 /// The number of timers that may fire in a recovery.
@@ -49,61 +49,64 @@ impl Byzantine<Variant<Replica>> for Silent {
 /// A world with one client for each script. All operations are on the key `x`.
 pub(super) fn clients(
     name: &str,
-    config: &Config,
+    cluster: &Cluster,
     scripts: &[Script],
 ) -> World<Variant<Replica>, Clients> {
-    let first = config.sizes.replicas.len() as u64;
+    let first = cluster.sizes.replicas.len() as u64;
     let nodes = || (first..).map(NodeId).zip(scripts);
     let ordered = scripts.iter().flat_map(|script| script.iter().copied());
-    // One sequence number for each request, even if the correct protocol needs fewer: seeded bugs
-    // may use them.
-    let count = ordered.filter(|op| config.orders(*op)).count() as u64;
-    let mut config = Config {
+    // Allow one sequence number for each request, even if the correct protocol needs fewer, because
+    // seeded bugs may use the others.
+    let count = ordered.filter(|op| cluster.orders(*op)).count() as u64;
+    let mut cluster = Cluster {
         requests: Vec::new(),
         last_sequence: Sequence(count),
-        ..config.clone()
+        ..cluster.clone()
     };
-    config.watermarks.window = count;
-    let mut forger = config.forger();
+    cluster.watermarks.window = count;
+    let mut forger = cluster.forger();
     let contacts: NodeSet = nodes().map(|(node, _)| node).collect();
-    let machines = config.machines(Scope::Whole, contacts);
+    let machines = cluster.machines(Scope::Whole, contacts);
     let mut world = World::new(name, machines, Clients::default()).contacts(contacts);
     for (node, script) in nodes() {
-        let calls = calls(&config, node, node.0 - first, script, &mut forger);
-        world = if config.changes_contact {
+        let calls = calls(&cluster, node, node.0 - first, script, &mut forger);
+        world = if cluster.changes_contact {
             world.client(calls)
         } else {
             world.client_at(node, calls)
         };
     }
-    if !config.byzantine.is_empty() {
-        forger.changes_views = config.behaviour != Behaviour::Votes;
-        if config.behaviour == Behaviour::Replies {
+    if !cluster.byzantine.is_empty() {
+        forger.changes_views = cluster.behaviour != Behaviour::Votes;
+        if cluster.behaviour == Behaviour::Replies {
             forger.batches = Vec::new();
         }
-        world = match config.behaviour {
-            Behaviour::Silent => world.byzantine(config.byzantine, Silent).never("forge"),
+        world = match cluster.behaviour {
+            Behaviour::Silent => world.byzantine(cluster.byzantine, Silent).never("forge"),
             Behaviour::Replies | Behaviour::Votes | Behaviour::All => {
-                world.byzantine(config.byzantine, forger)
+                world.byzantine(cluster.byzantine, forger)
             }
         };
     }
-    if 1 < config.symmetric().len() {
-        world = world.symmetric(config.symmetric());
+    if 1 < cluster.symmetric().len() {
+        world = world.symmetric(cluster.symmetric());
     }
-    if config.last_view.0 == 0 {
+    if cluster.last_view.0 == 0 {
         world = world.never("fire Suspect");
     }
-    let obsolete = config.obsolete(Scope::Whole);
-    config
+    let obsolete = cluster.obsolete(Scope::Whole);
+    cluster
         .recovering(world, Scope::Whole)
-        // The last primary is correct, so one more view change would hide a fault.
+        // The last primary is correct, so a further view change must not be needed. Allowing one
+        // would hide a bug.
         .recovers_with(
             EXECUTED,
             ROUNDS,
             move |state| {
                 nobody_waits(state.clients)
-                    && state.disks().all(|(_, disk)| disk.view <= config.last_view)
+                    && state
+                        .disks()
+                        .all(|(_, disk)| disk.view <= cluster.last_view)
             },
             Recovery::without_history,
         )
@@ -120,24 +123,24 @@ pub(super) fn clients(
 /// the client has other requests, so that no read is ordered before the recovery.
 pub(super) fn optimistic_reader(
     name: &str,
-    config: &Config,
+    cluster: &Cluster,
     script: Script,
 ) -> World<Variant<Replica>, Clients> {
-    let config = Config {
+    let cluster = Cluster {
         reads: Reads::Optimistic,
         readings: vec![Reply::Value(None)],
         orders_reads: false,
-        ..config.clone()
+        ..cluster.clone()
     };
-    clients(name, &config, &[script])
+    clients(name, &cluster, &[script])
         .sometimes_observed("a read returns that was not ordered", |seen| {
             seen.ghost.0.has_read()
         })
 }
 
-/// The calls of a client. Byzantine nodes learn its requests.
+/// Translates a script into the calls of a client, and tells the `forger` of its requests.
 fn calls(
-    config: &Config,
+    cluster: &Cluster,
     node: NodeId,
     client: u64,
     script: Script,
@@ -145,7 +148,7 @@ fn calls(
 ) -> Vec<Call> {
     let mut calls = Vec::new();
     for (count, op) in (1..).zip(script.iter().copied()) {
-        let (serial, call_id) = match config.request_ids {
+        let (serial, call_id) = match cluster.request_ids {
             RequestIds::Distinct => (count, client * 8 + count),
             RequestIds::Shared => (1, client * 8 + count),
             RequestIds::Retried => (1, client * 8 + 1 + (count - 1) * RETRY),
@@ -162,7 +165,7 @@ fn calls(
         if op == Get {
             forger.reads.push((node, request.clone()));
         }
-        if config.orders(op) {
+        if cluster.orders(op) {
             forger.batches.push(Batch(vec![Signed {
                 by: node,
                 value: request.clone(),

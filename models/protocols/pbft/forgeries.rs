@@ -1,9 +1,10 @@
 //! The messages that a correct node must refuse, in the worlds of [`super::served`].
 //!
-//! Each forgery has one defect and is otherwise flawless, so that a single check stands between it
-//! and its effect. For the flawless parts the adversary may use the signature of any node, even one
-//! that was never made. That is more than a Byzantine node can do. It is sound here because none of
-//! these messages may have an effect, and it makes the lists independent of the run.
+//! Each forgery has one defect and is otherwise valid, so that only a single check keeps it from
+//! having an effect. For the valid parts the adversary may use the signature of any node, even one
+//! that was never made. That is more than a Byzantine node can do. This is sound here because none
+//! of these messages may have an effect, and it makes the lists of forgeries independent of the
+//! run.
 
 use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
@@ -26,8 +27,8 @@ pub(super) const OUTSIDER: NodeId = NodeId(4);
 /// A digest that matches no batch and no state.
 pub(super) const UNKNOWN: Digest = Digest([0xFF; 32]);
 
-/// The messages of a Byzantine replica, with their receivers. The outsider sends the same receivers
-/// requests that only replicas may make.
+/// The messages of a Byzantine replica, with their receivers. [`OUTSIDER`] sends the same receivers
+/// a `Status` and a `Fetch`, which only replicas may send.
 pub(super) struct Forgeries {
     pub(super) messages: Vec<(NodeId, Message)>,
     /// The stable checkpoint of the correct replicas.
@@ -78,7 +79,7 @@ fn missigned<T>(by: NodeId, value: T) -> Signed<T> {
     }
 }
 
-/// A copy with one change.
+/// A copy of `value` to which `change` was applied.
 fn altered<T: Clone>(value: &T, change: impl FnOnce(&mut T)) -> T {
     let mut copy = value.clone();
     change(&mut copy);
@@ -90,7 +91,7 @@ fn other_backup(to: NodeId) -> NodeId {
     NodeId(if to == NodeId(3) { 2 } else { 3 })
 }
 
-/// A request of a client of the outsider, whose key and value together are `bytes` long.
+/// A put by a client at [`OUTSIDER`]. Its key and value together are `bytes` long.
 pub(super) fn request(client: u64, bytes: usize) -> Request {
     Request {
         request_id: RequestId::new(client, 1),
@@ -209,7 +210,7 @@ pub(super) fn wrong_answer(to: NodeId, call: &Call) -> Answer {
     }
 }
 
-/// Answers and readings for a call that must not even be counted.
+/// Invalid answers and readings for a call. The receiver must not count any of them.
 pub(super) fn false_replies(to: NodeId, call: &Call) -> Vec<Message> {
     fn false_ones<T: Statement>(good: &Answer, reply: fn(Answer) -> T) -> [Signed<T>; 5] {
         let backup = other_backup(good.client);
@@ -236,8 +237,8 @@ fn proof(statement: &impl Statement, signers: &[u64]) -> Proof {
     Proof(signers.map(|by| (by, signature(by, statement))).collect())
 }
 
-/// Proofs that differ from the one by `signers` in one respect. `spare` is a further node that may
-/// sign, and `foreign` is another statement.
+/// Proofs that each differ in one respect from the valid proof by `signers`. `spare` is a further
+/// node that may sign, and `foreign` is another statement.
 fn false_proofs<T: Statement>(
     statement: &T,
     foreign: &T,
@@ -343,8 +344,8 @@ fn new_view(view: View, changes: Map<NodeId, Signed<ViewChange>>) -> NewView {
     }
 }
 
-/// Invalid new-view messages for view 1, whose primary is node 1, and one in the name of the
-/// receiver.
+/// Invalid new-view messages for view 1, whose primary is node 1. The last message is an echo: a
+/// new-view message in the name of the receiver.
 pub(super) fn false_new_views(to: NodeId, checkpoint: Checkpoint) -> Vec<Message> {
     let view = View(1);
     let primary = NodeId(1);

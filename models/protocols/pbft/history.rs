@@ -26,8 +26,8 @@ pub(super) struct History {
     /// The first batch that a replica prepared at each sequence number of each view.
     prepared: Map<(View, Sequence), Digest>,
     violations: Violations,
-    /// The first violation: the replica and its action. The text names no replica, so that replicas
-    /// may be permuted.
+    /// The first violation: the replica, and a description of its action. The description names no
+    /// replica, so that symmetry can permute the replicas.
     cause: Option<(NodeId, String)>,
     /// The calls of correct clients, in the worlds that have any.
     pub(super) clients: Clients,

@@ -10,6 +10,10 @@
 //!
 //! A world has a last view, in which nobody suspects the primary, and a few sequence numbers
 //! ([`bounds`]).
+//!
+//! In these modules, an *order* is a pre-prepare: the primary's assignment of a batch to a sequence
+//! number. A *vote* is a prepare, a commit or a checkpoint message. An *answer* is a replica's
+//! reply to an ordered request, and a *reading* is its reply to an optimistic read.
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Suite};
@@ -57,13 +61,13 @@ pub const AGREEMENT: &str = "Agreement";
 pub const UNIQUE: &str = "prepared certificates are unique";
 /// A replica skips no sequence number, and no request takes effect at two sequence numbers.
 pub const IN_ORDER: &str = "exactly once, in order";
-/// Clients signed every executed request.
+/// Every executed request was signed by its client.
 pub const VALIDITY: &str = "validity";
 /// Correct replicas that executed up to the same sequence number have equal stores.
 pub const ONE_STATE: &str = "one state";
 /// Enough correct replicas have executed up to a stable checkpoint.
 pub const STABLE: &str = "stable checkpoints are correct";
-/// A replica keeps no pre-prepare beyond the watermarks.
+/// A replica keeps no pre-prepare beyond its high watermark.
 pub const BOUNDED: &str = "the log is bounded";
 /// Clients see one store, on which each command takes effect once.
 pub const LINEARIZABLE: &str = "linearizable";
@@ -77,39 +81,42 @@ pub const SERVES: &str = "a quorum serves";
 pub const FAIR_RUNS: &str = "requests are executed on every fair run";
 /// A message that is invalid, stale or repeated changes nothing and causes no output.
 pub const REFUSES: &str = "invalid messages have no effect";
-/// The signatures, proofs and sizes in each message of a correct node are valid, and its disk
-/// supports its votes.
+/// The signatures, proofs and sizes in each message of a correct node are valid, and the node's
+/// disk supports the votes that it sends.
 pub const SENDS_VALID: &str = "sent messages are valid";
-/// A node uses each valid message. It acts, and sends what follows from the action, in the first
-/// step in which it can.
+/// A node uses each valid message. The node takes each action, and sends the resulting messages, in
+/// the first step in which it can.
 pub const PROMPT: &str = "no step is put off";
 /// A retransmission consists of exactly the messages that the receiver may lack.
 pub const REPAIRS: &str = "retransmission is exact";
-/// The memory and the disk of a node hold nothing that it no longer needs, or beyond its limits.
+/// The state of a node, in memory and on disk, holds nothing that the node no longer needs, and
+/// stays within its limits.
 pub const TIDY: &str = "nothing obsolete is kept";
 /// A timer runs exactly while something waits for it, and restarts only after progress.
 pub const TIMERS: &str = "timers run while something waits";
-/// A call is refused, and an ordered request has no effect, exactly for the documented reasons.
+/// A call is refused, or an ordered request has no effect, if and only if there is a documented
+/// reason.
 pub const REASONS: &str = "refusals have their reasons";
-/// Whatever requests a client sends to correct replicas, they keep their view, and nothing stays
-/// pending.
+/// Whatever requests a client sends to correct replicas, the replicas keep their view, and no
+/// request stays pending.
 pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
 /// Under each lasting cut, the replicas that reach a quorum serve, and their views stop changing.
 pub const SERVES_DESPITE_CUT: &str = "serves while a cut lasts";
-/// In a view that works, each replica returns to the shortest timeout, even if no client calls.
+/// In a view with a working primary, each replica returns to the shortest timeout, even if no
+/// client calls.
 pub const TIMEOUTS_SHRINK: &str = "timeouts shrink again";
 
 const REPLACED: &str = "another batch is prepared in a later view";
 
-/// The number of timers in a recovery of about seven seconds, in which two primaries are replaced.
-/// Most of the timers are retransmissions.
+/// The number of timers that fire in a recovery of about seven seconds, in which two primaries are
+/// replaced. Most of these timers are retransmissions.
 const ROUNDS_OF_TWO_VIEWS: u32 = 220;
 
 type Replica = Pbft<Symbolic>;
 
 /// A cluster, its Byzantine nodes and its bounds.
 #[derive(Clone)]
-struct Config {
+struct Cluster {
     sizes: Sizes,
     /// The Byzantine replicas.
     byzantine: NodeSet,
@@ -126,17 +133,19 @@ struct Config {
     bug: Option<Bug>,
     /// The requests of Byzantine clients.
     requests: Vec<Signed<Request>>,
-    /// Byzantine replicas also send what correct ones refuse: [`Forger::forges`].
+    /// True if Byzantine replicas also send messages that correct replicas refuse. See
+    /// [`Forger::forges`].
     forges: bool,
-    /// The messages of Byzantine replicas where clients are correct.
+    /// The messages that Byzantine replicas send in a world with correct clients.
     behaviour: Behaviour,
-    /// The replies of Byzantine replicas to requests, and to optimistic reads.
+    /// The replies that Byzantine replicas give to ordered requests.
     replies: Vec<Reply>,
+    /// The replies that Byzantine replicas give to optimistic reads.
     readings: Vec<Reply>,
     request_ids: RequestIds,
-    /// A correct client retries at another node, which signs the request as its own.
+    /// True if a correct client may retry at another node, which signs the request as its own.
     changes_contact: bool,
-    /// There is a sequence number for each read.
+    /// True if the world has a sequence number for each read.
     orders_reads: bool,
 }
 
@@ -150,7 +159,7 @@ enum RequestIds {
     Retried,
 }
 
-/// A request of a Byzantine client: a new value of x.
+/// A request of a Byzantine client, which puts `value` under the key `x`.
 fn put(client: u64, value: &str) -> Signed<Request> {
     let key = "x".into();
     let value = value.into();
@@ -173,13 +182,13 @@ fn nodes(nodes: &[u64]) -> NodeSet {
     nodes.iter().copied().map(NodeId).collect()
 }
 
-impl Config {
-    /// Four replicas, one of them Byzantine.
+impl Cluster {
+    /// Four replicas in `views` views. The replica with the id `byzantine` is Byzantine.
     fn four(byzantine: u64, views: u64) -> Self {
         Self::new(Sizes::of(4), &[byzantine], views)
     }
 
-    /// One sequence number, for which the requests of two clients compete.
+    /// A cluster with one sequence number, for which the requests of two clients compete.
     fn new(sizes: Sizes, byzantine: &[u64], views: u64) -> Self {
         let client = sizes.replicas.len() as u64;
         Self {
@@ -210,12 +219,12 @@ impl Config {
 
     /// Two replicas that keep the session of one client only, and clients that retry.
     fn one_session() -> Self {
-        let mut config = Self::new(Sizes::with_quorum(2, 0, 2), &[], 1);
-        config.request_ids = RequestIds::Retried;
-        config.clients_max = 1;
+        let mut cluster = Self::new(Sizes::with_quorum(2, 0, 2), &[], 1);
+        cluster.request_ids = RequestIds::Retried;
+        cluster.clients_max = 1;
         // A retry may also come after a checkpoint has discarded its first batch.
-        config.watermarks.interval = 2;
-        config
+        cluster.watermarks.interval = 2;
+        cluster
     }
 
     /// Allows `count` sequence numbers, all within the watermarks.
@@ -255,7 +264,7 @@ impl Config {
         }
     }
 
-    /// The replicas, then the nodes of clients.
+    /// The machines of all nodes: first the replicas, then the nodes of the clients.
     fn machines(&self, scope: Scope, clients: NodeSet) -> Vec<Variant<Replica>> {
         let nodes = self.sizes.replicas.union(clients);
         let machine = |me| {
@@ -273,9 +282,9 @@ impl Config {
         }
     }
 
-    /// Adds [`SERVES`]. Recoveries run the whole replica, in any view and with sequence numbers to
-    /// spare unless checkpoints free them. Worlds of [`Scope::Safety`] lack the replica's timers,
-    /// so in those worlds all replicas restart first.
+    /// Adds [`SERVES`]. Recoveries run the whole replica, without a last view. Unless checkpoints
+    /// free sequence numbers, recoveries also get a wider window. Worlds of [`Scope::Safety`] lack
+    /// the replica's timers, so in those worlds all replicas restart first.
     fn recovering<G: Ghost<Variant<Replica>>>(
         &self,
         world: World<Variant<Replica>, G>,
@@ -391,8 +400,8 @@ pub fn protocol() -> Suite {
 }
 
 fn safety_worlds() -> Vec<Check> {
-    let four = Config::four;
-    let one_request_id = Config {
+    let four = Cluster::four;
+    let one_request_id = Cluster {
         requests: vec![put(4, "A"), put(4, "B")],
         ..four(0, 1).sequences(2)
     };
@@ -414,7 +423,7 @@ fn safety_worlds() -> Vec<Check> {
         check("byzantine-backup", four(2, 2))
             .describe("4 replicas, 2 views, 2 requests, Byzantine backup")
             .holds(261_944, 1_577_423),
-        check("all-correct", Config::new(Sizes::of(4), &[], 2))
+        check("all-correct", Cluster::new(Sizes::of(4), &[], 2))
             .describe("4 replicas, 2 views, 2 requests, Byzantine clients only")
             .holds(603_567, 3_911_704),
         check("one-id-two-requests", one_request_id)
@@ -428,14 +437,15 @@ fn safety_worlds() -> Vec<Check> {
         .holds(107_159, 1_157_147),
         check(
             "five-replicas-need-four",
-            Config::new(Sizes::of(5), &[0], 1),
+            Cluster::new(Sizes::of(5), &[0], 1),
         )
         .describe("5 replicas with quorums of 4, 1 view, Byzantine primary")
         .holds(28_743, 255_751),
         Check::holds(2_235, 5_936, || {
             reduced("three-replicas-need-three", &three(0, 2))
                 .describe("3 replicas with quorums of 3, 2 views, Byzantine first primary")
-                // Every view change is needed, and contains all certificates.
+                // A new view needs the view change of every replica, so it carries every
+                // certificate, and no batch is replaced.
                 .except(REPLACED)
                 .except(SERVES)
         })
@@ -453,14 +463,14 @@ fn safety_worlds() -> Vec<Check> {
 }
 
 /// Three replicas, one of them Byzantine, with quorums of three.
-fn three(byzantine: u64, views: u64) -> Config {
-    Config::new(Sizes::with_quorum(3, 1, 3), &[byzantine], views)
+fn three(byzantine: u64, views: u64) -> Cluster {
+    Cluster::new(Sizes::with_quorum(3, 1, 3), &[byzantine], views)
 }
 
-fn crash() -> Config {
-    Config {
+fn crash() -> Cluster {
+    Cluster {
         crashes: 1,
-        ..Config::four(3, 1)
+        ..Cluster::four(3, 1)
     }
 }
 
@@ -481,20 +491,20 @@ fn request_worlds() -> Vec<Check> {
                 .describe("1 view, a write and an optimistic read; a backup sends false replies")
         }),
         Check::holds_by_subsumption(44_925, 44_925, || {
-            let config = Config {
+            let cluster = Cluster {
                 reads: Reads::Optimistic,
                 readings: vec![sum(1)],
                 ..replying(sum(1))
             };
-            clients("reads-alone", &config, &[&[Get]])
+            clients("reads-alone", &cluster, &[&[Get]])
                 .describe("1 view, an optimistic or ordered read; a backup sends false replies")
         }),
         Check::holds(2_467, 10_054, || {
-            let config = Config {
+            let cluster = Cluster {
                 request_ids: RequestIds::Shared,
                 ..replying(Reply::Done)
             };
-            clients("id-conflict", &config, &[&[Increment, Put("A")]])
+            clients("id-conflict", &cluster, &[&[Increment, Put("A")]])
                 .sometimes_observed("a conflicting request id is refused", |seen| {
                     seen.ghost.0.has_conflict()
                 })
@@ -503,7 +513,7 @@ fn request_worlds() -> Vec<Check> {
         Check::holds(13_293, 55_735, || {
             clients(
                 "session-expiry",
-                &Config::one_session(),
+                &Cluster::one_session(),
                 &[&[Increment, Increment], &[Increment]],
             )
             .sometimes_observed("a client retries in an expired session", |seen| {
@@ -550,41 +560,41 @@ fn faulty_replica_worlds() -> Vec<Check> {
 }
 
 /// Four replicas in one view, the last of them Byzantine.
-fn last_backup(behaviour: Behaviour) -> Config {
-    Config {
+fn last_backup(behaviour: Behaviour) -> Cluster {
+    Cluster {
         behaviour,
-        ..Config::four(3, 1)
+        ..Cluster::four(3, 1)
     }
 }
 
 /// Four replicas in one view. The last replica is Byzantine, and sends this reply to clients.
-fn replying(reply: Reply) -> Config {
-    Config {
+fn replying(reply: Reply) -> Cluster {
+    Cluster {
         replies: vec![reply],
         ..last_backup(Behaviour::Replies)
     }
 }
 
 /// Four replicas in two views, the first primary Byzantine.
-fn first_primary(behaviour: Behaviour) -> Config {
-    Config {
+fn first_primary(behaviour: Behaviour) -> Cluster {
+    Cluster {
         behaviour,
-        ..Config::four(0, 2)
+        ..Cluster::four(0, 2)
     }
 }
 
 /// Four correct replicas, the last of which may time out five times.
-fn isolated() -> Config {
-    Config {
+fn isolated() -> Cluster {
+    Cluster {
         isolated: Some(NodeId(3)),
-        ..Config::new(Sizes::of(4), &[], 6)
+        ..Cluster::new(Sizes::of(4), &[], 6)
     }
 }
 
 /// Worlds of millions of states, unless their steps are fused.
 fn large_worlds() -> Vec<Check> {
-    let three_views = |byzantine| Config::four(byzantine, 3);
-    let checkpoints = |byzantine| Config::four(byzantine, 2).checkpoints(2).one_request();
+    let three_views = |byzantine| Cluster::four(byzantine, 3);
+    let checkpoints = |byzantine| Cluster::four(byzantine, 2).checkpoints(2).one_request();
     let twice = [
         check("three-views-byzantine-first", three_views(0))
             .describe("4 replicas, 3 views, 2 requests, Byzantine first primary")
@@ -612,38 +622,38 @@ fn large_worlds() -> Vec<Check> {
         check("three-views", three_views(2).one_request())
             .describe("4 replicas, 3 views, 1 request, Byzantine third primary")
             .holds(2_837_302, 17_062_218),
-        check("seven-replicas", Config::new(Sizes::of(7), &[0, 1], 1))
+        check("seven-replicas", Cluster::new(Sizes::of(7), &[0, 1], 1))
             .describe("7 replicas, 1 view, 2 requests, Byzantine primary and backup")
             .holds_fused(135, 549),
-        check("four-views", Config::four(3, 4))
+        check("four-views", Cluster::four(3, 4))
             .describe("4 replicas, 4 views, 2 requests, Byzantine fourth primary")
             .holds_fused(13_903_145, 49_056_109)
             .deep(),
         check(
             "seven-replicas-two-views",
-            Config::new(Sizes::of(7), &[0, 6], 2),
+            Cluster::new(Sizes::of(7), &[0, 6], 2),
         )
         .describe("7 replicas, 2 views, 2 requests, Byzantine first primary and backup")
         .holds_fused(2_148_229, 9_944_449)
         .deep(),
         check(
             "two-sequence-numbers",
-            Config::four(0, 2).sequences(2).one_request(),
+            Cluster::four(0, 2).sequences(2).one_request(),
         )
         .describe("4 replicas, 2 views, 2 sequence numbers, 1 request, Byzantine first primary")
         .holds_fused(465_698, 2_061_460),
         check(
             "two-sequence-numbers-two-requests",
-            Config::four(0, 2).sequences(2),
+            Cluster::four(0, 2).sequences(2),
         )
         .describe("4 replicas, 2 views, 2 sequence numbers, 2 requests, Byzantine first primary")
         .holds_fused(7_926_458, 35_908_368)
         .deep(),
         check(
             "crash-two-views",
-            Config {
+            Cluster {
                 crashes: 1,
-                ..Config::four(0, 2)
+                ..Cluster::four(0, 2)
             },
         )
         .describe("4 replicas, 2 views, 2 requests, Byzantine first primary, 1 crash")
@@ -653,8 +663,9 @@ fn large_worlds() -> Vec<Check> {
     list
 }
 
-/// The obligations of dropping messages in a world of one view. In such a world the messages follow
-/// from the states of the replicas, so dropping messages saves no states.
+/// The obligations of dropping obsolete messages, for a world with one view. In such a world the
+/// messages in flight follow from the states of the replicas, so dropping messages saves no states,
+/// and no saving is required.
 fn obsolete_in_one_view<W: Into<AnyWorld>>(
     name: &'static str,
     make: impl Fn() -> W + Send + Sync + 'static,
@@ -670,34 +681,34 @@ fn obsolete_in_one_view<W: Into<AnyWorld>>(
 
 fn obligations() -> Vec<Obligation> {
     let one_view =
-        |name, config: Config| obsolete_in_one_view(name, move || reduced(name, &config));
+        |name, cluster: Cluster| obsolete_in_one_view(name, move || reduced(name, &cluster));
     let obsolete =
-        |name, config: Config| Obligation::obsolete(name, move || reduced(name, &config));
+        |name, cluster: Cluster| Obligation::obsolete(name, move || reduced(name, &cluster));
     let symmetric =
-        |name, config: Config| Obligation::symmetric(name, move || reduced(name, &config));
-    let fused = |name, config: Config| {
+        |name, cluster: Cluster| Obligation::symmetric(name, move || reduced(name, &cluster));
+    let fused = |name, cluster: Cluster| {
         Obligation::fused(name, move || {
-            reduced(name, &config)
+            reduced(name, &cluster)
                 .only_observed()
                 .fuse_invisible_steps()
         })
     };
     let silent = || clients("silent", &first_primary(Behaviour::Silent), &[&[Increment]]);
-    let checkpoint = Config::four(3, 1).checkpoints(1).one_request();
+    let checkpoint = Cluster::four(3, 1).checkpoints(1).one_request();
     let mut list = vec![
-        one_view("obsolete with a Byzantine primary", Config::four(0, 1)),
-        one_view("obsolete with a Byzantine backup", Config::four(3, 1)),
+        one_view("obsolete with a Byzantine primary", Cluster::four(0, 1)),
+        one_view("obsolete with a Byzantine backup", Cluster::four(3, 1)),
         obsolete("obsolete after a Byzantine primary", three(0, 2)),
         obsolete("obsolete before a Byzantine primary", three(1, 2)),
         one_view("obsolete with a checkpoint", three(0, 1).checkpoints(1)),
         one_view("obsolete with a crash", crash()),
         Obligation::obsolete("obsolete with a client", silent),
         obsolete_in_one_view("obsolete with one request id", || {
-            let config = Config {
+            let cluster = Cluster {
                 request_ids: RequestIds::Shared,
-                ..Config::one_session()
+                ..Cluster::one_session()
             };
-            clients("shared", &config, &[&[Increment, Put("A")]])
+            clients("shared", &cluster, &[&[Increment, Put("A")]])
         }),
         Obligation::new("counted votes are obsolete despite a crash", || {
             let obsolete = Obsolete {
@@ -714,11 +725,11 @@ fn obligations() -> Vec<Obligation> {
             Ok(())
         })
         .refuted(),
-        symmetric("symmetric backups", Config::four(0, 1)),
-        symmetric("symmetric correct backups", Config::four(3, 1)),
+        symmetric("symmetric backups", Cluster::four(0, 1)),
+        symmetric("symmetric correct backups", Cluster::four(3, 1)),
         symmetric("symmetric with a checkpoint", checkpoint),
         Obligation::symmetric("symmetric with a client", silent),
-        fused("fused with a Byzantine primary", Config::four(0, 1)),
+        fused("fused with a Byzantine primary", Cluster::four(0, 1)),
         fused("fused after a Byzantine primary", three(0, 2)),
         fused("fused before a Byzantine primary", three(1, 2)),
         fused("fused with a checkpoint", three(0, 1).checkpoints(1)),

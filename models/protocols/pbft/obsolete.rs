@@ -1,8 +1,8 @@
-//! Obsolete messages.
+//! Obsolete messages of PBFT.
 //!
-//! The conditions rest on the parts of a replica that only grow: its view; within a view, the
-//! accepted orders and their stages; the stable checkpoint; and, if no replica crashes, the counted
-//! votes.
+//! The conditions rely on the parts of a replica's state that only grow: its view; within a view,
+//! the accepted orders and their stages; the stable checkpoint; and, if no replica crashes, the
+//! counted votes.
 
 use quorate_checker::state::{Envelope, NodeState};
 use quorate_checker::variant::Variant;
@@ -13,7 +13,7 @@ use quorate_protocols::consensus::pbft::{
 
 use super::Replica;
 
-/// The parameters of the conditions.
+/// The facts about a world that decide which messages are obsolete.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Obsolete {
@@ -21,12 +21,13 @@ pub(super) struct Obsolete {
     pub(super) byzantine: NodeSet,
     pub(super) last_view: View,
     pub(super) has_checkpoints: bool,
-    /// Replicas follow others into a view, so that view changes concern all of them.
+    /// True if replicas follow others into a view, so that a view change matters to all replicas
+    /// and not only to the new primary.
     pub(super) follows: bool,
-    /// No correct replica crashes, so that counted votes stay counted.
+    /// True if no correct replica crashes, so that counted votes stay counted.
     pub(super) keeps_votes: bool,
-    /// No answer comes before its call. An answer can come early if calls share a request id, or if
-    /// a Byzantine primary orders a request before the client has made it.
+    /// True if no answer can arrive before its call. An answer can come early if calls share a
+    /// request id, or if a Byzantine primary orders a request before the client has made it.
     pub(super) answers_follow_calls: bool,
 }
 
@@ -53,7 +54,7 @@ fn order<'a>(durable: &'a Durable, assignment: &Assignment) -> Order<'a> {
     }
 }
 
-/// True if a view has started at the replica, or is over.
+/// True if the view has started at the replica, or is already over.
 fn has_started(durable: &Durable, view: View) -> bool {
     view < durable.view || view == durable.view && durable.status == ViewStatus::Active
 }

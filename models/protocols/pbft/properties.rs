@@ -1,5 +1,5 @@
-//! Safety properties and their worlds: Byzantine replicas and clients, and a history of correct
-//! replicas.
+//! Safety properties and their worlds. These worlds have Byzantine replicas and clients, and record
+//! the history of the correct replicas.
 
 use quorate_checker::check::Check;
 use quorate_checker::state::{NodeState, Snapshot};
@@ -11,25 +11,25 @@ use quorate_protocols::consensus::pbft::{Durable, Sequence, View, ViewStatus};
 use super::bounds::Scope;
 use super::history::History;
 use super::{
-    AGREEMENT, BOUNDED, Config, IN_ORDER, ONE_STATE, REPLACED, Replica, STABLE, UNIQUE, VALIDITY,
+    AGREEMENT, BOUNDED, Cluster, IN_ORDER, ONE_STATE, REPLACED, Replica, STABLE, UNIQUE, VALIDITY,
 };
 
 type Model = World<Variant<Replica>, History>;
 type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
 
-/// A world with every message kept, and without symmetry.
-pub(super) fn safety(name: &str, config: &Config) -> Model {
-    let Config {
+/// A world about safety, without reductions: it keeps every message, and uses no symmetry.
+pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
+    let Cluster {
         sizes, byzantine, ..
-    } = *config;
-    let clients: NodeSet = config.requests.iter().map(|request| request.by).collect();
-    let machines = config.machines(Scope::Safety, clients);
+    } = *cluster;
+    let clients: NodeSet = cluster.requests.iter().map(|request| request.by).collect();
+    let machines = cluster.machines(Scope::Safety, clients);
     let mut world = World::new(name, machines, History::default())
-        .byzantine(byzantine.union(clients), config.forger())
+        .byzantine(byzantine.union(clients), cluster.forger())
         // Byzantine clients need no answers, and nobody requests retransmission.
         .never("deliver Answer")
         .never("deliver Status");
-    let last_view = config.last_view.0;
+    let last_view = cluster.last_view.0;
     let has_byzantine_primaries = |mut views: std::ops::RangeInclusive<u64>| {
         views.all(|view| byzantine.contains(sizes.primary(View(view))))
     };
@@ -42,12 +42,12 @@ pub(super) fn safety(name: &str, config: &Config) -> Model {
     for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
         world = world.always_observed(property, move |seen| !seen.ghost.violates(property));
     }
-    let window = config.watermarks.window;
+    let window = cluster.watermarks.window;
     world = world
         .always_of_nodes(ONE_STATE, have_one_state)
         .always_of_nodes(BOUNDED, move |nodes| is_bounded(nodes, window))
         .sometimes_observed("a batch is executed", |seen| seen.ghost.has_executed());
-    let has_conflicts = 1 < config.requests.len();
+    let has_conflicts = 1 < cluster.requests.len();
     if byzantine.contains(sizes.primary(View(0))) && has_conflicts {
         world = world.sometimes("a primary equivocates", has_equivocation);
     }
@@ -60,7 +60,7 @@ pub(super) fn safety(name: &str, config: &Config) -> Model {
         world =
             world.sometimes_observed(REPLACED, |seen| seen.ghost.is_prepared_again(PartialEq::ne));
     }
-    if config.has_checkpoints() {
+    if cluster.has_checkpoints() {
         world = world
             .always_of_nodes(STABLE, move |nodes| is_supported(nodes, sizes.honest))
             .sometimes("a checkpoint discards what led to it", |now| {
@@ -69,50 +69,51 @@ pub(super) fn safety(name: &str, config: &Config) -> Model {
                 })
             });
     }
-    if 0 < config.crashes {
-        world = world.crashes(sizes.replicas.difference(byzantine), config.crashes);
+    if 0 < cluster.crashes {
+        world = world.crashes(sizes.replicas.difference(byzantine), cluster.crashes);
     }
-    config.recovering(world, Scope::Safety)
+    cluster.recovering(world, Scope::Safety)
 }
 
 /// A [`safety`] world with reductions: obsolete messages are dropped, and correct replicas that are
 /// never primary are symmetric.
-pub(super) fn reduced(name: &str, config: &Config) -> Model {
-    let obsolete = config.obsolete(Scope::Safety);
-    let world = safety(name, config).drop_obsolete(
+pub(super) fn reduced(name: &str, cluster: &Cluster) -> Model {
+    let obsolete = cluster.obsolete(Scope::Safety);
+    let world = safety(name, cluster).drop_obsolete(
         |_, _| true,
         move |envelope, to| obsolete.holds(envelope, to),
     );
-    match config.symmetric() {
+    match cluster.symmetric() {
         symmetric if 1 < symmetric.len() => world.symmetric(symmetric),
         _ => world,
     }
 }
 
-/// A check of safety, without its expected result.
+/// A builder for a check of safety. Giving the expected result turns it into a [`Check`].
 #[derive(Clone)]
 pub(super) struct Safety {
-    world: fn(&str, &Config) -> Model,
+    world: fn(&str, &Cluster) -> Model,
     name: &'static str,
     summary: &'static str,
-    config: Config,
+    cluster: Cluster,
 }
 
 /// A check with the reductions of [`reduced`].
-pub(super) fn check(name: &'static str, config: Config) -> Safety {
+pub(super) fn check(name: &'static str, cluster: Cluster) -> Safety {
     Safety {
         world: reduced,
         name,
         summary: "",
-        config,
+        cluster,
     }
 }
 
-/// A check with every message kept: the conditions for dropping them assume the correct replica.
-pub(super) fn unreduced(name: &'static str, config: Config) -> Safety {
+/// A check without reductions, because the conditions for dropping messages assume a correct
+/// replica.
+pub(super) fn unreduced(name: &'static str, cluster: Cluster) -> Safety {
     Safety {
         world: safety,
-        ..check(name, config)
+        ..check(name, cluster)
     }
 }
 
@@ -122,7 +123,7 @@ impl Safety {
     }
 
     fn build(&self) -> Model {
-        (self.world)(self.name, &self.config).describe(self.summary)
+        (self.world)(self.name, &self.cluster).describe(self.summary)
     }
 
     pub(super) fn holds(self, unique: usize, generated: usize) -> Check {

@@ -1,9 +1,9 @@
 //! The rules for one step of a node: which messages it must ignore, and what it must do otherwise.
 //!
 //! PBFT tolerates faults, so it also hides mistakes. A replica that counts a forged vote is rarely
-//! the one that breaks agreement, and a vote that is never sent is made up for by retransmission
-//! or a view change. These rules state the duties of a single node, and fail at the step that
-//! neglects one. They call none of the protocol's handlers or predicates.
+//! the one that breaks agreement, and a vote that is never sent is made up for by retransmission or
+//! a view change. These rules state the duties of a single node, and fail at the step that neglects
+//! a duty. The rules call none of the protocol's handlers or predicates.
 
 mod sending;
 mod states;
@@ -187,7 +187,7 @@ impl Step<'_> {
         }
     }
 
-    /// The call in progress to which this is an answer.
+    /// The call in progress that this answer belongs to, if any.
     fn call_of(&self, answer: &Answer) -> Option<&Waiting> {
         let call = self
             .before
@@ -294,8 +294,8 @@ impl Step<'_> {
                 let are_done = batch.0.iter().all(|it| has_had_its_turn(new, it));
                 found.require(TIDY, "an executed request is done", are_done);
             }
-            // The sessions that a batch was executed against are known only for the first batch of
-            // a step.
+            // The sessions against which a batch was executed are known only for the first batch of
+            // a step, so only that batch is checked.
             if let Event::Executed {
                 sequence,
                 batch,
@@ -345,7 +345,8 @@ impl Step<'_> {
         found.require(PROMPT, "reads that waited are answered", is_answered);
     }
 
-    /// Checks that what the node had collected is still there, unless it has become obsolete.
+    /// Checks that the node still has the requests, view changes and state transfer that it had
+    /// before the step, unless they have become obsolete.
     fn check_nothing_is_lost(&self, found: &mut Breaches) {
         let before = &self.before.volatile;
         let State { durable, volatile } = self.after;
@@ -451,8 +452,9 @@ fn client_of(request: &Signed<Request>) -> Client {
     (request.by, request.value.request_id.client)
 }
 
-/// True if the request or a later one of its client was executed, or its session may have expired.
-/// Also true if no sequence number is later than its id.
+/// True if the request can no longer be executed. That is the case if the request or a later one of
+/// its client was executed, if its session may have expired, or if no sequence number is later than
+/// its id.
 fn has_had_its_turn(service: &Service, request: &Signed<Request>) -> bool {
     let request_id = request.value.request_id;
     let last = service.sessions.get(&client_of(request));
@@ -470,7 +472,7 @@ fn has_batch(durable: &Durable, of: Digest) -> bool {
     durable.batches.contains_key(&of) || of == digest(&Batch::default())
 }
 
-/// True if the replica has executed all that it knows to be prepared or stable.
+/// True if the replica has executed every sequence number that it knows to be prepared or stable.
 fn is_settled(durable: &Durable) -> bool {
     let mut known = durable.certificates.keys().copied().chain([durable.low()]);
     known.all(|sequence| sequence <= durable.service.executed)

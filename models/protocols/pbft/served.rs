@@ -46,7 +46,7 @@ const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
 
-/// The properties of the ghost.
+/// The properties that the ghost, [`History`], checks.
 const OF_HISTORY: [&str; 4] = [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY];
 
 /// The number of timers that may fire in a recovery: enough to replace two primaries.
@@ -76,17 +76,18 @@ struct Scenario {
     /// The settings of each node.
     nodes: Vec<Replica>,
     past: Past,
-    /// True if a node takes this message of a correct node, or this timer, before the recovery.
+    /// Returns true if a node handles this input before the recovery. It is asked only about timers
+    /// and about messages from correct nodes.
     happens: fn(NodeId, &State<Replica>, &Input<Replica>) -> bool,
     /// The Byzantine replica, and its messages with their receivers.
     byzantine: Option<(NodeId, Vec<(NodeId, Message)>)>,
     bug: Option<Bug>,
-    /// False for a seeded bug that a recovery must show. The audit would end that recovery at the
-    /// first wrong step, before the bug has done its harm.
+    /// False for a seeded bug that must show in a recovery. The audit would end that recovery at
+    /// the first wrong step, before the bug has done its harm.
     is_audited: bool,
 }
 
-/// The result of the run with which a world begins.
+/// The result of the run that precedes a world.
 #[derive(Default)]
 struct Past {
     disks: Vec<Durable>,
@@ -95,7 +96,8 @@ struct Past {
 
 impl Past {
     /// Makes these calls at node 0, one after the other, while all nodes are correct. Messages
-    /// arrive in order, unless they are lost on the way to their receiver. No timer fires.
+    /// arrive in order, except those for which `is_lost` returns true, given the receiver and the
+    /// message. No timer fires.
     fn of(nodes: &[Replica], calls: &[Call], is_lost: fn(NodeId, &Message) -> bool) -> Self {
         /// The number of steps after which the run is abandoned, in case a bug keeps it from
         /// ending.
@@ -196,7 +198,7 @@ impl Mutation<Replica> for Phase {
 }
 
 impl Scenario {
-    /// Four correct replicas without a past.
+    /// Four correct replicas with empty disks.
     fn four(
         happens: fn(NodeId, &State<Replica>, &Input<Replica>) -> bool,
         bug: Option<Bug>,
@@ -211,7 +213,8 @@ impl Scenario {
         }
     }
 
-    /// Makes a replica Byzantine. It sends each correct replica the messages for that receiver.
+    /// Makes a replica Byzantine. The replica sends each correct replica the messages that
+    /// `messages` returns for that receiver.
     fn corrupt(&mut self, node: NodeId, messages: impl Fn(NodeId) -> Vec<Message>) {
         let correct = NodeSet::first(4).difference(node.into());
         let addressed = |to| messages(to).into_iter().map(move |message| (to, message));
@@ -390,7 +393,7 @@ fn is_commit_at(sequence: u64, message: &Message) -> bool {
     matches!(message, Message::Commit(commit) if commit.value.0.sequence == Sequence(sequence))
 }
 
-/// True forevery message except an early commit, whose receiver has not yet prepared the batch.
+/// True for every message except an early commit, whose receiver has not yet prepared the batch.
 fn is_in_turn(state: &State<Replica>, input: &Input<Replica>) -> bool {
     message(input).is_some_and(|message| {
         let certificates = &state.durable.certificates;
@@ -398,8 +401,8 @@ fn is_in_turn(state: &State<Replica>, input: &Input<Replica>) -> bool {
     })
 }
 
-/// Declares that these kinds of steps change nothing in a world: they wait for the recovery, or
-/// are refused.
+/// Declares that these kinds of steps change nothing in a world, because they wait for the recovery
+/// or are refused.
 fn without(world: Model, kinds: &[&'static str]) -> Model {
     kinds.iter().copied().fold(world, World::never)
 }
@@ -442,7 +445,8 @@ fn false_votes(name: &str, bug: Option<Bug>) -> Model {
 fn false_orders(name: &str) -> Model {
     let mut scenario = Scenario::four(|_, state, input| is_in_turn(state, input), None);
     for node in &mut scenario.nodes {
-        // Two requests of one client need not be neighbours in a batch.
+        // Allow three requests, so that a forged batch can have two requests of one client that are
+        // not adjacent.
         node.batch_requests_max = 3;
     }
     let replica = scenario.nodes[0].clone();
@@ -595,7 +599,7 @@ fn false_state(name: &str, bug: Option<Bug>) -> Model {
         operation: put("x", "7"),
         ..first.clone()
     };
-    // The last id is older than the session that has expired.
+    // The request id of the last call is older than the session that has expired.
     let script = [first, again, conflicting, call(5, 1, put("x", "8"))];
     let world = scenario.world(name).client_at(N2, script).crashes(N2, 1);
     without(
@@ -716,7 +720,8 @@ fn stale_state(name: &str) -> Model {
     )
 }
 
-/// A new primary lacks the batch that its view carries, and gets the request from its client.
+/// A new primary lacks a batch that its view carries over from the previous view, and gets that
+/// batch's request from the client.
 fn late_batch(name: &str) -> Model {
     let happens = |me, state: &State<Replica>, input: &Input<Replica>| {
         let view = state.durable.view;
@@ -958,7 +963,7 @@ pub(super) fn worlds() -> Vec<Check> {
     worlds
 }
 
-/// A seeded bug for each property of the audit, and for those of clients and cuts.
+/// A seeded bug for each property of the audit, and for each property about clients and cuts.
 pub(super) fn bugs() -> Vec<Check> {
     let mut bugs = vec![
         Check::violates(REFUSES, 1, || {

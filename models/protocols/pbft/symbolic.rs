@@ -9,8 +9,8 @@ use serde::Serialize;
 /// Symbolic keys. A digest is the encoded value itself, if that is short. A genuine signature is
 /// empty, except with [`Symbolic::Of`].
 ///
-/// The world decides who can sign: a correct machine signs for itself, and the messages of a
-/// [`Byzantine`](quorate_checker::world::Byzantine) node are listed.
+/// The world decides who can sign: a correct machine signs for itself, and the world lists the
+/// messages that a [`Byzantine`](quorate_checker::world::Byzantine) node may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Symbolic {
     /// Signatures are verified.
@@ -23,7 +23,8 @@ pub enum Symbolic {
     Of(NodeId),
 }
 
-/// The keys of [`Symbolic::Of`], as a type that keeps the provided methods of [`Keys`].
+/// The keys of [`Symbolic::Of`]. They are a separate type so that they can use the default methods
+/// of [`Keys`], which [`Symbolic`] overrides.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Named(NodeId);
 
@@ -52,7 +53,7 @@ pub(super) fn forged() -> Signature {
     Signature(vec![0x0B, 0xAD])
 }
 
-/// A valid proof. It does not name its signers, since all valid proofs are equivalent.
+/// A valid proof. The proof does not name its signers, since all valid proofs are equivalent.
 pub(super) fn enough() -> Proof {
     Proof(vec![(NodeId(u64::MAX), Signature::default())])
 }

@@ -1,4 +1,5 @@
-//! Seeded bugs, and the correct protocol without one of its assumptions: each violates a property.
+//! The checks that must find a violation: seeded bugs, and the correct protocol without one of its
+//! assumptions.
 
 use quorate_checker::check::{Check, Obligation, Settings};
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
@@ -12,9 +13,9 @@ use super::properties::{check, unreduced};
 use super::script::Op::{Get, Increment, Put};
 use super::symbolic::{Symbolic, forged};
 use super::{
-    AGREEMENT, BOUNDED, Config, EXECUTED, FAIR_RUNS, IN_ORDER, LINEARIZABLE, ONE_STATE, RequestIds,
-    SERVES, STABLE, UNIQUE, VALIDITY, first_primary, isolated, last_backup, put, replying, sum,
-    three,
+    AGREEMENT, BOUNDED, Cluster, EXECUTED, FAIR_RUNS, IN_ORDER, LINEARIZABLE, ONE_STATE,
+    RequestIds, SERVES, STABLE, UNIQUE, VALIDITY, first_primary, isolated, last_backup, put,
+    replying, sum, three,
 };
 
 pub(super) fn checks() -> Vec<Check> {
@@ -32,15 +33,15 @@ pub(super) fn checks() -> Vec<Check> {
 }
 
 /// Four replicas whose quorum sizes are modified by `change`.
-fn four(change: fn(&mut Sizes), byzantine: u64, views: u64) -> Config {
-    let mut config = Config::four(byzantine, views);
-    change(&mut config.sizes);
-    config
+fn four(change: fn(&mut Sizes), byzantine: u64, views: u64) -> Cluster {
+    let mut cluster = Cluster::four(byzantine, views);
+    change(&mut cluster.sizes);
+    cluster
 }
 
 fn quorum_sizes() -> Vec<Check> {
     let quorum = |count, quorum, byzantine: &[u64], views| {
-        Config::new(Sizes::with_quorum(count, 1, quorum), byzantine, views)
+        Cluster::new(Sizes::with_quorum(count, 1, quorum), byzantine, views)
     };
     vec![
         check("two-byzantine", quorum(4, 3, &[0, 1], 1))
@@ -54,7 +55,7 @@ fn quorum_sizes() -> Vec<Check> {
             .violates(AGREEMENT, 4),
         check(
             "three-replicas-no-faults",
-            Config::new(Sizes::with_quorum(3, 0, 1), &[0], 1),
+            Cluster::new(Sizes::with_quorum(3, 0, 1), &[0], 1),
         )
         .describe("three replicas have quorums of 2f + 1 = 1, with f = 0")
         .violates(AGREEMENT, 2),
@@ -86,10 +87,10 @@ fn quorum_sizes() -> Vec<Check> {
 }
 
 fn signatures() -> Vec<Check> {
-    let ignored = || Config {
+    let ignored = || Cluster {
         keys: Symbolic::Ignored,
         forges: true,
-        ..Config::four(0, 1)
+        ..Cluster::four(0, 1)
     };
     let mut impersonated = ignored();
     let mut request = put(4, "C");
@@ -106,13 +107,14 @@ fn signatures() -> Vec<Check> {
 }
 
 fn votes() -> Vec<Check> {
-    let one_view = |bug| Config::four(0, 1).with(bug);
-    let crash = Config {
+    let one_view = |bug| Cluster::four(0, 1).with(bug);
+    let crash = Cluster {
         crashes: 1,
         ..one_view(Bug::OrdersForgotten)
     };
-    // Five replicas need three prepares, of which a Byzantine one sends two.
-    let five = Config::new(Sizes::of(5), &[0], 1);
+    // With five replicas a batch needs three prepares, and the Byzantine replica's prepare counts
+    // for two of them.
+    let five = Cluster::new(Sizes::of(5), &[0], 1);
     vec![
         unreduced("primary-prepares", one_view(Bug::PrimaryPrepares))
             .describe("the primary's own prepare counts besides its pre-prepare")
@@ -126,7 +128,7 @@ fn votes() -> Vec<Check> {
         unreduced("second-order-replaces", one_view(Bug::SecondOrderReplaces))
             .describe("a second pre-prepare for a sequence number replaces the first")
             .violates(UNIQUE, 6),
-        unreduced("stale-orders", Config::four(0, 2).with(Bug::StaleOrders))
+        unreduced("stale-orders", Cluster::four(0, 2).with(Bug::StaleOrders))
             .describe("a pre-prepare of an earlier view is accepted in this view")
             .violates(UNIQUE, 10),
         unreduced("orders-forgotten", crash)
@@ -136,10 +138,10 @@ fn votes() -> Vec<Check> {
 }
 
 fn view_changes() -> Vec<Check> {
-    let two_views = |bug| Config::four(0, 2).with(bug);
-    let forging = |bug| Config {
+    let two_views = |bug| Cluster::four(0, 2).with(bug);
+    let forging = |bug| Cluster {
         forges: true,
-        ..Config::four(1, 2).with(bug)
+        ..Cluster::four(1, 2).with(bug)
     };
     vec![
         check("nothing-carried", two_views(Bug::NothingCarried))
@@ -168,13 +170,13 @@ fn view_changes() -> Vec<Check> {
             .violates(AGREEMENT, 17),
         check(
             "one-view-carried",
-            Config::four(2, 3).with(Bug::OneViewCarried),
+            Cluster::four(2, 3).with(Bug::OneViewCarried),
         )
         .describe("view changes contain certificates of the previous view only")
         .violates(AGREEMENT, 19),
         check(
             "oldest-certificate-wins",
-            Config::four(0, 3).with(Bug::OldestCertificateWins),
+            Cluster::four(0, 3).with(Bug::OldestCertificateWins),
         )
         .describe("of two certificates for a sequence number the one of the earlier view wins")
         .violates(AGREEMENT, 24)
@@ -210,8 +212,8 @@ pub(super) fn are_found_fused() -> Result<(), String> {
         .ok_or_else(|| "no seeded bug was searched".to_owned())
 }
 
-/// Two seeded bugs that only three views refute. In two views they have the states of the correct
-/// replica, whichever replica is Byzantine.
+/// Checks that two seeded bugs need three views to be refuted. With two views, their worlds have as
+/// many states as those of the correct replica, whichever replica is Byzantine.
 pub(super) fn obligations() -> Vec<Obligation> {
     let counts = [
         (229_076, 1_256_360),
@@ -221,10 +223,10 @@ pub(super) fn obligations() -> Vec<Obligation> {
     let holds = |name, bug| {
         Obligation::new(name, move || {
             for (byzantine, (unique, generated)) in (0..).zip(counts) {
-                let config = Config::four(byzantine, 2).with(bug);
+                let cluster = Cluster::four(byzantine, 2).with(bug);
                 // Recoveries are not bounded by the last view, so they would hit the bug in the
                 // third view.
-                let world = check(name, config).holds(unique, generated).world();
+                let world = check(name, cluster).holds(unique, generated).world();
                 let names = world.properties().iter().map(|property| property.name);
                 let safety: Vec<_> = names.filter(|name| *name != SERVES).collect();
                 let check = Check::holds(unique, generated, move || world.clone().only(&safety));
@@ -244,10 +246,10 @@ pub(super) fn obligations() -> Vec<Obligation> {
 }
 
 fn execution() -> Vec<Check> {
-    let two_sequences = |bug| Config::four(0, 1).sequences(2).with(bug);
-    let forging = Config {
+    let two_sequences = |bug| Cluster::four(0, 1).sequences(2).with(bug);
+    let forging = Cluster {
         forges: true,
-        ..Config::four(3, 1).checkpoints(1).with(Bug::StateUnchecked)
+        ..Cluster::four(3, 1).checkpoints(1).with(Bug::StateUnchecked)
     };
     vec![
         unreduced(
@@ -264,7 +266,7 @@ fn execution() -> Vec<Check> {
         .violates(IN_ORDER, 12),
         unreduced(
             "no-watermarks",
-            Config::four(0, 1).checkpoints(2).with(Bug::NoWatermarks),
+            Cluster::four(0, 1).checkpoints(2).with(Bug::NoWatermarks),
         )
         .describe("pre-prepares are accepted for any sequence number")
         .violates(BOUNDED, 1),
@@ -275,7 +277,7 @@ fn execution() -> Vec<Check> {
 }
 
 fn request_ids() -> Vec<Check> {
-    let shared = |bug| Config {
+    let shared = |bug| Cluster {
         request_ids: RequestIds::Shared,
         ..last_backup(Behaviour::Silent).with(bug)
     };
@@ -297,23 +299,23 @@ fn request_ids() -> Vec<Check> {
             .describe("a client accepts an answer to another request with the same id")
         }),
         Check::violates(LINEARIZABLE, 28, || {
-            let config = Config {
+            let cluster = Cluster {
                 request_ids: RequestIds::Retried,
                 changes_contact: true,
                 ..last_backup(Behaviour::Silent)
             };
             clients(
                 "retry-signed-by-another",
-                &config,
+                &cluster,
                 &[&[Increment, Increment], &[]],
             )
             .describe("a client retries at another node, which signs the request as its own")
         }),
         Check::violates(LINEARIZABLE, 15, || {
-            let config = Config::one_session().with(Bug::ExpiredSessionAccepted);
+            let cluster = Cluster::one_session().with(Bug::ExpiredSessionAccepted);
             clients(
                 "expired-session-accepted",
-                &config,
+                &cluster,
                 &[&[Increment, Increment], &[Increment]],
             )
             .describe("a request of a forgotten session is executed again")
@@ -324,37 +326,37 @@ fn request_ids() -> Vec<Check> {
 fn reads() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 2, || {
-            let config = Config {
+            let cluster = Cluster {
                 replies: vec![sum(5)],
                 ..four(|sizes| sizes.honest = 1, 3, 1)
             };
-            clients("one-answer", &config, &[&[Increment]])
+            clients("one-answer", &cluster, &[&[Increment]])
                 .describe("a client accepts the first answer")
         }),
         Check::violates(LINEARIZABLE, 16, || {
-            let config = four(|sizes| sizes.readings = 2, 3, 1);
-            optimistic_reader("small-read-quorum", &config, &[Increment, Get])
+            let cluster = four(|sizes| sizes.readings = 2, 3, 1);
+            optimistic_reader("small-read-quorum", &cluster, &[Increment, Get])
                 .describe("a client accepts f + 1 equal answers to an optimistic read")
         }),
         Check::violates(LINEARIZABLE, 18, || {
-            let config = replying(sum(1)).with(Bug::ReadsAtOnce);
-            optimistic_reader("reads-at-once", &config, &[Increment, Get])
+            let cluster = replying(sum(1)).with(Bug::ReadsAtOnce);
+            optimistic_reader("reads-at-once", &cluster, &[Increment, Get])
                 .describe("an optimistic read does not wait for prepared batches")
         }),
     ]
 }
 
 fn progress() -> Vec<Check> {
-    let correct = || Config::new(Sizes::of(4), &[], 2);
+    let correct = || Cluster::new(Sizes::of(4), &[], 2);
     vec![
         Check::violates(EXECUTED, 0, move || {
-            let config = correct().with(Bug::ReceiverIsPrimary);
-            clients("receiver-is-primary", &config, &[&[Increment]])
+            let cluster = correct().with(Bug::ReceiverIsPrimary);
+            clients("receiver-is-primary", &cluster, &[&[Increment]])
                 .describe("a replica accepts pre-prepares only if it is the primary itself")
         }),
         Check::violates(EXECUTED, 0, || {
-            let config = first_primary(Behaviour::Silent).with(Bug::NoViewChange);
-            clients("no-view-change", &config, &[&[Increment]])
+            let cluster = first_primary(Behaviour::Silent).with(Bug::NoViewChange);
+            clients("no-view-change", &cluster, &[&[Increment]])
                 .describe("nobody suspects the primary")
         }),
         Check::violates(SERVES, 7, || {
@@ -369,14 +371,14 @@ fn progress() -> Vec<Check> {
             )
         }),
         Check::violates(FAIR_RUNS, 5, || {
-            let config = first_primary(Behaviour::Silent).with(Bug::NoViewChange);
-            clients("silent-primary-stays", &config, &[&[Increment]])
+            let cluster = first_primary(Behaviour::Silent).with(Bug::NoViewChange);
+            clients("silent-primary-stays", &cluster, &[&[Increment]])
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe("a silent primary is never replaced, though every message arrives")
         }),
         Check::violates(EXECUTED, 9, || {
-            let config = first_primary(Behaviour::Votes).with(Bug::LateBatchUnnoticed);
-            let world = clients("late-batch-unnoticed", &config, &[&[Increment]]).describe(
+            let cluster = first_primary(Behaviour::Votes).with(Bug::LateBatchUnnoticed);
+            let world = clients("late-batch-unnoticed", &cluster, &[&[Increment]]).describe(
                 "a new primary that lacks a carried batch orders it again, and leaves the first \
                  order open",
             );
@@ -384,7 +386,7 @@ fn progress() -> Vec<Check> {
         }),
         unreduced(
             "checkpoint-vote-forgotten",
-            Config::four(3, 1)
+            Cluster::four(3, 1)
                 .checkpoints(1)
                 .one_request()
                 .with(Bug::CheckpointVoteForgotten),
@@ -395,21 +397,21 @@ fn progress() -> Vec<Check> {
         )
         .violates(SERVES, 13),
         Check::violates(EXECUTED, 5, move || {
-            let config = correct().with(Bug::NoRetransmission);
-            clients("no-retransmission", &config, &[&[Increment]])
+            let cluster = correct().with(Bug::NoRetransmission);
+            clients("no-retransmission", &cluster, &[&[Increment]])
                 .describe("replicas do not request retransmission")
         }),
         Check::violates(EXECUTED, 9, || {
-            let config = first_primary(Behaviour::All).with(Bug::IgnoresLaterViews);
-            clients("ignores-later-views", &config, &[&[Increment]])
+            let cluster = first_primary(Behaviour::All).with(Bug::IgnoresLaterViews);
+            clients("ignores-later-views", &cluster, &[&[Increment]])
                 .describe("a replica that waits for nothing ignores replicas in later views")
         }),
         Check::violates(EXECUTED, 0, || {
-            let config = Config {
+            let cluster = Cluster {
                 behaviour: Behaviour::Silent,
                 ..three(0, 2)
             };
-            clients("three-need-three", &config, &[&[Increment]])
+            clients("three-need-three", &cluster, &[&[Increment]])
                 .describe("three replicas have quorums of three, and one is silent")
         }),
     ]

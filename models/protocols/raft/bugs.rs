@@ -25,7 +25,7 @@ use super::{
     drop_obsolete, fair_runs, reading_twice, serving, world,
 };
 
-/// A seeded bug. [`checks`] describes each.
+/// A seeded bug. The checks that [`checks`] returns describe each bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     HalfElects,
@@ -578,13 +578,15 @@ impl Bug {
         (mut from, mut message): (NodeId, Message),
         out: &mut Outbox<Raft>,
     ) -> Option<Input<Raft>> {
-        let own = state.durable.log.last();
-        let now = state.durable.term;
+        let own_last = state.durable.log.last();
+        let own_term = state.durable.term;
         match (self, &mut message, &mut state.volatile.role) {
-            (Self::NoUpToDateCheck, Message::RequestVote { last, .. }, _) => *last = own.max(*last),
+            (Self::NoUpToDateCheck, Message::RequestVote { last, .. }, _) => {
+                *last = own_last.max(*last);
+            }
             (Self::LastTermAlone, Message::RequestVote { last, .. }, _) => {
-                *last = if own.term <= last.term {
-                    own
+                *last = if own_last.term <= last.term {
+                    own_last
                 } else {
                     Position::default()
                 };
@@ -592,18 +594,20 @@ impl Bug {
             (Self::VotesTwice, Message::RequestVote { .. }, Role::Follower { .. }) => {
                 state.durable.vote = None;
             }
-            (Self::VoteOutlivesItsTerm, Message::RequestVote { term, .. }, _) if now < *term => {
+            (Self::VoteOutlivesItsTerm, Message::RequestVote { term, .. }, _)
+                if own_term < *term =>
+            {
                 let vote = state.durable.vote;
                 correct.on_message(state, from, Message::Stale { term: *term }, out);
                 state.durable.vote = vote;
             }
             (Self::VotesWithoutTheTerm, Message::RequestVote { term, last }, _)
-                if now < *term && own <= *last =>
+                if own_term < *term && own_last <= *last =>
             {
                 out.send(from, Message::Vote { term: *term });
                 return None;
             }
-            (Self::LateVoteCounted, Message::Vote { term }, _) => *term = now,
+            (Self::LateVoteCounted, Message::Vote { term }, _) => *term = own_term,
             (Self::VoteCountedTwice, Message::Vote { .. }, Role::Candidate { votes })
                 if votes.contains(from) =>
             {
@@ -731,7 +735,7 @@ impl Bug {
     }
 }
 
-/// Commits all entries that a majority has, of whatever term.
+/// Commits all entries that a majority has, whatever their term.
 fn count_all_terms(correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft>) {
     let Role::Leader(leader) = &state.volatile.role else {
         return;

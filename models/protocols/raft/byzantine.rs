@@ -1,5 +1,5 @@
-//! Raft assumes that members fail only by stopping (paper, §2). This world takes that assumption
-//! away.
+//! Raft assumes that members fail only by stopping (paper, §2). This world shows what happens
+//! without that assumption.
 
 use quorate_checker::check::Check;
 use quorate_checker::state::Envelope;

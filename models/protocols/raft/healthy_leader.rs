@@ -1,5 +1,5 @@
-//! Pre-votes (thesis §4.2.3, §9.6): a leader that a majority reaches, and a member that it does not
-//! reach.
+//! Pre-votes (thesis §4.2.3, §9.6): a member that has lost contact with the leader must not depose
+//! it while a majority still follows that leader.
 //!
 //! Each world begins once node 0 leads and node 1 follows it. From then on the election timers of
 //! these two nodes do not fire, because they receive each other's messages in time. Node 2 may be

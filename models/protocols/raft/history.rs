@@ -1,5 +1,5 @@
-//! The history variables: Figure 3 of the paper states properties of the whole history, not of one
-//! moment.
+//! The history variables of Raft. They are needed because Figure 3 of the paper states properties
+//! of a whole run, not of one state.
 
 use std::fmt;
 
@@ -15,12 +15,12 @@ use quorate_protocols::values::keyspace::Keyspace;
 
 use crate::kv;
 
-/// At most one leader is elected in a term.
-/// Checked in `history.rs`, which remembers the leader of each term, at every `Event::Elected`.
+/// At most one leader is elected in a term. [`History`] remembers the leader of each term, and
+/// checks this at every `Event::Elected`.
 pub(super) const ELECTION_SAFETY: &str = "Election Safety";
 /// No two nodes apply different entries at one index.
 pub(super) const STATE_MACHINE_SAFETY: &str = "State Machine Safety";
-/// A leader commits by counting the copies of an entry of its own term.
+/// A leader decides to commit only by counting the copies of an entry of its own term.
 pub(super) const OWN_TERM: &str = "only entries of its own term are counted";
 
 /// The leader of a term.
@@ -43,14 +43,16 @@ pub(super) struct History<A: Application = KeyValues> {
     /// which a node knew it to be committed.
     pub(super) committed: Vec<(Entry<A>, Term)>,
     pub(super) violated: Violations,
+    /// True once a node has installed a snapshot.
     pub(super) has_installed: bool,
-    /// A leader that transferred its leadership no longer leads.
+    /// True once a leader has transferred its leadership and stepped down.
     pub(super) has_transferred: bool,
 }
 
 impl<A: Application> History<A> {
-    /// The store that results from applying the entries up to `commit`, with the sessions of at
-    /// least `clients_max` clients. Returns `None` if any of those entries is not committed.
+    /// The store that results from applying the entries up to `commit`. The store keeps the
+    /// sessions of at least `clients_max` clients. Returns `None` if any of those entries is not
+    /// committed.
     pub(super) fn store(&self, commit: Index, clients_max: u32) -> Option<Store<A>> {
         let entries = usize::try_from(commit.0).ok()?;
         let mut store = Store::default();
@@ -213,7 +215,7 @@ pub(super) fn operation_id(call_id: CallId) -> OperationId {
     OperationId(u32::try_from(call_id / ATTEMPTS_MAX).unwrap_or(u32::MAX))
 }
 
-/// An application that [`kv::ClientHistory`] can judge.
+/// An application whose calls [`kv::ClientHistory`] can check for linearizability.
 pub(super) trait KeyValueStore: Application<Operation = Operation, Reply = Reply> {
     /// Converts a query to the equivalent read operation.
     fn operation(query: &Self::Query) -> Operation;

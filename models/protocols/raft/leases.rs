@@ -51,7 +51,8 @@ type Model = World<Timed<Member, Timeouts>, LeaseHistory>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Timeouts {
-    /// False if it does not matter when the election timer of this node fires.
+    /// False if this node's election timer need not be timed, because it does not matter when the
+    /// timer fires.
     pub(super) campaigns: bool,
 }
 
@@ -81,7 +82,7 @@ impl<M: HasTimers> Timing<M> for Timeouts {
                 least: ticks(start),
                 most: None,
             }),
-            // The last tick before the lease ends.
+            // A lease timer fires at the last tick before the lease ends.
             Timer::Lease(_) => {
                 let before = ticks(end.saturating_sub(Duration::from_millis(1)));
                 Some(Count {
@@ -101,8 +102,8 @@ impl<M: HasTimers> Timing<M> for Timeouts {
 /// The nodes that campaign for the second term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rival {
-    /// Node 1 campaigns, after promising the leader not to vote. Node 2 is free to vote, because it
-    /// receives nothing from the leader.
+    /// Node 1 campaigns, after it has promised the leader not to vote. Node 2 is free to vote,
+    /// because it receives nothing from the leader.
     Follower,
     /// Nodes 1 and 2 campaign, and may vote for each other.
     Another,
@@ -116,7 +117,7 @@ struct Bounds {
     rounds: u64,
     /// The number of times that node 1 may crash.
     crashes: u32,
-    /// True if a client puts at node 1, and another one reads at the leader.
+    /// True if one client puts at node 1, and another client reads at the leader.
     has_clients: bool,
     transferee: Option<NodeId>,
     /// The ticks that the leader's clock may lose in an election timeout.
@@ -209,8 +210,8 @@ const BEGINNING: [&str; 14] = [
     "n0 receives from n1: Appended",
 ];
 
-/// Node 2 receives the entry, without which it could not be elected, and waits until its promise is
-/// over.
+/// Node 2 receives the leader's first entry, without which it could not be elected. Node 2 then
+/// waits until its promise not to vote has expired.
 const ENTRY_OF_ANOTHER: [&str; 4] = [
     "n2 receives from n0: AppendEntries",
     "n2's timer fires: Tick",
@@ -226,7 +227,8 @@ const FIRST_LEASE: [&str; 3] = [
     "n0 receives from n1: Appended { term: t1, matching: 1, round: 1",
 ];
 
-/// Adds the assumption about clocks, and the property that rests on it.
+/// Adds the assumption about clock drift, and [`LEASE_EXCLUSIVE`], which depends on that
+/// assumption.
 pub(super) fn with_leases<M: Machine, A: Application>(
     world: World<M, LeaseHistory<A>>,
 ) -> World<M, LeaseHistory<A>>

@@ -147,8 +147,8 @@ impl Mutation<Raft> for ReplacedDisk {
     }
 }
 
-/// Node 1 was removed and has a new disk, and joins again in the same term. All earlier messages
-/// may still arrive.
+/// Node 1 was removed, has got an empty disk, and joins again in the same term. All earlier
+/// messages may still arrive.
 fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     let cluster = Cluster {
         spares: 0,
@@ -386,7 +386,7 @@ pub(super) fn obligations() -> Vec<Obligation> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     ChangesTooEarly,
-    /// The entry of the change is sent with the next heartbeat.
+    /// A change takes effect only once it is committed. Its entry is sent with the next heartbeat.
     CountsFromCommit,
     OverlappingChanges,
     RemovedLeaderCounts,
@@ -502,8 +502,8 @@ impl Mutation<Raft> for Bug {
 }
 
 impl Bug {
-    /// True if the node begins a change that the correct machine would refuse, or would let take
-    /// effect sooner.
+    /// True if this bug makes the node begin the change here, bypassing the correct machine. The
+    /// correct machine might refuse the change, or let it take effect sooner.
     fn begins_change(self, correct: &Raft, state: &State<Raft>) -> bool {
         let log = &state.durable.log;
         let commit = state.volatile.commit;
@@ -525,7 +525,7 @@ impl Bug {
     }
 }
 
-/// The members after a change, whether it is permitted or not.
+/// The membership after a change, whether or not the change is permitted.
 fn changed(mut members: Membership, change: MemberChange) -> Membership {
     match change {
         MemberChange::AddLearner(node) => {
@@ -543,7 +543,8 @@ fn changed(mut members: Membership, change: MemberChange) -> Membership {
     members
 }
 
-/// Commits the log of a leader that is no longer a voter if its copy completes a majority.
+/// If the leader is no longer a voter, commits its log as soon as its own copy would complete a
+/// majority.
 fn count_own_copy(correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft>) {
     let Role::Leader(leader) = &state.volatile.role else {
         return;

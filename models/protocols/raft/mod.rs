@@ -60,6 +60,7 @@ struct Cluster {
     members: usize,
     /// The number of nodes that may become members.
     spares: usize,
+    /// The last term that an election timer may begin.
     terms: u64,
     crashes: u32,
     candidates: Candidates,
@@ -67,6 +68,7 @@ struct Cluster {
     first_entry: FirstEntry,
     leadership: Leadership,
     reads: Reads,
+    /// The maximum number of entries in one message.
     batch: u32,
     flow: Flow,
     snapshots: Snapshots,
@@ -74,16 +76,17 @@ struct Cluster {
     clients_max: u32,
 }
 
-/// The nodes that campaign.
+/// The nodes that may campaign, and for which terms.
 #[derive(Clone, Copy)]
 enum Candidates {
     Anyone,
-    /// Node 0 for the first term, node 1 for the second, and so on.
+    /// Node 0 campaigns for the first term, node 1 for the second, and so on.
     InTurn,
-    /// Node 0 for the first term, and the last node for any.
+    /// Node 0 campaigns for the first term, and the last node for any term.
     FirstAndLast,
 }
 
+/// Three members and two terms, with all optional features off.
 const THREE: Cluster = Cluster {
     members: 3,
     spares: 0,
@@ -128,8 +131,9 @@ const TWO_READ: Cluster = Cluster {
 
 const FOUR_TERMS: Cluster = Cluster { terms: 4, ..THREE };
 
-/// The rounds of timers that a recovery may take until a leader commits. They cover an election, a
-/// second election if another log is more up to date, and the heartbeats in between.
+/// The number of timers that may fire in a recovery before a leader has committed. The number
+/// covers an election, a second election if another log is more up to date, and the heartbeats in
+/// between.
 const ROUNDS: u32 = 24;
 
 impl Cluster {
@@ -212,7 +216,7 @@ fn calls(client: u64, script: Script) -> Vec<Call> {
             Retry => attempt += 1,
             Put(_) | Get | Increment => {
                 request_id.serial += 1;
-                number = number + 1;
+                number += 1;
                 attempt = 0;
             }
         }
@@ -312,8 +316,8 @@ fn correct_serving(name: &str, cluster: Cluster, clients: &[Script]) -> Model<Cl
 /// Adds [`A_LEADER_COMMITS`] for a fixed membership. The cluster must recover even with a minority
 /// down, and must then serve a new command.
 ///
-/// The recovery loses the messages in flight. If `delivers` is set, a recovery that delivers them
-/// is checked as well, which is too slow for large worlds.
+/// The recovery loses the messages in flight. If `delivers` is set, a recovery that delivers those
+/// messages is checked as well; this is too slow for large worlds.
 fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
     world: World<M, G>,
     delivers: bool,
@@ -405,7 +409,8 @@ pub fn protocol() -> Suite {
     }
 }
 
-/// Elections and replication alone, in the sizes at which published models of Raft are compared.
+/// Worlds with only elections and replication, in the sizes at which published models of Raft are
+/// compared.
 fn core_worlds() -> Vec<Check> {
     let mut all = small_clusters();
     all.extend(larger_clusters());
@@ -495,8 +500,9 @@ fn larger_clusters() -> Vec<Check> {
     ]
 }
 
-/// The beginning of Figure 8 of the paper, with three members: node 0 leads and has an entry that
-/// nobody else has; node 1 leads after it and has another one; node 0 learns of the later term.
+/// The beginning of Figure 8 of the paper, with three members. Node 0 leads, and appends an entry
+/// that no other node has. Node 1 leads the next term, and appends a different entry. Then node 0
+/// learns of the later term.
 const FIGURE_8: [&str; 9] = [
     "n0's timer fires: Election",
     "n1 receives from n0: RequestVote",
@@ -518,8 +524,8 @@ const FIRST_COMMIT: [&str; 5] = [
     "n0 receives from n1: Appended",
 ];
 
-/// Two reads at a leader that may be deposed between them, while answers to the first are still in
-/// flight.
+/// A world with two reads at a leader, which may be deposed between them while acknowledgements for
+/// the first read are still in flight.
 fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
     let cluster = Cluster {
         candidates: Candidates::InTurn,
@@ -531,8 +537,9 @@ fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
         .begins_after(&FIRST_COMMIT)
 }
 
-/// A world with [`FAIR_RUNS`]. No protocol ends its elections on every fair run (Fischer, Lynch and
-/// Paterson, 1985), so the world begins with the leader of the last term, which does not crash.
+/// A world with [`FAIR_RUNS`]. No protocol can guarantee that elections end on every fair run
+/// (Fischer, Lynch and Paterson, 1985), so the world begins with the leader of the last term, which
+/// does not crash.
 fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
     world(
         name,
@@ -719,8 +726,8 @@ fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [Script]) -
     Obligation::symmetric(name, move || correct(name, cluster, clients))
 }
 
-/// The obligations of the reductions, in small worlds with each of the options that the rules
-/// depend on.
+/// The obligations of the reductions, checked in one small world for each option that the
+/// reductions depend on.
 fn obligations() -> Vec<Obligation> {
     let crash = Cluster { crashes: 1, ..TWO };
     let pre_vote = Cluster {
@@ -766,7 +773,8 @@ fn obligations() -> Vec<Obligation> {
             let world = bugs::buggy(Bug::CommitsOnConflict, "", TWO, &[&[Put("A")]]);
             drop_obsolete(world, TWO)
         }),
-        // A crash loses the commit index, so messages that advance it are not obsolete.
+        // A crash loses the commit index, so messages that advance the commit index are not
+        // obsolete. This world drops them anyway, and its obligation must be refuted.
         Obligation::obsolete("obsolete despite a crash", move || {
             let world: Model = world("", one_term(crash), &[&[Put("A")]], &Variant::correct);
             drop_obsolete(world, PAIR)

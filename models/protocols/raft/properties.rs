@@ -28,8 +28,8 @@ pub(super) const LINEARIZABLE: &str = "linearizable";
 /// In a recovery, a leader is elected and commits its whole log, and every running member receives
 /// that log.
 pub(super) const A_LEADER_COMMITS: &str = "a leader commits";
-/// A leader commits its log at all members in whatever order messages arrive and timers fire, once
-/// elections have ended.
+/// Once elections have ended, a leader commits its log at all members, in whatever order messages
+/// arrive and timers fire.
 pub(super) const FAIR_RUNS: &str = "logs converge on every fair run";
 /// The store of a running node, with its sessions, is the result of the committed entries.
 pub(super) const STORES: &str = "stores match the log";
@@ -37,12 +37,13 @@ pub(super) const STORES: &str = "stores match the log";
 pub(super) const SECOND_MAJORITY: &str = "no second majority";
 /// In a recovery, a leader that transfers its leadership completes the transfer or gives it up.
 pub(super) const TRANSFER_ENDS: &str = "a transfer ends";
-/// A node that does not hear from the leader cannot depose it while a majority still hears from it.
+/// A node that does not hear from the leader cannot depose the leader while a majority still hears
+/// from it.
 pub(super) const NOT_DEPOSED: &str = "a healthy leader is not deposed";
 /// Nobody else is elected while a leader has a lease.
 pub(super) const LEASE_EXCLUSIVE: &str = "no other leader during a lease";
 
-/// A machine that has a member of Raft inside, so that these properties apply to it.
+/// A machine that contains a Raft member, so that the properties of this module apply to it.
 pub(super) trait HasRaft:
     Machine<Durable = Durable<<Self as HasRaft>::Application>>
 {
@@ -100,7 +101,7 @@ pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
         .always(LEADER_COMPLETENESS, leader_completeness)
 }
 
-/// A condition on the history: it has not violated the property.
+/// Returns a condition that holds while the history has recorded no violation of `property`.
 pub(super) fn is_unviolated<A: Application, G: AsRef<History<A>>>(
     property: &'static str,
 ) -> impl Fn(&Observed<'_, G>) -> bool + use<A, G> {
@@ -114,8 +115,8 @@ pub(super) fn is_leader<A: Application>(volatile: &Volatile<A>) -> bool {
 /// The state of Raft at a running node.
 pub(super) struct Running<'a, A: Application> {
     pub(super) id: NodeId,
-    pub(super) disk: &'a Durable<A>,
-    pub(super) memory: &'a Volatile<A>,
+    pub(super) durable: &'a Durable<A>,
+    pub(super) volatile: &'a Volatile<A>,
 }
 
 /// The running nodes, each with its durable state and the volatile state of its Raft member.
@@ -125,8 +126,8 @@ pub(super) fn running<'a, M: HasRaft, G: Ghost<M>>(
     let running = snapshot.running();
     running.map(|(id, state)| Running {
         id,
-        disk: &state.durable,
-        memory: M::raft(&state.volatile),
+        durable: &state.durable,
+        volatile: M::raft(&state.volatile),
     })
 }
 
@@ -137,7 +138,7 @@ fn every_pair<T>(items: &[T], is_sound: impl Fn(&T, &T) -> bool) -> bool {
 
 pub(super) fn two_leaders<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     running(snapshot)
-        .filter(|Running { memory: it, .. }| is_leader(it))
+        .filter(|node| is_leader(node.volatile))
         .count()
         > 1
 }
@@ -232,43 +233,48 @@ fn leader_append_only<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G
 }
 
 fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    let mut leaders = running(snapshot).filter(|Running { memory, .. }| is_leader(memory));
-    leaders.all(|Running { disk, .. }| {
+    let mut leaders = running(snapshot).filter(|Running { volatile, .. }| is_leader(volatile));
+    leaders.all(|Running { durable, .. }| {
         let committed = &snapshot.ghost.as_ref().committed;
         let mut committed = (1..).map(Index).zip(committed);
         committed.all(|(index, (entry, since))| {
             let term = entry.term;
-            disk.term < *since || has(disk, Position { term, index })
+            durable.term < *since || has(durable, Position { term, index })
         })
     })
 }
 
 /// True if a voter leads, and all running members have that leader's term, log and commit index.
-/// Unless the log ends in an earlier term, it must be fully committed and all reads answered.
+/// Unless the leader's log ends in an earlier term, the log must be fully committed and all reads
+/// must be answered.
 pub(super) fn has_converged<'a, A: Application>(
     running: impl Iterator<Item = Running<'a, A>>,
 ) -> bool {
     let running: Vec<_> = running.collect();
-    running.iter().any(|Running { id, disk, memory }| {
-        let last = disk.log.last();
-        let members = memory.members.membership;
+    running.iter().any(|node| {
+        let Running {
+            id,
+            durable,
+            volatile,
+        } = node;
+        let last = durable.log.last();
+        let members = volatile.members.membership;
         let mut followers = running
             .iter()
             .filter(|Running { id, .. }| members.everyone().contains(*id));
-        let Role::Leader(leader) = &memory.role else {
+        let Role::Leader(leader) = &volatile.role else {
             return false;
         };
-        let is_settled = !members.is_joint() && !is_transferring(memory) && members.has_voter(*id);
+        let is_settled =
+            !members.is_joint() && !is_transferring(volatile) && members.has_voter(*id);
         let is_done =
-            last.term < disk.term || last.index == memory.commit && leader.reads.is_empty();
+            last.term < durable.term || last.index == volatile.commit && leader.reads.is_empty();
         // A follower may have a longer log: entries of a deposed leader stay until new ones replace
         // them.
-        let has_log = |Running {
-                           disk: other,
-                           memory: known,
-                           ..
-                       }: &Running<'_, A>| {
-            other.term == disk.term && has(other, last) && memory.commit <= known.commit
+        let has_log = |follower: &Running<'_, A>| {
+            follower.durable.term == durable.term
+                && has(follower.durable, last)
+                && volatile.commit <= follower.volatile.commit
         };
         is_settled && is_done && followers.all(has_log)
     })
@@ -284,9 +290,9 @@ pub(super) fn a_leader_committed<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_
 pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     let up = snapshot.running().map(|(id, _)| id).collect();
     let candidates =
-        running(snapshot).filter(|Running { id, memory, .. }| may_campaign(*id, memory));
-    let best = candidates.max_by_key(|Running { disk, .. }| disk.log.last());
-    best.is_none_or(|Running { memory, .. }| !memory.members.membership.is_quorum(up))
+        running(snapshot).filter(|Running { id, volatile, .. }| may_campaign(*id, volatile));
+    let best = candidates.max_by_key(|Running { durable, .. }| durable.log.last());
+    best.is_none_or(|Running { volatile, .. }| !volatile.members.membership.is_quorum(up))
 }
 
 /// True for a voter, and for a removed node that does not yet know that its removal is committed.
@@ -306,29 +312,29 @@ pub(super) fn stores<M: HasRaft, G: HasHistory<M>>(
 ) -> bool {
     let store_at = |index| snapshot.ghost.as_ref().store(index, clients_max);
     running(snapshot)
-        .all(|Running { memory, .. }| store_at(memory.commit).as_ref() == Some(&memory.store))
+        .all(|Running { volatile, .. }| store_at(volatile.commit).as_ref() == Some(&volatile.store))
 }
 
 /// True if any two nodes that could be elected now, given all logs, have majorities that intersect.
 ///
 /// This condition is stronger than "two leaders never decide independently", so a bug violates it
-/// sooner. A node that the other members have left behind is harmless: no majority of the
-/// membership that it knows would vote for it.
+/// sooner. A node with an outdated log is harmless if no majority of the membership that it knows
+/// would vote for it.
 pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
-    let last = |node: &&NodeState<M>| node.durable().map(|disk| disk.log.last());
+    let last = |node: &&NodeState<M>| node.durable().map(|durable| durable.log.last());
     let ends: Vec<_> = nodes
         .iter()
         .map(|node| last(node).unwrap_or_default())
         .collect();
     let candidates = (0..).map(NodeId).zip(nodes).filter_map(|(id, node)| {
         let state = node.up()?;
-        let memory = M::raft(&state.volatile);
-        let members = memory.members.membership;
+        let volatile = M::raft(&state.volatile);
+        let members = volatile.members.membership;
         let own = state.durable.log.last();
         let voters = (0..).map(NodeId).zip(&ends).filter(|(_, end)| **end <= own);
         let voters: NodeSet = voters.map(|(id, _)| id).collect();
-        // With pre-votes even a learner campaigns, if a voter needs it to.
-        let campaigns = may_campaign(id, memory) || members.learners.contains(id);
+        // With pre-votes even a learner may campaign, when it refuses a voter whose log is behind.
+        let campaigns = may_campaign(id, volatile) || members.learners.contains(id);
         (campaigns && members.is_quorum(voters)).then_some((members, voters))
     });
     every_pair(&candidates.collect::<Vec<_>>(), |one, other| {
@@ -340,6 +346,8 @@ pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
 /// membership and the nodes that would vote for it.
 fn intersect(one: (Membership, NodeSet), other: (Membership, NodeSet)) -> bool {
     let voters: Vec<NodeId> = one.1.intersection(one.0.everyone()).iter().collect();
+    // Try each way to give some voters to the first candidate, and the rest to the second. Each
+    // voter is one bit of `subset`.
     (0..1_u32 << voters.len()).all(|subset| {
         let subset = voters
             .iter()

@@ -1,4 +1,5 @@
-//! Request ids: a second command with the id of another, and commands that the store has forgotten.
+//! Request ids: a second command that reuses the id of another, and commands whose sessions have
+//! expired.
 
 use quorate_checker::check::Check;
 use quorate_checker::variant::{Make, Mutation};
@@ -19,7 +20,7 @@ use crate::kv::{CONFLICT, FORGOTTEN, ignore_conflict, without_expiry};
 
 const NEW_CLIENT: &str = "a new client is served after others are forgotten";
 
-/// Stores that remember the last command of one client.
+/// A cluster whose stores keep the session of only one client.
 const EXPIRING: Cluster = Cluster {
     clients_max: 1,
     ..THREE
@@ -145,7 +146,8 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
-/// A world with reductions, which these bugs do not affect.
+/// A world with a seeded bug. Unlike in `bugs.rs`, the reductions are on, because these bugs do not
+/// affect them.
 fn buggy(
     name: &str,
     cluster: Cluster,

@@ -1,8 +1,8 @@
 //! The rules for a single [step](crate::trials::steps) of a member.
 //!
 //! Heartbeats make up for almost any message that a leader fails to send, and followers ignore
-//! redundant messages. So no property of states notices such a mistake, although it may cost most
-//! of the throughput.
+//! redundant messages. So no property of states notices a missing or redundant message, although
+//! such a mistake may cost most of the throughput.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +21,9 @@ use super::script::Op::{Get, Put};
 use crate::trials::steps::{Inputs, Rule, Step, with_rules};
 
 /// A leader keeps its pipelines full, sends nothing twice, and sends nothing in response to an
-/// answer that carries no new information. It backs off as far as a conflict allows, and lets reads
-/// share rounds. A follower gives the best hint that it can, and keeps snapshot chunks that arrive
-/// early.
+/// answer that carries no new information. After a conflict the leader backs off as far as the hint
+/// allows, and it lets reads share heartbeat rounds. A follower gives the best hint that it can,
+/// and keeps snapshot chunks that arrive early.
 pub(super) const DUE: &str = "each step sends what is due";
 
 /// Raft itself, or a machine that wraps Raft and uses the same messages.
@@ -53,7 +53,8 @@ impl Ruled for Raft {
     }
 }
 
-/// Adds [`DUE`]. The property reads the messages, so the world is searched state by state.
+/// Adds [`DUE`]. The property reads the messages in flight, so the world must be searched state by
+/// state, without subsumption.
 pub(super) fn with_duties<M: Ruled, G: Ghost<Variant<M>>>(
     world: World<Variant<M>, G>,
 ) -> World<Variant<M>, G> {
@@ -65,14 +66,14 @@ pub(super) fn with_duties<M: Ruled, G: Ghost<Variant<M>>>(
     with_rules(world, M::RULES, inputs)
 }
 
-/// A step in which a node leads before and after.
+/// A step of a node that is the leader both before and after the step.
 struct Leading<'a, A: Application> {
     settings: &'a Raft<A>,
     before: &'a Leader<A>,
     after: &'a Leader<A>,
-    /// The log after the step, with the entries that are sent and not yet written.
+    /// The log after the step, including the entries that are sent but not yet written.
     log: &'a Log<A>,
-    /// The input, if it is a message.
+    /// The input and its sender, if the input is a follower's answer in the current term.
     received: Option<(NodeId, &'a Message<A>)>,
     sent: &'a [(NodeId, Message<A>)],
 }
@@ -122,6 +123,7 @@ where
         && leading.has_full_pipelines()
         && leading.reacts_to_answer()
         && leading.serves_reads()
+        // A new read must not begin a round while the leader has a lease or an earlier read waits.
         // Frequent reads would otherwise restart the round forever.
         && !(is_read && (has_lease || is_waiting) && old.round != new.round)
 }
@@ -175,7 +177,8 @@ impl<A: Application> Leading<'_, A> {
         self.settings.flow == Flow::StopAndWait || self.after.progress.values().all(is_full)
     }
 
-    /// True if a read that is not confirmed has a round in progress to wait for.
+    /// True if all reads are confirmed, or some unconfirmed read waits for a round that has already
+    /// begun.
     fn serves_reads(&self) -> bool {
         let waiting = || self.after.reads.iter().filter(|read| !read.confirmed);
         waiting().next().is_none() || waiting().any(|read| read.round <= self.after.round)
@@ -230,7 +233,8 @@ impl<A: Application> Leading<'_, A> {
             && (is_new || !self.sent_to(follower).any(has_entries))
     }
 
-    /// After a conflict, the first message with entries follows the last entry that can match.
+    /// Checks the reaction to a conflict. The first message with entries must follow the last entry
+    /// that can match. An outdated conflict triggers no entries.
     fn backs_off(
         &self,
         follower: NodeId,
@@ -268,8 +272,9 @@ impl<A: Application> Leading<'_, A> {
         previous == best.filter(|best| self.log.base().index <= *best)
     }
 
-    /// After progress in a snapshot, only later chunks are in flight, and as many as are allowed.
-    /// Without progress nothing is sent.
+    /// Checks the reaction to the acknowledgement of a snapshot chunk. After progress, only later
+    /// chunks are in flight, and as many of them as flow control allows. Without progress nothing
+    /// is sent.
     fn streams(&self, offset: u64, before: &Progress<A>, after: &Progress<A>) -> bool {
         let (Some(old), Some(new)) = (&before.sending, &after.sending) else {
             return true;

@@ -2,7 +2,7 @@
 //!
 //! Pre-votes, quorum checks, no-ops, pipelining, snapshots, membership changes, forwarding and
 //! writing behind are on in every world here, and every world checks every property. A [`Scenario`]
-//! decides which features are exercised, since no search can exhaust all at once with three
+//! decides which features are exercised, since no search can exhaust all of them at once with three
 //! members. [`large`] is the world with five members and nearly all features, for random walks.
 
 mod bugs;
@@ -61,7 +61,7 @@ pub const FEATURES: [(&str, &str); 6] = [
     ("crashes", RESTARTED),
 ];
 
-/// The usual time limit of a recovery. It is below the three seconds after which a call is
+/// The usual time limit of a recovery. The limit is below the three seconds after which a call is
 /// abandoned, because only a removed member may have to wait that long.
 const SOON: Duration = Duration::from_secs(2);
 
@@ -97,9 +97,9 @@ struct Scenario {
     spares: usize,
     /// The smallest number of voters that the membership changes can lead to.
     voters_min: usize,
-    /// For each term from the first, the nodes whose election timer may begin it.
+    /// For each term, starting with the first, the nodes whose election timer may begin that term.
     candidates: &'static [&'static [u64]],
-    /// The rounds of heartbeats that a leader may begin for leases and for forwarded reads. A
+    /// The number of heartbeat rounds that a leader may begin for leases and for forwarded reads. A
     /// forwarded read begins another round each time that it arrives, so the rounds need a bound.
     rounds: u64,
     /// Whether a quorum check may come at any time. Otherwise it comes only in recoveries.
@@ -109,8 +109,8 @@ struct Scenario {
     gives_up: bool,
     /// Whether heartbeats and retries may come at any time. Otherwise they come only in recoveries.
     repeats: bool,
-    /// The links, as sender and receiver, that lose all messages but forwarded calls and their
-    /// answers, until a recovery.
+    /// The links that lose all messages except forwarded calls and their answers, until a recovery
+    /// begins. Each link is given as its sender and its receiver.
     lossy_links: &'static [(u64, u64)],
     snapshots: Snapshots,
     snapshot_bytes: usize,
@@ -121,12 +121,12 @@ struct Scenario {
     pending_max: usize,
     clients_max: u32,
     lease_drift_ms: Option<u32>,
-    /// Changes a mode, for the few worlds that check what only users of the library can choose. The
-    /// names of those worlds do not begin with `served-`.
+    /// Changes a setting, in the few worlds that check modes which only users of the library can
+    /// choose. The names of those worlds do not begin with `served-`.
     unserved: fn(&mut Raft<Keyspace>),
 }
 
-/// Three members of which any may lead the only term.
+/// Three members, any of which may lead the only term.
 const THREE: Scenario = Scenario {
     members: 3,
     spares: 0,
@@ -149,8 +149,8 @@ const THREE: Scenario = Scenario {
     unserved: |_| {},
 };
 
-/// Settings that take a snapshot every `entries` entries, send it one piece at a time, and keep
-/// `kept` entries before it in the log.
+/// Settings that take a snapshot every `entries` entries, send the snapshot one piece at a time,
+/// and keep the last `kept` entries that it covers in the log.
 const fn snapshots(entries: u32, kept: u32) -> Snapshots {
     Snapshots::Every {
         entries,
@@ -290,7 +290,8 @@ impl Scenario {
                         .without_calls()
                         .without_messages()
                         .despite(1, all);
-                    // With two voters, the further failure leaves no quorum to serve a call.
+                    // With only two voters, the node that stays down in the recovery may leave no
+                    // quorum to serve a call.
                     if 3 <= self.voters_min {
                         recovery.then_serves(
                             all,
@@ -305,13 +306,15 @@ impl Scenario {
     }
 }
 
-/// The first member of a world with clocks, for the test that compares it with what is served.
+/// The first member of a world with clocks. A test compares its settings with those of
+/// `quorate serve`.
 pub fn timed_server(world: &AnyWorld) -> Option<&Server> {
     let timed = world.first_machine::<Timed<Member, Timeouts>>()?;
     Some(timed.machine.machine())
 }
 
-/// Adds the `sometimes` properties in `shown`, which prove that their [`FEATURES`] are exercised.
+/// Adds the `sometimes` properties named in `shown`. They prove that the world exercises the
+/// corresponding [`FEATURES`].
 fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str]) -> World<M, G> {
     if shown.contains(&INSTALLED) {
         world = world.sometimes_observed(INSTALLED, |seen| seen.ghost.as_ref().has_installed);
@@ -328,6 +331,8 @@ fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str
         let nodes = world.len();
         let budget = world.fault_budget().crashes;
         world = world.sometimes_without_messages(RESTARTED, move |state| {
+            // The adversary counts the crashes that are left, so a lower count means that a node
+            // has crashed.
             state.adversary.crashes < budget && state.running().count() == nodes
         });
     }

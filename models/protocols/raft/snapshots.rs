@@ -1,5 +1,5 @@
-//! Snapshots (§7): the store equals the result of the committed entries, applied one by one or
-//! installed at once.
+//! Snapshots (§7): the store equals the result of the committed entries, whether they were applied
+//! one by one or installed as a snapshot.
 
 use quorate_checker::check::{Check, Obligation};
 use quorate_checker::ghost::Ghost;
@@ -57,8 +57,8 @@ pub(super) fn with_stores<G: Ghost<Member> + AsRef<History>>(
         .sometimes_observed(INSTALLED, |seen| seen.ghost.as_ref().has_installed)
 }
 
-/// Node 2 lacks a snapshot of three pieces, which are pipelined, and may crash. Meanwhile the
-/// others commit one more command.
+/// Node 2 needs a snapshot, which is sent in three pipelined pieces, and may crash. Meanwhile the
+/// other nodes commit one more command.
 fn under_load(name: &str, kept_max: u32) -> Model {
     let cluster = Cluster {
         crashes: 1,
@@ -326,7 +326,7 @@ impl Mutation<Raft> for Bug {
                 state.durable.log.truncate(Index(0));
                 state.volatile.commit = Index(0);
                 correct.on_message(state, from, message, out);
-                // Nothing is lost before the last chunk.
+                // Until the last chunk has arrived nothing is installed, so undo the truncation.
                 if state.durable.snapshot == before.durable.snapshot {
                     state.durable = before.durable;
                     state.volatile.commit = before.volatile.commit;

@@ -1,4 +1,4 @@
-//! Transfers of the leadership (thesis §3.10), to node 2.
+//! Transfers of the leadership (thesis §3.10). The transferee is always node 2.
 
 use quorate_checker::check::{Check, Obligation};
 use quorate_checker::variant::{Make, Mutation, Variant};
@@ -29,7 +29,7 @@ fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_,
         .sometimes_observed(TRANSFERRED, |seen| seen.ghost.has_transferred)
 }
 
-/// The nodes other than the transferee are symmetric.
+/// A world of the correct machine. The nodes other than the transferee are symmetric.
 fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     let world = transferring(name, cluster, clients, &Variant::correct);
     drop_obsolete(world, cluster).symmetric(NodeSet::first(2))

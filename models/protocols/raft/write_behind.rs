@@ -3,8 +3,9 @@
 //! Normally a node sends a message only once the state that the message depends on is durable.
 //! Votes and acknowledgements require this. For refusals, implementations differ: etcd delays them
 //! too, and a comment there says that it is not known whether the delay is necessary. To find out,
-//! the node in this model writes behind. Its disk may lag behind its memory until it sends a
-//! message that must wait for the disk, and a crash loses the unwritten changes.
+//! one node in this model writes to its disk in the background ("writes behind"). Its disk may lag
+//! behind its memory until it sends a message that must wait for the disk, and a crash loses the
+//! unwritten changes.
 //!
 //! The answer is that refusals of entries need not wait. If the log in memory lacks the previous
 //! entry, so does the log on disk. The term that came with the refused message binds the node to
@@ -82,7 +83,7 @@ pub(super) enum MemberTimer {
     Member(Timer),
 }
 
-/// Prints a timer of the member as the member does.
+/// Prints a Raft timer without the wrapper, so that traces read as in the other worlds.
 impl Debug for MemberTimer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -112,6 +113,7 @@ impl WriteBehind {
         handle(&self.member, &mut inner, &mut outbox);
         let waits = self.pass(&mut outbox, out);
         let State { durable, volatile } = inner;
+        // With `Early::Nothing` the disk never lags, so such a node adds no states to the world.
         if waits || self.early == Early::Nothing {
             state.durable = durable.clone();
         }
@@ -237,8 +239,8 @@ fn world(
         |snapshot| {
             has_converged(snapshot.running().map(|(id, state)| Running {
                 id,
-                disk: &state.volatile.durable,
-                memory: &state.volatile.volatile,
+                durable: &state.volatile.durable,
+                volatile: &state.volatile.volatile,
             }))
         },
         is_new_reply,

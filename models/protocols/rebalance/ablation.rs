@@ -15,7 +15,8 @@ use crate::database::properties::{MONOTONIC, REGULAR};
 pub struct Effect {
     /// The rules that were left out.
     pub without: Ablation,
-    /// The violated property, and the number of steps. None if both properties hold in every state.
+    /// The violated property and the length of the trace, or `None` if both *regular* and *reads do
+    /// not go back* hold in every state.
     pub violated: Option<(&'static str, usize)>,
     /// The number of states visited.
     pub states: usize,
@@ -25,8 +26,8 @@ pub struct Effect {
 /// `factor + 1` nodes joins, and a client writes and reads twice, at any of two nodes.
 ///
 /// A trace that violates a property usually still does so when more rules are left out. So the
-/// traces of smaller ablations are replayed first, and the states are searched only where none of
-/// them violates anything.
+/// traces of smaller ablations are replayed first, and the states are searched only if none of
+/// these traces violates a property.
 pub fn effects(factor: u32) -> impl Iterator<Item = Effect> {
     let mut traces: Vec<(u8, Vec<Action>)> = Vec::new();
     (0..=Ablation::EVERYTHING.0).map(move |number| {
@@ -60,7 +61,8 @@ fn world(factor: u32, without: Ablation) -> Model<History> {
     buggy("ablation", join, Bug::Without(without)).only(&[REGULAR, MONOTONIC])
 }
 
-/// The property that this trace violates, and in how many steps.
+/// Replays a trace. Returns the first property that it violates, and the number of steps until
+/// then.
 fn replay(world: &Model<History>, trace: &[Action]) -> Option<(&'static str, usize)> {
     let mut state = world.initial();
     for (steps, action) in (1..).zip(trace) {

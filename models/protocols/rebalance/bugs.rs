@@ -42,7 +42,7 @@ impl Rule {
     ];
 }
 
-/// The rules that are left out: one bit for each.
+/// A set of rules that are left out, with one bit for each rule.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Ablation(pub(super) u8);
 
@@ -80,7 +80,7 @@ pub(super) enum Bug {
     AnsweredAtOnce,
     /// A proposer ignores the steps that others have accepted.
     AcceptedIgnored,
-    /// The Paxos state is not on the disk.
+    /// The Paxos state of the log is lost in a crash.
     VoteForgotten,
     /// A pending replica gets no keys, and reports that it is ready.
     NothingStreamed,
@@ -97,7 +97,7 @@ pub(super) enum Bug {
     NotHandedOver,
     /// A node drops the cells that it no longer replicates, without handing them over.
     DropsOnlyCopy,
-    /// A node goes back to an earlier step that arrives again.
+    /// A node goes back to an earlier step when the message of that step arrives again.
     OlderStep,
     /// A node that restarts falls back to the initial ring.
     ViewForgotten,
@@ -233,7 +233,7 @@ impl Bug {
         matches!(self, Self::Without(ablation) if ablation.contains(rule))
     }
 
-    /// True if a node with this bug handles such a message of an earlier stage.
+    /// True if a node with this bug handles this message although it comes from an earlier stage.
     fn admits(self, message: &database::Message) -> bool {
         match message {
             database::Message::Write { .. } => self.is_without(Rule::FencedWrites),

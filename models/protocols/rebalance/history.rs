@@ -15,7 +15,7 @@ pub(super) struct Decision {
     pub(super) is_chosen: bool,
 }
 
-/// History of the database's calls, `calls`, and of the ring.
+/// The history of the ring, together with the history `G` of the database's calls.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History<G> {
     pub(super) calls: G,
@@ -24,7 +24,8 @@ pub(super) struct History<G> {
     may_abort: bool,
     /// The answers to changes.
     pub(super) answers: BTreeMap<CallId, Decision>,
-    /// A call has returned a value at a node that reads by the next ring.
+    /// True once a call has returned a value at a node that reads from the replicas of the next
+    /// ring.
     pub(super) is_crossed: bool,
     pub(super) violations: Violations,
 }

@@ -1,4 +1,4 @@
-//! Worlds of the replicated log, and of aborted changes. Node 3 joins, and node 1 is called.
+//! Worlds of the replicated log, and of aborted changes. Node 3 joins, and clients call node 1.
 
 use quorate_checker::bounded::Bound;
 use quorate_protocols::storage::rebalance::{
@@ -17,7 +17,7 @@ use crate::prelude::*;
 
 /// No two nodes learn different steps after the same stage.
 pub(super) const AGREE: &str = "nodes learn the same steps";
-/// A call is acknowledged if its change is chosen, and only then.
+/// A call is acknowledged if and only if its change is chosen.
 pub(super) const TRUE: &str = "answers to changes are true";
 /// Once faults end a node can join, even if a member fails permanently.
 const CAN_CHANGE: &str = "the ring can change";

@@ -1,8 +1,8 @@
 //! Model of [`quorate_protocols::storage::rebalance`].
 //!
-//! There is one key, and the change moves it: one of the first three nodes loses it, the joining
-//! node gains it, and the others keep it. [`ablation`] tries leaving out each subset of the rules
-//! of a change.
+//! There is one key, and the ring change moves that key. One of the first three nodes stops
+//! replicating the key, the joining node starts to, and the other replicas keep it. [`ablation`]
+//! tries leaving out each subset of the rules of a change.
 //!
 //! In most worlds a single node stands in for the log of steps. The worlds in `log` use the
 //! replicated log that is deployed. The worlds in `served` have all settings of a deployment, and
@@ -55,13 +55,13 @@ const FIRST: Stage = Stage {
     step: Step::Settled,
 };
 
-/// The maximum number of timers that fire in a recovery: each node polls for each step, and
-/// foreverything that it waits for.
+/// The maximum number of timers that fire in a recovery: each node polls for each step, and for
+/// everything else that it waits for.
 const ROUNDS: u32 = 60;
 
 /// The id of the first call that proposes a change.
 const FIRST_CHANGE: u64 = 1_000;
-/// A state is reachable in which all nodes know that the last change has ended.
+/// A `sometimes` property: all nodes know that the last change has ended.
 const OVER: &str = "all know that the last change is over";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,8 @@ enum Change {
 /// A ring change, the calls during it, and the faults.
 #[derive(Clone, Copy, Debug)]
 struct Scenario {
-    /// The replication factor. There is one more node that is or becomes a member.
+    /// The replication factor. The number of nodes that are or become members is one more than
+    /// this.
     factor: u32,
     change: Change,
     /// The calls of each client. The first client proposes the first change before its own calls.
@@ -85,7 +86,7 @@ struct Scenario {
     level: Level,
     hints: bool,
     anti_entropy: bool,
-    /// The log, if members keep it.
+    /// The location of the log of steps. `None` means a separate node that is not a member.
     log: Option<Log>,
     contacts: NodeSet,
     /// The node that the first client calls, if that differs from `contacts`.
@@ -152,7 +153,7 @@ impl Scenario {
             .unwrap_or(Log::Node(NodeId(u64::from(self.factor) + 1)))
     }
 
-    /// The node that alone has the log, if any.
+    /// The node that keeps the log by itself. The set is empty if the members replicate the log.
     fn single_log(self) -> NodeSet {
         match self.log() {
             Log::Node(node) => NodeSet::from_iter([node]),
@@ -292,8 +293,8 @@ impl Scenario {
     }
 }
 
-/// A world in which the ring changes while clients make these calls. Each later change has a client
-/// of its own, since it is refused until the earlier one has ended.
+/// A world in which the ring changes while clients make these calls. Each change after the first
+/// has a client of its own, since a change may be refused until the previous change has ended.
 fn changing<G: Ghost<Variant<Database>>>(
     name: &str,
     scenario: Scenario,
@@ -310,7 +311,7 @@ fn changing<G: Ghost<Variant<Database>>>(
     let mut world = World::new(name, scenario.machines(make), history)
         .contacts(scenario.contacts)
         .crashes(scenario.can_crash, scenario.crashes)
-        // A poll asks for messages that may arrive anyway.
+        // A poll only asks for messages that may arrive anyway.
         .fires_only_in_recovery(|timer| *timer == Timer::Poll);
     let changes = scenario.proposals().into_iter().zip(FIRST_CHANGE..);
     let mut changes = changes.map(|(proposal, call_id)| Call::Change { call_id, proposal });
@@ -331,7 +332,7 @@ fn changing<G: Ghost<Variant<Database>>>(
     world
         .always_observed(IN_ORDER, |seen| !seen.ghost.violations.of(IN_ORDER))
         .recovers(ENDS, ROUNDS, move |snapshot| {
-            // The proposal may have been lost.
+            // The proposal may have been lost, so any settled ring will do.
             is_settled(snapshot) && only_replicas_have_it(snapshot, scenario)
         })
         .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)

@@ -16,7 +16,7 @@ type RebalanceNode = NodeState<Variant<Rebalance>>;
 pub(super) enum Droppable {
     /// Only messages between databases, because nodes may forget steps.
     Database,
-    /// Also messages about steps, but not those of streaming, because a node that crashes streams
+    /// Also messages about steps. Messages of streaming stay, because a node that crashes streams
     /// again.
     Steps,
     All,
@@ -47,8 +47,8 @@ impl Droppable {
         least <= self
     }
 
-    /// Drops these messages once they are obsolete. Some seeded bugs do not fence earlier stages:
-    /// `is_fenced` is false for them.
+    /// Makes the world drop these messages once they are obsolete. `is_fenced` is false for worlds
+    /// with seeded bugs, some of which do not reject messages of earlier stages.
     pub(super) fn drop_from<G: Ghost<Variant<Database>>>(
         self,
         world: Model<G>,
@@ -65,13 +65,15 @@ fn stage_of(node: &RebalanceNode) -> Option<Stage> {
     node.durable().map(stage_on)
 }
 
-/// True if a pending replica has its keys. After a crash it streams them again.
+/// True if a pending replica has received its keys for this stage. After a crash the replica
+/// streams its keys again.
 fn has_streamed(node: &RebalanceNode, stage: Stage) -> bool {
     stage_of(node) > Some(stage)
         || (node.up()).is_some_and(|state| state.volatile.stream == Stream::Done)
 }
 
-/// The message between two databases, and the database of one of them.
+/// Unwraps a message between two databases, and the database of `node`, which is its sender or its
+/// receiver.
 fn as_database<'a>(
     sent: &Envelope<'_, Message>,
     message: &'a database::Message,

@@ -2,8 +2,8 @@
 //!
 //! With hints, anti-entropy and collection all on, no cluster can be exhausted from empty disks. So
 //! each world explores only the messages and timers of one mechanism, which its description names.
-//! All other mechanisms still run in the recovery from every state. There the scripts continue,
-//! each answer is checked, and the cluster must become quiescent with the right data.
+//! All other mechanisms still run in the recovery from every state. In the recovery the scripts
+//! continue, each answer is checked, and the cluster must become quiescent with the right data.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Mutex;
@@ -52,8 +52,8 @@ use placement::{PLACED, is_placed};
 use probes::{IGNORED, LIMITED, Probed, REFUSED};
 use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS, TIMED};
 
-/// The longest recovery: the time for three collections of tombstones, and for the repair that
-/// precedes them.
+/// The time limit of a recovery: enough for three collections of tombstones, and for the repair
+/// that precedes them.
 const RECOVERY: Duration = Duration::from_secs(20);
 
 const COLLECT: Timer = Timer::Database(database::Timer::Collect);
@@ -66,7 +66,7 @@ const NARROW: Shape = Shape {
     bucket_max: 1,
 };
 
-/// A client, which calls any of these nodes.
+/// A client, which may call any of the nodes in `contacts`.
 struct Client {
     contacts: &'static [u64],
     calls: Vec<Call>,
@@ -83,7 +83,7 @@ fn settings<G: Ghost<Variant<Database>>>(world: &Model<G>) -> Rebalance {
     first.machine().clone()
 }
 
-/// A test of whether all clients have ended their scripts.
+/// Returns a predicate that is true once all clients have finished their scripts.
 fn scripts_ended<G: Ghost<Variant<Database>>>(
     world: &Model<G>,
 ) -> impl Fn(&State<'_, G>) -> bool + use<G> {
@@ -94,7 +94,7 @@ fn scripts_ended<G: Ghost<Variant<Database>>>(
     }
 }
 
-/// A world with the properties that need no particular ghost. `is_right` judges the ghost and the
+/// A world with the properties that need no particular ghost. `is_right` checks the ghost and the
 /// disks when the cluster has come to rest.
 fn world<G: Ghost<Variant<Database>>>(
     name: &str,
@@ -152,7 +152,8 @@ fn ledgered(
     clients: Vec<Client>,
     make: Make<'_, Rebalance>,
 ) -> Model<Ledger> {
-    // No retry fires before the recovery, in which a call has all the time that it needs.
+    // No retry timer fires before the recovery, and in the recovery a call has all the time that it
+    // needs. So a call may fail only because a fence rejects it, unless the world permits timeouts.
     let is_right = |machine: &Rebalance, nodes: &properties::Nodes<'_>, ledger: &Ledger| {
         !ledger.has_false_answer
             && (ledger.may_time_out || ledger.failures.iter().all(|it| *it == Failure::TooOld))
@@ -197,7 +198,8 @@ fn prompt(world: Model<Ledger>) -> Model<Ledger> {
     )
 }
 
-/// Adds a property of each running node. It is evaluated once for each value of `relevant`.
+/// Adds a property that must hold at each running node. `holds` is slow, so its result is cached by
+/// the hash of `relevant`, which must return all that `holds` depends on.
 fn of_each_node<T: Hash>(
     world: Model<Ledger>,
     name: &'static str,
@@ -226,7 +228,8 @@ fn of_each_node<T: Hash>(
     })
 }
 
-/// Adds the properties that are too slow forevery world: those of [`probes`], and [`PLACED`].
+/// Adds the properties that are too slow to check in every world: those of [`probes`], and
+/// [`PLACED`].
 fn probed(world: Model<Ledger>) -> Model<Ledger> {
     let state = |node: Probed<'_>| (node.machine.machine().database.me, node.state.clone());
     let world = of_each_node(world, REFUSED, state, probes::refuses_rightly);
@@ -385,7 +388,8 @@ fn hints(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
             },
             ..database
         },
-        // Hints alone must repair.
+        // Comparisons come only after the time limit of a recovery, so hints alone must repair the
+        // replicas.
         comparisons: 2 * RECOVERY..4 * RECOVERY,
         arrives: |route| match route.of_database() {
             Some(
@@ -421,7 +425,7 @@ fn anti_entropy(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
         ..Deployment::new(2, 0)
     };
     let clients = vec![
-        // At node 0 the stamp differs from the stored one in its counter alone.
+        // At node 0, this write's stamp differs from the stored stamp only in its counter.
         client(&[0, 1], [at_time(1, write("a", "A", Level::One))]),
         client(&[0], [write("b", "B", Level::One)]),
         client(&[1], [delete("c", Level::One), write("d", "D", Level::One)]),
@@ -676,7 +680,8 @@ fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions
 }
 
 fn streams(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    // Node 0 loses all keys but `f` to the spare, so no majority has them unless they are streamed.
+    // Node 0 loses all keys except `f` to the spare, so no majority of the new replicas has these
+    // keys unless they are streamed.
     let committed = |key| Stored {
         lagging: nodes(&[1]),
         ..stored(key, 500, &[0, 2])
@@ -723,7 +728,7 @@ fn streams(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
 }
 
 fn streams_of_four() -> Model<Ledger> {
-    // Nodes 2 and 3 are replicas of each of these keys, and so is one of the others.
+    // Nodes 2 and 3 are replicas of each of these keys, and so is one of the other members.
     let keys = ["a", "b", "d", "e", "h", "j", "n", "s"];
     let deployment = Deployment {
         stored: keys.map(|key| stored(key, 1, &[2, 3])).into(),
@@ -781,7 +786,7 @@ fn redirected() -> Model<Ledger> {
     let calls = [
         write("a", "A", Level::Quorum),
         command(Operation::Increment { key, by: 1 }),
-        // With its completion record this item exceeds the bytes of a chunk.
+        // Together with its completion record, this item exceeds the size limit of a chunk.
         command(Operation::Put {
             key: "k".repeat(KEY_BYTES_MAX),
             value: "v".repeat(VALUE_BYTES_MAX),
@@ -998,7 +1003,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(2_459, 7_589, || redirected().never("deliver Prepare")),
         Check::holds(133, 275, || {
-            // All that node 1 sends is about steps that the others took long ago.
+            // Node 1 sends only messages about steps that the other nodes have already taken.
             missed_join()
                 .never("deliver Prepare")
                 .never("deliver Ready")

@@ -11,7 +11,8 @@ use crate::database::script::TransactionScript;
 use crate::database::transactions::{self, History};
 use crate::prelude::*;
 
-/// Transactions of two clients, each at one node, and the steps before the world begins.
+/// The transactions of two clients, the node that each client calls, and the steps before the world
+/// begins.
 #[derive(Clone, Copy)]
 struct Contention {
     clients: &'static [TransactionScript],
@@ -27,7 +28,7 @@ const PREPARED: &[&str] = &[
     "n1 receives from n2: Database { stage: e1 settled, message: Promised",
 ];
 
-/// Node 2 accepts the proposal of node 1: it is chosen.
+/// Node 2 accepts the proposal of node 1, so that the proposal is chosen.
 const CHOSEN: &[&str] = &["n2 receives from n1: Database { stage: e1 settled, message: Propose"];
 
 /// Node 0 proposes the change.
@@ -68,8 +69,8 @@ const SUPERSEDED: &[&str] = &[
 
 const READY: &[&str] = &["n2 receives from n3: Ready"];
 
-/// A proposal that the old replicas chose, but no client saw, meets transactions of the new
-/// replicas.
+/// A proposal that the old replicas have chosen, but that no client has seen, competes with
+/// transactions at the new replicas.
 const CHOSEN_BEFORE: Contention = Contention {
     clients: &[&[SetIfAbsent("A")], &[SetIfAbsent("B"), SerialRead]],
     contacts: [1, 3],
@@ -91,8 +92,8 @@ const OVERTAKEN: Contention = Contention {
     prefix: &[SUPERSEDED, STREAMED, READY],
 };
 
-/// A node that knows of no change continues its transaction, while the new replicas get another
-/// one.
+/// A node that knows of no change continues its transaction, while the new replicas run another
+/// transaction.
 const GOES_ON: Contention = Contention {
     clients: &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
     contacts: [1, 2],
@@ -150,7 +151,7 @@ fn world(
 
 fn correct(name: &str, scenario: Scenario, clients: &[TransactionScript]) -> Model<History> {
     let world = world(name, scenario, clients, &Variant::correct);
-    // Cells that are handed over are in the network already.
+    // Delivering hints only repeats handed-over cells that are already in the network.
     scenario.reduce(world).never("fire Database Deliver")
 }
 

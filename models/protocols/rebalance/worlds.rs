@@ -30,7 +30,7 @@ fn node(id: u64) -> NodeSet {
     NodeSet::from_iter([NodeId(id)])
 }
 
-/// A write at level ONE, at this node, while another joins.
+/// A scenario with a write at level ONE at the node `contact`, while another node joins.
 fn level_one(contact: u64) -> Scenario {
     let join = scenario(Change::Join, WRITE).with_retries().at(contact);
     Scenario {
@@ -124,7 +124,7 @@ fn have_newest(snapshot: &State<'_, History>, scenario: Scenario) -> bool {
 
 fn correct(name: &str, scenario: Scenario) -> Model<History> {
     let world = world(name, scenario, &Variant::correct);
-    // Cells that are handed over are in the network already.
+    // Delivering hints only repeats handed-over cells that are already in the network.
     scenario.reduce(world).never("fire Database Deliver")
 }
 
@@ -132,7 +132,7 @@ pub(super) fn buggy(name: &str, scenario: Scenario, bug: Bug) -> Model<History> 
     scenario.reduce_bug(world(name, scenario, &with(bug)), bug)
 }
 
-/// A join without one rule.
+/// A join with one rule left out.
 fn without(rule: Rule, name: &str, clients: &'static [Script]) -> Model<History> {
     let bug = Bug::Without(Ablation::of(rule));
     buggy(name, scenario(Change::Join, clients), bug)

@@ -108,7 +108,8 @@ impl Mutation<Register> for Bug {
             self.mutate_store(correct, before, state, number, &mut outputs);
         }
         if *self == Self::RepairAfterTheAnswer {
-            // These calls have returned already.
+            // With this bug, a get that is writing back has already returned, so its second answer
+            // is removed.
             let repaired: Vec<u64> = (before.volatile.pending.iter())
                 .filter(|(_, pending)| {
                     pending.goal == Goal::Get && matches!(pending.phase, Phase::Store { .. })
@@ -133,7 +134,7 @@ impl Mutation<Register> for Bug {
                 answered.remove(correct.me);
             }
             (Phase::Query { .. }, Self::NoQueryPhase) if pending.goal != Goal::Get => {
-                // No query is sent.
+                // Discard the query, and continue as if all members had answered it.
                 outputs.retain(|output| matches!(output, Output::SetTimer(_)));
                 let mut out = Outbox::default();
                 self.assume_agreement(correct, state, called, &mut out);
@@ -146,7 +147,7 @@ impl Mutation<Register> for Bug {
 }
 
 impl Bug {
-    /// Mutates an operation that begins to store.
+    /// Applies the bug to an operation that has just entered its store phase.
     fn mutate_store(
         self,
         correct: &Register,
@@ -188,7 +189,7 @@ impl Bug {
         }
     }
 
-    /// Counts every member as one that has answered.
+    /// Completes the current phase of an operation, as if every member had answered.
     fn assume_agreement(
         self,
         correct: &Register,
@@ -302,7 +303,8 @@ fn is_storing(state: &State<Register>, number: u64) -> bool {
     pending.is_some_and(|pending| matches!(pending.phase, Phase::Store { .. }))
 }
 
-/// Replaces the tag of the version that an operation begins to store, everywhere.
+/// Replaces the tag of the version that an operation begins to store: in the pending operation, on
+/// the disk, and in the outgoing messages.
 fn retag(
     before: &State<Register>,
     state: &mut State<Register>,

@@ -12,7 +12,7 @@ pub struct History {
     // Both verdicts follow from the calls, and are recomputed when the calls change.
     pub(crate) linearizable: bool,
     pub(super) regular: bool,
-    /// No call returned twice.
+    /// True while no call has returned twice.
     pub(super) once: bool,
 }
 

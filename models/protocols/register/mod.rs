@@ -22,7 +22,8 @@ use script::Script;
 
 /// Each put and get takes effect at one moment between call and return.
 pub const LINEARIZABLE: &str = "linearizable";
-/// A get returns the last put that finished before it began, or one that overlaps it.
+/// A get returns the value of the last put that finished before the get began, or of a put that
+/// overlaps the get.
 pub const REGULAR: &str = "regular";
 /// Versions with equal tags have equal values, on every disk and in every message.
 pub const ONE_VALUE: &str = "a tag names one value";
@@ -191,8 +192,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     }
 }
 
-/// A world with a seeded bug. It keeps every message: the conditions for obsolete ones assume the
-/// correct machine.
+/// A world with a seeded bug. The world keeps every message, because the conditions for obsolete
+/// messages assume the correct machine.
 fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
     world(&name_of(bug), cluster, clients, &with(bug))
 }
@@ -416,7 +417,7 @@ fn bugs() -> Vec<Check> {
     ]
 }
 
-/// The correct machine without one of its assumptions.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, 9, || {
@@ -452,7 +453,8 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
-/// A put and a get on three replicas, with a budget of cuts: for comparing the reachable states.
+/// A world with a put and a get on three replicas, and up to `cuts` partitions. Tests use it to
+/// compare the reachable states.
 pub fn with_cuts(cuts: u32) -> World<Variant<Register>, History> {
     correct("cuts", THREE, &[&[Put("A")], &[Get]]).cuts(Cut::all(3), cuts)
 }

@@ -1,4 +1,4 @@
-//! Obsolete messages: those for which neither end has a use.
+//! Obsolete messages of the register: those that neither the sender nor the receiver needs.
 
 use quorate_protocols::storage::register::{Message, Operation, Phase, Register};
 
@@ -16,7 +16,7 @@ fn awaits_answer(
     )
 }
 
-/// True if the coordinator waits for the member to store.
+/// True if the coordinator waits for the member to acknowledge a store.
 fn awaits_store(node: &NodeState<Variant<Register>>, operation: Operation, member: NodeId) -> bool {
     matches!(phase(node, operation), Some(Phase::Store { stored }) if !stored.contains(member))
 }
@@ -28,8 +28,8 @@ fn phase(node: &NodeState<Variant<Register>>, operation: Operation) -> Option<Ph
     present.then_some(pending.phase)
 }
 
-/// True if the sender does not need the message to arrive. Assumes that operation ids are unique,
-/// and so that disks keep what they acknowledged.
+/// True if the sender does not need the message to arrive. This assumes that operation ids are
+/// unique, which requires that disks keep what they have acknowledged.
 pub(super) fn obsolete_at_sender(
     envelope: &Envelope<'_, Message>,
     from: &NodeState<Variant<Register>>,

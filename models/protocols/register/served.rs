@@ -14,7 +14,7 @@ use crate::trials::{
     self, BUSY, CALL_ID, Entry, INVALID, OUTSIDER, PROMPT, REFUSALS, TIMERS, Trial,
 };
 
-/// Under every cut of one node or one link, each node that is connected to a majority ends its
+/// Under every cut of one node or one link, each node that is connected to a majority completes its
 /// operations, and serves a new put.
 const UNDER_CUTS: &str = "serves while a cut lasts";
 /// Once faults have ended, no operation stays pending, even if a minority stays down.
@@ -74,8 +74,8 @@ fn with_lasting_cuts(world: Model) -> Model {
                     key: "x".into(),
                     value: "new".into(),
                 };
-                // The put is made at each of these nodes. It is never refused, so it has been
-                // served where it is no longer pending.
+                // The put is made at each of these nodes. The put is never refused, so a node
+                // without a pending operation has served it.
                 (recovery.without_history()).then_reaches(able, put, move |nodes| {
                     let mut nodes = all.iter().zip(nodes).filter(|(id, _)| able.contains(*id));
                     nodes
@@ -235,7 +235,7 @@ fn ignores_invalid_messages(node: &Trial<Register>) -> bool {
     checks_requests && pending.all(|(number, it)| counts_only_awaited(node, *number, it.phase))
 }
 
-/// True if an operation takes the replies of members that it waits for, and no others.
+/// True if an operation counts the replies of the members that it waits for, and no other replies.
 fn counts_only_awaited(node: &Trial<Register>, number: u64, phase: Phase) -> bool {
     let members = node.machine().quorums.members();
     let this_boot = node.state.durable.incarnation;

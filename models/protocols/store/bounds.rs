@@ -6,7 +6,8 @@ use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::store::server::Server;
 use quorate_protocols::storage::store::{Durable, Message, Role, Store, Term, Timer, Volatile};
 
-/// The last term: only an election timer begins a new one.
+/// The last term of a world. Only an election timer begins a new term, so bounding that timer is
+/// enough.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LastTerm(pub(super) Term);
 
@@ -18,7 +19,7 @@ impl Bound<Store> for LastTerm {
 
 /// Every pre-vote is granted at once, and every reply to a heartbeat is lost.
 ///
-/// Pre-votes only hold campaigns back, so a member may campaign here whenever a real one may, and
+/// Pre-votes only prevent campaigns, so a member may campaign here whenever a real member may, and
 /// the world is much smaller. Recoveries must run without this bound.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct InstantPreVotes;
@@ -52,13 +53,15 @@ impl Mutation<Server> for InstantPreVotes {
     }
 }
 
-/// A member that has crashed only refuses calls from then on. If its disk is empty, it did nothing
-/// before the crash, and starts as if for the first time.
+/// Crashes without a restart: a member that has crashed ignores all messages, and only refuses
+/// calls. A member with an empty disk did nothing before its crash, and starts as if for the first
+/// time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CrashStop(pub(super) NodeId);
 
 impl CrashStop {
-    /// The role of a crashed member: it follows itself, as no correct member does.
+    /// The role that marks a crashed member. The member follows itself, which no correct member
+    /// does.
     pub(super) fn role(self) -> Role {
         let leader = Some(self.0);
         Role::Follower { leader }

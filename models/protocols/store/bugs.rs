@@ -272,7 +272,8 @@ impl Bug {
             }
             (Self::CountsOnlyReachable, Timer::Heartbeat) => {
                 correct.on_timer(state, timer, out);
-                // One phase for each timer.
+                // Each heartbeat completes one phase of each key, as if all other members had
+                // answered.
                 if let Role::Leader(leader) = state.volatile.role.clone() {
                     for (key, work) in &leader.work {
                         assume_agreement(correct, state, (key, work), out);
@@ -360,7 +361,8 @@ impl Bug {
         let mut given_up = Vec::new();
         let records = &state.durable.records;
         leader.work.retain(|key, work| {
-            // The first write of a key has no predecessor to return to.
+            // `AbortsByKey` gives up only the first write of a key, for which the abort need not
+            // restore an earlier record.
             let is_first = records.get(key).is_some_and(|record| record.version == 1);
             let gives_up = writes(&work.phase) && (self != Self::AbortsByKey || is_first);
             if gives_up {
@@ -390,7 +392,7 @@ fn others(correct: &Store) -> NodeSet {
     correct.members.difference(NodeSet::from_iter([correct.me]))
 }
 
-/// The members whose votes or answers count already.
+/// The members whose votes or answers have already been counted.
 fn counted(volatile: &Volatile) -> NodeSet {
     match &volatile.role {
         Role::Candidate { votes } => *votes,
@@ -403,7 +405,8 @@ fn counted(volatile: &Volatile) -> NodeSet {
     }
 }
 
-/// Counts every other member as one that has answered, and has no record.
+/// Acts as if every other member had answered the current phase of `work`, and had no record of the
+/// key.
 fn assume_agreement(
     correct: &Store,
     state: &mut State<Store>,
@@ -459,7 +462,8 @@ fn abort(state: &mut State<Store>, message: &Message) {
     }
 }
 
-/// Does what a leader of an earlier term requests.
+/// Handles an inquiry or a prepare from the leader of an earlier term, as if that leader were not
+/// deposed.
 fn obey_deposed(state: &mut State<Store>, from: NodeId, message: Message, out: &mut Outbox<Store>) {
     match message {
         Message::Inquire { term, number, key } => {

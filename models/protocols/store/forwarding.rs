@@ -66,7 +66,7 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
         .client_at(NodeId(members - 1), script(0, ops, &mut (0..)))
         .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable())
         .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
-        // Within two seconds no call is given up.
+        // The time limit is too short for a call to return by being given up.
         .recovers_with(
             RETURNS,
             Duration::from_secs(2),
@@ -87,7 +87,7 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
         .fold(world, World::never)
 }
 
-/// A put at n2, while a client at the next leader gets, puts and gets.
+/// A world in which n2 forwards a put, while a client at n1, the next leader, gets, puts and gets.
 fn failover() -> Model {
     world(3, &[Put("A")], false).client_at(NodeId(1), script(1, &[Get, Put("B"), Get], &mut (10..)))
 }

@@ -43,7 +43,7 @@ fn world() -> Model {
     });
     let world = World::new("", machines.collect(), History::new(all.len()));
     trials::always(invariants(world, all), TIMERS, has_its_timers)
-        // The timeouts shrink after at most 11 s under one leader.
+        // Under one leader, the timeouts shrink back within 11 s.
         .recovers_with(SHRINK, Duration::from_secs(15), has_shrunk, |recovery| {
             recovery.without_history().without_calls()
         })

@@ -19,12 +19,13 @@ pub(super) struct History {
     promised: Vec<Term>,
     /// The value of each decided version of a key, and the first term in which it was decided.
     pub(super) decided: BTreeMap<(String, u64), (Term, Option<String>)>,
-    /// Pending calls that a member got when a majority had promised a later term than its own.
+    /// The pending calls that a former leader received after a majority had promised a later term
+    /// than its own.
     fenced: BTreeSet<CallId>,
     pub(super) clients: ClientHistory,
-    /// A get returned a value.
+    /// True once a get has returned a value.
     pub(super) has_read_a_value: bool,
-    /// A swap found a different value than it expected.
+    /// True once a swap has found a different value than it expected.
     pub(super) has_mismatch: bool,
     violations: Violations,
 }
@@ -43,7 +44,7 @@ impl History {
         }
     }
 
-    /// True if the property is violated, as far as events show.
+    /// True if the events so far violate the property.
     pub(super) fn violates(&self, property: &'static str) -> bool {
         self.violations.of(property)
     }
@@ -110,8 +111,8 @@ impl<M: Member> Ghost<M> for History {
         match event {
             Event::Promised { term } => {
                 if M::FORWARDS && self.is_fenced(node) {
-                    // The member may now hand its calls to a later leader. Of three members only
-                    // one is fenced at a time, so these calls are its own.
+                    // The member may now forward its calls to a later leader. Among three members
+                    // only one is fenced at a time, so all fenced calls belong to this member.
                     self.fenced.clear();
                 }
                 let promised = &mut self.promised[place(node)];
@@ -148,7 +149,7 @@ impl<M: Member> Ghost<M> for History {
                 self.fenced.remove(call_id);
                 self.clients.refused(operation_id(*call_id));
             }
-            // The call stays pending forever: it may take effect, or not.
+            // The call stays pending in the history forever, because it may or may not take effect.
             Event::Unknown { call_id } => {
                 self.fenced.remove(call_id);
             }

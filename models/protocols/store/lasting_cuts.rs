@@ -15,11 +15,11 @@ use super::script::Op::Put;
 use crate::prelude::*;
 use crate::trials::{self, TIMERS};
 
-/// Under every cut of one node or one link, every call returns, and the well-connected members
-/// follow one leader, keep it, and serve a new put.
+/// Under every cut of one node or one link, every call returns. The well-connected members follow
+/// one leader, keep that leader, and serve a new put.
 const UNDER_CUTS: &str = "serves while a cut lasts";
-/// Once faults have ended, no member stays without the leader, not even one that has campaigned
-/// for a later term and gets no pre-votes any more.
+/// Once faults have ended, every member follows the leader. That includes a member that has
+/// campaigned for a later term and no longer gets pre-votes.
 const ALL_FOLLOW: &str = "every member follows one leader again";
 
 type Model = World<Variant<Server>, History>;
@@ -30,7 +30,7 @@ type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
 enum Adversary {
     FiresNoTimer,
     FailsQuorumChecks,
-    /// The election timer of n1, in the first term.
+    /// The election timer of n1 may fire in the first term.
     TimesOutN1,
 }
 
@@ -91,7 +91,8 @@ fn world(members: usize, adversary: Adversary) -> Model {
             |recovery, cut| {
                 recovery
                     .without_history()
-                    // Two quorum checks, and four election timeouts.
+                    // The terms must stay the same for two quorum checks, or four election
+                    // timeouts.
                     .then_keeps(Duration::from_millis(1200), terms)
                     .then_serves(cut.well_connected(all), put.clone(), |event| {
                         matches!(
@@ -106,7 +107,7 @@ fn world(members: usize, adversary: Adversary) -> Model {
         .never("fire Heartbeat")
 }
 
-/// True if no call waits anywhere, and each of these members is or follows the same leader.
+/// True if no call is waiting, and all of these members follow the same leader or are that leader.
 fn is_led(state: &Seen<'_>, members: NodeSet) -> bool {
     let mut leaders =
         (state.running()).filter(|(_, it)| matches!(it.volatile.role, Role::Leader(_)));
@@ -138,7 +139,8 @@ pub(super) const ELECTION: [&str; 7] = [
     "n0 receives from n1: HeartbeatReply",
 ];
 
-/// n0 is elected by n1 and n2, all follow it, and n1 and n2 report the key of a put.
+/// n0 is elected by n1 and n2, and all members follow it. For a put, n1 and n2 then answer the
+/// inquiry, and n1 prepares the write.
 const ELECTION_OF_FIVE: [&str; 24] = [
     "n0's timer fires: Election",
     "n1 receives from n0: RequestPreVote",
@@ -166,7 +168,7 @@ const ELECTION_OF_FIVE: [&str; 24] = [
     "n0 receives from n1: Prepared",
 ];
 
-/// n1 forwards a put to n0, which may step down at any moment.
+/// A world in which n1 forwards a put to n0, and n0 may step down at any moment.
 fn with_a_put() -> Model {
     world(3, Adversary::FailsQuorumChecks)
         .client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
@@ -179,7 +181,7 @@ const N2_FOLLOWS: [&str; 3] = [
     "n0 receives from n2: HeartbeatReply",
 ];
 
-/// n1 may lose its leader, and campaign for the second term.
+/// A world in which n1 may time out and campaign for the second term.
 fn with_a_campaign() -> Model {
     world(3, Adversary::TimesOutN1)
         .begins_after(&ELECTION)

@@ -43,7 +43,7 @@ struct Cluster {
     members: usize,
     terms: u64,
     crashes: u32,
-    /// The number of those crashes after which the node stays down.
+    /// The number of those crashes after which the node stays down permanently.
     stopped: usize,
     cuts: u32,
     /// The number of clients whose completion records are kept for each key.
@@ -98,7 +98,8 @@ impl Cluster {
 
 type Model = World<Variant<Store>, History>;
 
-/// A member of the store, as the properties see it: a [`Store`] by itself, or in a [`Server`].
+/// A member of the store, as the properties see it: either a bare [`Store`], or one inside a
+/// [`Server`].
 trait Member: Machine<Call = Call, Event = Event, Durable = Durable> {
     /// True if a member that does not lead keeps a call for the leader, instead of refusing it.
     const FORWARDS: bool;
@@ -172,8 +173,8 @@ fn script(client: u64, ops: Script, call_ids: &mut RangeFrom<CallId>) -> Vec<Cal
     calls
 }
 
-/// The maximum number of timers that fire in a recovery, until every call has returned and a
-/// cluster of three, of which one may be down, has acknowledged a new write.
+/// The maximum number of timers that may fire in a recovery. By then every call must have returned,
+/// and a cluster of three must have acknowledged a new write, even with one member down.
 ///
 /// The number covers the heartbeats of a leader that does not know it is deposed, until another
 /// member's election timer fires. It also covers a second election, in case the first candidate's
@@ -559,7 +560,7 @@ fn bugs_of_leaders() -> Vec<Check> {
     ]
 }
 
-/// Bugs of the members that store, and the correct machine on lying disks.
+/// Bugs in how members store records, and the correct machine on a lying disk.
 fn bugs_of_members() -> Vec<Check> {
     vec![
         Check::violates(FENCED, 8, || {
@@ -598,8 +599,8 @@ fn bugs_of_members() -> Vec<Check> {
     ]
 }
 
-/// The rules of `obsolete.rs` differ among terms, gets, keys, crashes and cuts, so there is a small
-/// world for each.
+/// The obligations of the reductions. The rules of `obsolete.rs` depend on terms, gets, keys,
+/// crashes and cuts, so there is a small world for each of these.
 fn obligations() -> Vec<Obligation> {
     let cut_of_two = Cluster { cuts: 1, ..TWO };
     let cut_in_one_term = Cluster {

@@ -1,7 +1,7 @@
 //! Obsolete messages of the strong store.
 //!
-//! Each rule rests on something that only grows: a member's term, its vote in a term, its record of
-//! a key, and, within a term, the members that have answered a request. All but the last survive a
+//! Each rule relies on state that only grows: a member's term, its vote in a term, its record of a
+//! key, and, within a term, the members that have answered a request. All but the last survive a
 //! crash, and after a crash nobody waits for answers. The leader that a member knows does not
 //! survive a crash, so with crashes a heartbeat is obsolete only when its term is over.
 
@@ -39,7 +39,7 @@ fn awaits_answer(node: &StoreNode, term: Term, number: u64, key: &String, member
     })
 }
 
-/// True if the member rejects the record, or has it or a newer one.
+/// True if the member would reject the record, or already has this record or a newer one.
 fn has(node: &StoreNode, key: &String, record: &Record) -> bool {
     record.term < term_of(node)
         || (node.durable()).is_some_and(|disk| disk.records.get(key) >= Some(record))

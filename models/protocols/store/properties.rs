@@ -6,13 +6,14 @@ use super::bounds::CrashStop;
 use super::{History, Member, Model};
 use crate::prelude::*;
 
-/// Each operation takes effect at one moment between call and return; a refused one never does.
+/// Each operation takes effect at one moment between its call and its return. A refused operation
+/// never takes effect.
 pub(super) const LINEARIZABLE: &str = "linearizable";
-/// At most one member is elected in a term, and leads it.
+/// At most one member is elected in a term, and at most one member leads that term.
 pub(super) const ONE_LEADER: &str = "one leader per term";
 /// A leader never answers a call made after a majority has promised a later term.
 pub(super) const FENCED: &str = "no acknowledgement under a fenced term";
-/// A decided record, or one that builds on it, is on the disks of a majority.
+/// A majority of disks has each decided record, or a later version that builds on it.
 pub(super) const SURVIVES: &str = "acknowledged writes survive";
 /// No two values are decided as one version of a key.
 pub(super) const ONE_VALUE: &str = "one value per version";
@@ -97,7 +98,8 @@ fn only_decisions_are_committed<M: Member>(state: &Seen<'_, M>) -> bool {
     })
 }
 
-/// True if a leader prepares a record again that an earlier leader left prepared.
+/// True if a leader is finishing a record that an earlier leader left prepared, by preparing it
+/// again.
 pub(super) fn finishes<M: Member>(state: &Seen<'_, M>) -> bool {
     let finishes = |phase: &Phase| match phase {
         Phase::Preparing { purpose, .. } => *purpose == Purpose::Finish,

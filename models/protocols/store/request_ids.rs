@@ -15,7 +15,7 @@ use crate::prelude::*;
 
 const ONE_TERM: Cluster = Cluster { terms: 1, ..TWO };
 
-/// Each key has the record of one client.
+/// A cluster that keeps the completion record of only one client for each key.
 const ONE_RECORD: Cluster = Cluster { clients: 1, ..TWO };
 
 pub(super) fn worlds() -> Vec<Check> {

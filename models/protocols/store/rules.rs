@@ -12,7 +12,7 @@ use crate::trials::{CALL_ID, Entry, OUTSIDER, Trial, sessions_of};
 
 /// A key that no script writes.
 const NEW: &str = "new";
-/// A slot that no script takes.
+/// A slot for forwarded calls that no script uses.
 const FREE_SLOT: u16 = SLOTS - 1;
 
 fn others(node: &Trial<Server>) -> NodeSet {
@@ -31,7 +31,7 @@ fn next_term(node: &Trial<Server>) -> Term {
     Term(node.state.durable.term.0 + 1)
 }
 
-/// The node after the first heartbeat of a leader of the next term.
+/// A copy of the node after it has received the first heartbeat from `leader` in the next term.
 fn following(node: &Trial<Server>, leader: NodeId) -> Trial<Server> {
     let term = next_term(node);
     let mut follower = node.clone();
@@ -93,8 +93,8 @@ fn some_write() -> Write {
     Write::new(1, "value".into())
 }
 
-/// Checks the refusals of calls. Only a leader is tried, because other members forward a call
-/// unchecked.
+/// Checks which calls are refused. Only a leader is tried, because other members forward a call
+/// without checking it.
 pub(super) fn refuses_exactly(node: &Trial<Server>) -> bool {
     if as_leader(node).is_none() {
         return true;
@@ -127,7 +127,7 @@ pub(super) fn refuses_exactly(node: &Trial<Server>) -> bool {
 }
 
 /// True if a full node refuses the next call as busy. Filling a node takes a thousand steps, so
-/// only a new leader, and n1 before the first term, are tried.
+/// this is tried only at a new leader, and at n1 before the first term.
 pub(super) fn is_busy_when_full(node: &Trial<Server>) -> bool {
     let busy = |call_id| refused(call_id, Refusal::Busy);
     let of_one_key = |call_id| get(call_id, NEW);
@@ -169,7 +169,8 @@ pub(super) fn ignores_invalid_messages(node: &Trial<Server>) -> bool {
         && counts_only_replies_of_its_term(node, peer)
         && checks_requests(&following(node, peer), peer, term)
         && as_leader(node).is_none_or(|leader| {
-            // A term has one leader.
+            // A term has only one leader, so a leader ignores the requests of another leader of its
+            // term.
             let mut work = leader.work.iter();
             ignores_requests_of(node, peer, term)
                 && node.ignores(peer, Message::Heartbeat { term })
@@ -178,7 +179,7 @@ pub(super) fn ignores_invalid_messages(node: &Trial<Server>) -> bool {
         })
 }
 
-/// True if a slot takes an answer only in this term, and only with a new serial number.
+/// True if a slot accepts an answer only in the current term, and only with a new serial number.
 fn takes_only_new_answers(node: &Trial<Server>, peer: NodeId) -> bool {
     let term = node.state.durable.term;
     let answer = |term, serial| Message::Answer(term, 0, serial, Event::Done { call_id: CALL_ID });
@@ -192,8 +193,8 @@ fn takes_only_new_answers(node: &Trial<Server>, peer: NodeId) -> bool {
         && !following(node, peer).ignores(peer, answer(next_term(node), 1))
 }
 
-/// True if a pre-vote counts only at a member that asks for it in this term, and the reply to a
-/// heartbeat only at the leader of its term.
+/// True if a pre-vote counts only at a member that has requested it in this term, and the reply to
+/// a heartbeat counts only at the leader of the reply's term.
 fn counts_only_replies_of_its_term(node: &Trial<Server>, peer: NodeId) -> bool {
     let earlier = node.state.durable.term;
     let term = next_term(node);
@@ -215,7 +216,8 @@ fn counts_only_replies_of_its_term(node: &Trial<Server>, peer: NodeId) -> bool {
         && !leader.ignores(peer, Message::HeartbeatReply { term: elected })
 }
 
-/// True if the node answers a heartbeat of an earlier term with its own term, and does not follow.
+/// True if the node answers a heartbeat of an earlier term with its own term, and does not follow
+/// the sender.
 fn rejects_heartbeat(node: &Trial<Server>, leader: NodeId, earlier: Term) -> bool {
     let term = node.state.durable.term;
     let mut after = node.clone();
@@ -231,7 +233,7 @@ fn ignores_requests_of(node: &Trial<Server>, leader: NodeId, term: Term) -> bool
         && node.ignores(leader, prepare(term, NEW, some_write()))
 }
 
-/// True if a follower takes exactly those requests of its leader that keep the limits.
+/// True if a follower accepts exactly those requests of its leader that stay within the limits.
 fn checks_requests(node: &Trial<Server>, leader: NodeId, earlier: Term) -> bool {
     let term = node.state.durable.term;
     let judges = |is_invalid: bool, key: &str, write: Write| {
@@ -311,7 +313,8 @@ pub(super) fn has_its_timers(node: &Trial<Server>) -> bool {
     }
     for slot in volatile.pending.keys() {
         expected.insert(Timer::GiveUp(*slot));
-        // A member that has lost its leader lets this timer run out.
+        // A member that has lost its leader does not cancel the resend timer, so the timer may
+        // still be set.
         if knows_leader || node.timers.contains(&Timer::Resend(*slot)) {
             expected.insert(Timer::Resend(*slot));
         }
@@ -343,7 +346,8 @@ fn holds_off_elections(node: &Trial<Server>) -> bool {
     })
 }
 
-/// Makes a get and a put, of a new key and of each key with work, and lets them fail.
+/// Checks the outcome that a failed call reports. The calls tried are a get and a put, both for a
+/// new key and for each key with work in progress.
 pub(super) fn tells_outcomes(node: &Trial<Server>) -> bool {
     let Some(peer) = others(node).iter().next() else {
         return true;
@@ -398,7 +402,8 @@ pub(super) fn catches_up(node: &Trial<Server>) -> bool {
         return true;
     };
     node.state.durable.records.iter().all(|(key, record)| {
-        // The leader logs each of its decisions, or it would have none to send.
+        // The leader must have committed each of its decisions on its own disk, or it would have
+        // nothing to send.
         let is_decided = record.term == term && !leader.work.contains_key(key);
         if is_decided && record.status != Status::Committed {
             return false;

@@ -24,16 +24,16 @@ use crate::kv::{FORGOTTEN, RETRIED};
 use crate::prelude::*;
 use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS};
 
-/// A call that is given up, or whose leader is deposed, has an unknown outcome only if it is a
-/// write that has left its member. Otherwise it is refused, or forwarded to the next leader.
+/// If a call is given up or its leader is deposed, its outcome is unknown only if it is a write
+/// that has already been sent. Any other call is refused, or forwarded to the next leader.
 const OUTCOMES: &str = "only a write that was sent has an unknown outcome";
 /// A member keeps a call until it has answered it, and no longer. So no call is answered twice.
 const OPEN_CALLS: &str = "a member holds exactly its unanswered calls";
-/// The leader sends the decided record of a key to a member whose request ids have expired, and
-/// the member keeps it, even if it is of an earlier term.
+/// The leader sends the decided record of a key to a member whose request ids have expired. The
+/// member keeps that record, even if the record is from an earlier term.
 const CATCH_UP: &str = "a member with expired request ids catches up";
 /// A leader inquires before it first writes a key in its term. If the newest record is only
-/// prepared, the leader prepares and commits it again before it builds on it.
+/// prepared, the leader prepares that record again and commits it, before building on it.
 const RECOVERS_KEYS: &str = "a leader recovers a key before it writes it";
 
 type Model = World<Variant<Server>, History>;
@@ -48,7 +48,7 @@ struct Cluster {
     terms: u64,
     /// True if a member may give up a call that it forwards.
     gives_up: bool,
-    /// Replaces the number of clients with a record for each key.
+    /// Overrides the number of clients whose completion records are kept for each key.
     clients_max: Option<u32>,
 }
 
@@ -117,7 +117,7 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
     let last = NodeId(all.len() as u64 - 1);
     world
         .always(OPEN_CALLS, holds_open_calls)
-        // Within two seconds no call is given up.
+        // The time limit is too short for a call to return by being given up.
         .recovers_with(SERVES, Duration::from_secs(2), has_leader, |recovery| {
             recovery
                 .without_history()
@@ -142,7 +142,7 @@ const ELECTION: [&str; 3] = [
     "n0 receives from n1: Vote",
 ];
 
-/// n0 writes once with n1 and once with n2. Then n1 campaigns.
+/// n0 prepares one put with n1 and a second put with n2. Then n1 campaigns.
 const N1_MISSES_A_PUT: [&str; 9] = [
     "client 0 calls n0",
     "n1 receives from n0: Inquire",
@@ -198,7 +198,7 @@ fn holds_open_calls(state: &Seen<'_>) -> bool {
     })
 }
 
-/// A command of every kind with every outcome, and a retry of the last one.
+/// Commands of every kind and with every outcome, followed by a retry of the last command.
 fn every_command() -> Vec<Call> {
     trials::every_command(|call_id, request_id, operation| Call::Command {
         call_id,

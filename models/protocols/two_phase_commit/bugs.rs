@@ -35,7 +35,7 @@ pub(super) enum Bug {
     RefusalNotLogged,
     /// The commit record is lost in a crash.
     RecordNotForced,
-    /// The first acknowledgement ends the commit record.
+    /// The coordinator deletes the commit record at the first acknowledgement.
     EndAtFirstAcknowledgement,
     /// A coordinator that restarts uses the transaction ids of its last incarnation again.
     IncarnationForgotten,

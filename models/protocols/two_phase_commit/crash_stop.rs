@@ -7,8 +7,8 @@ use quorate_machine::{Input, Machine, Outbox, State};
 pub(crate) const ALIVE: u64 = 1;
 const STOPPED: u64 = 2;
 
-/// A machine that never does anything again once it has crashed: the crash model of Babaoğlu and
-/// Toueg. The function finds the incarnation, which the machine counts on disk.
+/// Makes a machine do nothing once it has crashed, as in the crash model of Babaoğlu and Toueg. The
+/// function returns the machine's incarnation, which is part of its durable state.
 #[derive(Debug)]
 pub(crate) struct CrashStop<M: Machine>(pub(crate) fn(&mut M::Durable) -> &mut u64);
 

@@ -53,7 +53,7 @@ pub struct History {
     /// Pairs of conflicting transactions in the order of their commits, with the nodes that have
     /// this order.
     order: Map<(Transaction, Transaction), NodeSet>,
-    /// A node changed its decision, or voted after deciding.
+    /// True once a node has changed its decision, or has voted after deciding.
     is_unstable: bool,
 }
 
@@ -168,7 +168,8 @@ impl History {
         self.is_unstable |= other.contains(node);
     }
 
-    /// Orders a commit after all conflicting ones at the node.
+    /// Records that, at this node, the transaction commits after all conflicting transactions that
+    /// have already committed there.
     fn on_commit(&mut self, node: NodeId, transaction: Transaction) {
         let Some(record) = self.records.get(&transaction) else {
             return;
@@ -211,7 +212,7 @@ impl History {
         !self.is_unstable
     }
 
-    /// True if all participants have committed some transaction.
+    /// True if some transaction has committed at all of its participants.
     pub(super) fn has_commit(&self) -> bool {
         !self.all(|record| !record.participants().is_subset(record.committed))
     }

@@ -33,9 +33,9 @@ pub(crate) const AC3: &str = "AC3 no abort without a cause";
 pub(crate) const AC4: &str = "AC4 decisions are stable";
 /// Every participant that stays up decides, whichever nodes stay down.
 pub(crate) const AC5: &str = "AC5 non-blocking";
-/// No two transactions in doubt write one key of a node.
+/// No two transactions that are in doubt at a node write the same key there.
 pub(crate) const ONE_LOCK: &str = "one lock per key";
-/// Two transactions with keys in common at two nodes take effect in the same order at both.
+/// If two transactions conflict at two nodes, they take effect in the same order at both nodes.
 pub(crate) const ONE_ORDER: &str = "one order";
 /// In a recovery every participant decides, and no key stays locked.
 pub(crate) const RECOVERY: &str = "recovery";
@@ -118,8 +118,8 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     world
 }
 
-/// Requires that a new transaction of these participants commits. It writes the key of the scripts,
-/// so their locks must have been released.
+/// Requires that a new transaction of these participants commits. The transaction writes the same
+/// key as the scripts, so their locks must have been released.
 pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
     recovery: Recovery<M, History>,
     coordinator: NodeSet,
@@ -188,6 +188,8 @@ fn world(
     let world = with_clients(world, cluster.participants, clients);
     with_properties(world, clients, |disk| &disk.branches)
         .always_observed(AC3, move |seen| {
+            // The adversary counts the crashes that are left. A lower count means that a node has
+            // crashed, which is a cause for an abort.
             seen.adversary.crashes < crashes || seen.ghost.aborts_have_causes()
         })
         .recovers(RECOVERY, ROUNDS, everything_is_settled)
@@ -252,9 +254,9 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model 
     world(&name_of(bug), cluster, clients, crashes, &with(bug))
 }
 
-/// One transaction, where a node that crashes never restarts. *AC5* is as weak as possible, so that
-/// its violation says as much as possible: all faults end, the messages in flight are lost, and a
-/// participant that has not voted is free to abort.
+/// A world with one transaction, in which a node that crashes never restarts. *AC5* is checked in
+/// its weakest form, so that a violation is as convincing as possible: all faults end, the messages
+/// in flight are lost, and a participant that has not voted is free to abort.
 fn crash_stop(name: &str) -> Model {
     world(name, THREE, &[&[Transact("A")]], 1, &|correct| {
         Variant::correct(correct).bounded(CrashStop::<Commit>(|disk| &mut disk.incarnation))

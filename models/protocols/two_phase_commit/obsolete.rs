@@ -19,8 +19,8 @@ fn awaits(node: &Member, transaction: Transaction, voter: NodeId, vote: Vote) ->
     voting.is_some_and(|voting| vote == Vote::No || !voting.yes.contains(voter))
 }
 
-/// True if the commit record exists. A crash of the coordinator forgets the acknowledgements, so
-/// none of them is obsolete before the last has arrived.
+/// True if the commit record exists. The coordinator forgets the acknowledgements in a crash, so no
+/// acknowledgement is obsolete until the last one has arrived.
 fn has_record(node: &Member, transaction: Transaction) -> bool {
     (node.durable()).is_some_and(|disk| disk.commits.contains_key(&transaction))
 }
@@ -53,7 +53,8 @@ pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Member) ->
         Message::Decision { transaction, .. } => {
             branch(to, *transaction).is_some() && !is_in_doubt(to, *transaction)
         }
-        // A participant that has not voted would vote no.
+        // An inquiry makes a participant that has not voted vote no, so it matters to such a
+        // participant.
         Message::Inquire { transaction } => {
             sent.to == transaction.coordinator || branch(to, *transaction).is_some()
         }

@@ -1,5 +1,6 @@
 //! The problem of atomic commit: `TCommit` of Gray and Lamport, *Consensus on Transaction Commit*,
-//! ACM TODS 31(1), 2006, §2. It says what participants may do, and every protocol refines it.
+//! ACM TODS 31(1), 2006, §2. The specification says what participants may do, and every atomic
+//! commit protocol refines it.
 
 use std::collections::BTreeSet;
 
@@ -12,18 +13,18 @@ use stateright::{Model, Property};
 /// The stage of a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Stage {
-    /// Has not voted.
+    /// The participant has not voted.
     Working,
-    /// Has voted yes.
+    /// The participant has voted yes.
     Prepared,
-    /// Has committed.
+    /// The participant has committed.
     Committed,
-    /// Has aborted.
+    /// The participant has aborted.
     Aborted,
 }
 
 impl Stage {
-    /// The stage of a participant in the only transaction.
+    /// The stage of a participant with these branches, in a world that has only one transaction.
     pub(crate) fn of(branches: &Branches) -> Self {
         match branches.known.values().next() {
             None => Self::Working,
@@ -61,7 +62,7 @@ fn steps(stages: &[Stage]) -> Vec<Step> {
     steps
 }
 
-/// True if any number of steps leads from one state to the other.
+/// True if some sequence of steps, possibly empty, leads from the state `from` to the state `to`.
 fn leads(from: &[Stage], to: &[Stage]) -> bool {
     from == to
         || steps(from).into_iter().any(|(participant, stage)| {
@@ -89,7 +90,8 @@ pub enum RefinementError {
 ///
 /// # Errors
 ///
-/// A step that is not allowed, or the number of states reached.
+/// If the specification does not allow a step of the world, or the world does not reach every state
+/// of the specification.
 pub fn refines(
     world: &AnyWorld,
     stages: impl Fn(&WorldState) -> Vec<Stage>,

@@ -1,4 +1,4 @@
-//! The paper as it was published, and seeded bugs.
+//! Seeded bugs of Viewstamped Replication, including the mistakes in the paper as it was published.
 
 use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::Member;
@@ -76,8 +76,8 @@ impl Mutation<Replica> for Bug {
             return (!is_ignored).then_some(input);
         };
         match (self, message) {
-            // `GetState` carries the sender's view, and is answered in that view alone: so the
-            // sender has entered it.
+            // In the paper, `GetState` carries the sender's view and is answered only in that view.
+            // So the sender must have entered the new view already.
             (
                 Self::TruncatesBeforeTransfer,
                 &(Message::Prepare { view, .. } | Message::Commit { view, .. }),

@@ -22,7 +22,8 @@ const ONE_CALL: Bounds = Bounds {
     prefix: &[],
 };
 
-/// Two replicas fail in turn: n1 proposes view 1, and forgets it.
+/// A prefix in which n1 proposes view 1, crashes, and recovers into view 0, having forgotten its
+/// proposal.
 const FORGOTTEN: &[&str] = &[
     "n1's timer fires: Timeout",
     "n1 crashes",
@@ -33,9 +34,9 @@ const FORGOTTEN: &[&str] = &[
     "n1 receives from n2",
 ];
 
-/// Among five replicas, n2 counts the vote of n3 for view 1, and learns only from n1 that n3 has
-/// restarted. Then n2 restarts, too, and the two commit an operation in view 0. Five replicas are
-/// needed, because among three the second vote already makes the quorum.
+/// A prefix for five replicas. n2 counts the vote of n3 for view 1, and learns only from n1 that n3
+/// has restarted. Then n2 restarts too, and n2 and n3 help n0 to commit an operation in view 0.
+/// Five replicas are needed, because among three the second vote already completes the quorum.
 const STALE_VOTE: &[&str] = &[
     "n3's timer fires: Timeout",
     "n2 receives from n3",

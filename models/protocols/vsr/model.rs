@@ -10,34 +10,38 @@ use quorate_machine::protocol::Member;
 use quorate_protocols::consensus::vsr::{Message, Timeouts, Timer, ViewChanges, Volatile, Vsr};
 use quorate_protocols::values::kv::Operation;
 
-/// Of any two replicas, one has executed a prefix of what the other has.
+/// Of any two replicas, one has executed a prefix of the operations that the other has executed.
 pub const AGREE: &str = "replicas execute the same operations";
 /// A primary has every operation that a replica has executed in its view or before, at the same log
 /// position (§8.1).
 pub const SURVIVE: &str = "committed operations survive";
-/// Unless more than f replicas have failed, no client waits any more, and all running replicas have
-/// executed one log in one view.
+/// Once faults end, no client waits any more, and all running replicas are in one view and have
+/// executed the same log. This is not required if more than f replicas have failed.
 pub const PROGRESS: &str = "calls return and replicas catch up";
-/// Under any cut of one link or one replica, some primary stays, and the replicas that are
-/// connected to it execute its log and get their replies. Each replica that is connected to all
+/// Under any cut of one link or one replica, some primary stays in office, and the replicas that
+/// are connected to it execute its log and get their replies. Each replica that is connected to all
 /// possible primaries then serves a new call.
 pub const SERVES: &str = "serves while a cut lasts";
+/// The time limit of a recovery.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
 type Replica = Variant<Member<Vsr>>;
 
+/// The size and the bounds of a world.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     pub replicas: usize,
-    /// The node of each client, and the count of its calls.
+    /// For each client, the node that it calls and the number of its calls.
     pub clients: &'static [(u64, usize)],
+    /// The last view. In this view no replica times out, except in recoveries.
     pub last_view: u64,
     pub view_changes: ViewChanges,
     pub crashes: u32,
     pub can_crash: &'static [u64],
-    /// False if `Resend` fires in recoveries only. Messages repeat anyway, but no primary sends
-    /// heartbeats.
+    /// False if `Resend` fires only in recoveries. The network duplicates messages anyway, so the
+    /// search then lacks only the primary's heartbeats.
     pub heartbeats: bool,
+    /// The fixed steps after which the world begins.
     pub prefix: &'static [&'static str],
 }
 
@@ -68,7 +72,7 @@ impl Bounds {
         };
         let mut world = World::of(name, self.replicas, vsr);
         for &(node, calls) in self.clients {
-            // The reply to an increment shows each operation that was lost or repeated.
+            // The reply to an increment reveals whether an earlier operation was lost or repeated.
             let key = "x".into();
             world = world.client_at(
                 NodeId(node),
@@ -113,10 +117,10 @@ impl Bounds {
             )
     }
 
-    /// The world of these bounds, with [`SERVES`].
+    /// The world with these bounds, and with the additional property [`SERVES`].
     pub fn world_with_cuts(self, name: &str) -> WorldOf<Vsr> {
         let all = NodeSet::first(self.replicas);
-        // This is also more than three of the longest timeouts.
+        // Five seconds are also more than three times the longest timeout.
         let five_seconds = Duration::from_secs(5);
         self.world(name).tolerates_cuts(
             SERVES,
@@ -126,7 +130,7 @@ impl Bounds {
             |recovery, cut| {
                 let contacts = cut.well_connected(all);
                 let is_served = move |nodes: &[&NodeState<Replica>]| {
-                    memories(nodes)
+                    volatile_states(nodes)
                         .all(|(id, it)| !contacts.contains(NodeId(id)) || it.calls.is_empty())
                 };
                 let cut = cut.clone();
@@ -143,13 +147,13 @@ impl Bounds {
     }
 }
 
-/// The view of a primary that is connected to a majority, all of which has executed its log and has
-/// no call left.
+/// Returns the view of a working primary, if there is one. Such a primary is connected to a
+/// majority, and each replica connected to it has executed its log and has no pending call.
 fn working_view(world: &Snapshot<'_, Replica, Calls<Vsr>>, cut: &Cut) -> Option<u64> {
     let all = NodeSet::first(world.nodes().count());
-    let memories = || world.running().map(|(id, state)| (id, &state.volatile));
-    let mut primaries = memories().filter(|(id, Volatile { view, log, .. })| {
-        let mut connected = memories().filter(|(other, _)| cut.connects(*id, *other));
+    let replicas = || world.running().map(|(id, state)| (id, &state.volatile));
+    let mut primaries = replicas().filter(|(id, Volatile { view, log, .. })| {
+        let mut connected = replicas().filter(|(other, _)| cut.connects(*id, *other));
         view % all.len() as u64 == id.0
             && cut.with_majority(all).contains(*id)
             && log.commit == log.requests.len()
@@ -159,32 +163,37 @@ fn working_view(world: &Snapshot<'_, Replica, Calls<Vsr>>, cut: &Cut) -> Option<
     primaries.next().map(|(_, volatile)| volatile.view)
 }
 
-fn memories<'a>(nodes: &[&'a NodeState<Replica>]) -> impl Iterator<Item = (u64, &'a Volatile)> {
+/// The volatile state of each running replica, with the replica's number.
+fn volatile_states<'a>(
+    nodes: &[&'a NodeState<Replica>],
+) -> impl Iterator<Item = (u64, &'a Volatile)> {
     (0..)
         .zip(nodes)
         .filter_map(|(id, node)| Some((id, &node.up()?.volatile)))
 }
 
-/// True if the log of `holder` begins with all that `other` has executed.
+/// True if the log of `holder` begins with all operations that `other` has executed.
 fn holds(holder: &Volatile, other: &Volatile) -> bool {
     holder.log.requests.shared_prefix(&other.log.requests) >= other.log.commit
 }
 
 fn agree(nodes: &[&NodeState<Replica>]) -> bool {
-    let furthest = memories(nodes).max_by_key(|(_, volatile)| volatile.log.commit);
-    furthest.is_none_or(|(_, furthest)| memories(nodes).all(|(_, other)| holds(furthest, other)))
+    let furthest = volatile_states(nodes).max_by_key(|(_, volatile)| volatile.log.commit);
+    furthest
+        .is_none_or(|(_, furthest)| volatile_states(nodes).all(|(_, other)| holds(furthest, other)))
 }
 
 fn survive(nodes: &[&NodeState<Replica>]) -> bool {
-    memories(nodes).all(|(id, one)| {
+    volatile_states(nodes).all(|(id, one)| {
         let leads = one.is_normal_in(one.view) && one.view % nodes.len() as u64 == id;
         !leads
-            || memories(nodes).all(|(_, other)| other.last_normal > one.view || holds(one, other))
+            || volatile_states(nodes)
+                .all(|(_, other)| other.last_normal > one.view || holds(one, other))
     })
 }
 
-/// True if at most f replicas have failed, as the paper assumes. One that recovers still counts as
-/// failed (§8.2).
+/// True if at most f replicas have failed, as the paper assumes. A recovering replica still counts
+/// as failed (§8.2).
 pub fn has_majority(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
     let operational = world
         .running()
@@ -195,12 +204,12 @@ pub fn has_majority(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
 /// True if no client waits, and all running replicas have executed one log in the view of a running
 /// primary.
 fn is_settled(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
-    let memories = || world.running().map(|(id, state)| (id, &state.volatile));
+    let replicas = || world.running().map(|(id, state)| (id, &state.volatile));
     nobody_waits(world.clients)
-        && memories().any(|(id, Volatile { view, log, .. })| {
+        && replicas().any(|(id, Volatile { view, log, .. })| {
             view % world.nodes().count() as u64 == id.0
                 && log.commit == log.requests.len()
-                && memories().all(|(_, other)| other.is_normal_in(*view) && other.log == *log)
+                && replicas().all(|(_, other)| other.is_normal_in(*view) && other.log == *log)
         })
 }
 

@@ -34,9 +34,9 @@
 //! **Assumes.** The disk keeps one number, the count of boots, and is written once at each boot.
 //! The count distinguishes the first boot, which has nothing to recover, from a restart
 //! (`vsr/disk-lost`); it is the nonce of the recovery (`vsr/nonce-reused`); and it keeps request
-//! numbers rising. **If more than f replicas are down or recovering at once, the store may stop
-//! permanently**, which violates *every call returns* (`vsr/majority-forgets`). Progress needs a
-//! view change to take under a second.
+//! numbers increasing across restarts. **If more than f replicas are down or recovering at once,
+//! the store may stop permanently**, which violates *every call returns* (`vsr/majority-forgets`).
+//! Progress needs a view change to take under a second.
 //!
 //! **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log
 //! only grows, and view change and recovery send it in one message, so they fail once it outgrows
@@ -172,7 +172,7 @@ state! {
         /// At the primary: the highest op-number that each backup has acknowledged. Entries that
         /// are no longer above the commit-number are removed.
         pub prepared: BTreeMap<NodeId, usize>,
-        /// The last request of each client that was executed, with its reply.
+        /// The number of each client's last executed request, with the reply to that request.
         pub client_table: BTreeMap<NodeId, (RequestNumber, Reply)>,
         pub crashes: CrashVector,
         pub store: Map<String, String>,
@@ -181,8 +181,9 @@ state! {
         pub calls: VecDeque<(CallId, Operation)>,
         /// The number of calls answered since this boot, which numbers the outstanding request.
         pub answered: u64,
-        /// This replica, once it has timed out, and the replicas whose `Suspect` has arrived since.
-        /// The set is empty while this replica receives its primary's messages.
+        /// The replicas known to have timed out: this one, and those whose `Suspect` has arrived
+        /// since its own timeout. The set is empty while this replica receives its primary's
+        /// messages.
         pub suspecting: NodeSet,
         /// At the primary: the backups that have sent `Following` since the last successful quorum
         /// check.
@@ -347,6 +348,7 @@ fn primary(node: &Replica, view: u64) -> NodeId {
     NodeId(view % node.members.len() as u64)
 }
 
+/// True if this replica is the primary of its view, and its status is normal.
 fn leads(node: &Replica) -> bool {
     node.volatile.status == Status::Normal && primary(node, node.volatile.view) == node.id
 }
@@ -463,6 +465,8 @@ fn follow(node: &mut Replica, view: u64, op: usize, commit: usize) {
 
 fn on_prepare_ok(node: &mut Replica, from: NodeId, view: u64, op: usize) {
     if node.volatile.is_normal_in(view) {
+        // A backup prepares operations in order, so a late acknowledgement of a lower op-number
+        // adds nothing.
         let known = node.volatile.prepared.entry(from).or_default();
         *known = op.max(*known);
         commit_prepared(node);
@@ -480,6 +484,8 @@ fn commit_prepared(node: &mut Replica) {
     execute(node, commit);
 }
 
+/// Executes the requests up to the commit-number `commit`, as far as the log has them. The primary
+/// also replies to their clients.
 fn execute(node: &mut Replica, commit: usize) {
     while let Volatile { log, store, .. } = &mut node.volatile
         && log.commit < commit
@@ -567,6 +573,8 @@ fn on_start_view_change(node: &mut Replica, from: NodeId, view: u64, crashes: Cr
         return;
     }
     start_view_change(node, view);
+    // Send `DoViewChange` only with the message that completes the majority, not with each later
+    // one.
     if let Status::ViewChange { started, .. } = &mut node.volatile.status
         && started.len() < node.members.majority()
         && started.insert(from)

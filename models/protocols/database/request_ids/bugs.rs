@@ -26,7 +26,8 @@ pub(super) enum Bug {
     IdConflictIgnored,
     /// A preempted command tries again under a new request id.
     NewIdAfterPreemption,
-    /// A coordinator answers from a proposal that it has accepted, chosen or not.
+    /// A coordinator answers from a proposal that it has accepted, whether or not that proposal was
+    /// chosen.
     RetryAnsweredLocally,
     /// A proposal that a collected tombstone superseded counts as unfinished.
     ResumesCollectedProposal,
@@ -256,7 +257,7 @@ impl Bug {
     }
 }
 
-/// True if the output begins the transaction of this number.
+/// True if the output is a `Prepare` of the transaction with this operation number.
 fn is_prepare(output: &Output<Database>, number: u64) -> bool {
     match output {
         Output::Send {

@@ -44,7 +44,7 @@ enum Topic {
     },
 }
 
-/// Topics with their receivers.
+/// A set of topics, each with its receiver.
 type Mail = BTreeSet<(NodeId, Topic)>;
 
 fn topic(message: &Message) -> Topic {
@@ -80,7 +80,7 @@ fn topic(message: &Message) -> Topic {
 pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
     let replica = step.replica;
     let mut messages: Vec<&Message> = step.sent().map(|(_, message)| message).collect();
-    // A broadcast is verified once.
+    // The copies of a broadcast are adjacent, so this verifies each broadcast only once.
     messages.dedup();
     let are_valid = messages.iter().all(|message| is_valid(replica, message));
     found.require(SENDS_VALID, "each message passes verification", are_valid);
@@ -168,7 +168,8 @@ fn bytes_at(durable: &Durable, sequence: Sequence) -> usize {
     batch.map_or(0, |(_, batch)| batch.bytes())
 }
 
-/// True if a batch of this size may follow the batches before `sequence` that are not executed.
+/// True if a batch of `bytes` bytes may be ordered at `sequence`, given the unexecuted batches
+/// before it.
 pub(super) fn has_room(
     replica: &Replica,
     durable: &Durable,
@@ -196,7 +197,8 @@ fn lists_long_batches(step: &Step<'_>, message: &Message) -> bool {
         if *long_batches != long_batches_after(step, *executed))
 }
 
-/// The number of these long messages that may be sent together, starting with the first.
+/// The number of long messages with these sizes that may be sent together, starting with the first.
+/// One message is always allowed.
 fn count_within_limit(replica: &Replica, sizes: &[usize]) -> usize {
     let fits = |count: &usize| sizes[..*count].iter().sum::<usize>() <= replica.flight_bytes_max;
     let count = (1..=sizes.len()).take_while(fits).count();
@@ -232,7 +234,7 @@ fn hold_back(step: &Step<'_>, mail: &mut Mail) -> u32 {
     volatile.held_rounds
 }
 
-/// The part of [`hold_back`] for the timer.
+/// The part of [`hold_back`] for a retransmission that the timer triggers.
 fn hold_back_unasked(step: &Step<'_>, mail: &mut Mail) -> u32 {
     let replica = step.replica;
     let State { durable, volatile } = step.before;
@@ -281,7 +283,7 @@ fn hold_back_unasked(step: &Step<'_>, mail: &mut Mail) -> u32 {
     }
 }
 
-/// True if the view has started with this order.
+/// True if the new-view message of the current view contains this order.
 fn is_carried(durable: &Durable, order: Assignment) -> bool {
     let starts = durable.new_view.iter();
     let mut carried = starts.flat_map(|start| &start.value.pre_prepares);
@@ -385,7 +387,8 @@ fn announcements(step: &Step<'_>) -> Mail {
     to_others(replica, topics)
 }
 
-/// The requests that the step must pass on, and its request for the next page of a state.
+/// The client requests that the step must forward, and the node's own request for the next page of
+/// a state transfer.
 fn forwarded(step: &Step<'_>) -> Mail {
     let replica = step.replica;
     let State { durable, volatile } = step.before;
@@ -477,7 +480,8 @@ fn next_fetch(state: &State<Replica>) -> Option<Topic> {
     })
 }
 
-/// The sequence number up to which the replica has executed, and needs no votes of this view.
+/// The sequence number up to which the replica has executed all batches and needs no more votes of
+/// this view.
 fn finished(durable: &Durable) -> Sequence {
     let slots = durable.slots.iter();
     let open = slots.filter(|(_, slot)| slot.stage != Stage::Committed);
@@ -502,7 +506,8 @@ fn log_after(replica: &Replica, durable: &Durable, executed: Sequence) -> Vec<To
     topics.collect()
 }
 
-/// The first page of the stable state, if the replica has it and it is later than `sequence`.
+/// The first page of the stable state, if the replica has that state and its checkpoint is later
+/// than `sequence`.
 fn state_after(durable: &Durable, sequence: Sequence) -> Option<Topic> {
     let snapshot = durable.snapshots.get(&durable.low())?;
     (sequence < durable.low()).then(|| Topic::State(snapshot.checkpoint()))

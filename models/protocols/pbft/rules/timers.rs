@@ -68,7 +68,8 @@ pub(super) fn check_boot(
 }
 
 pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
-    // Every earlier step kept these rules, so the timers that were needed are those that ran.
+    // Every earlier step obeyed these rules, so the timers that were running before this step are
+    // exactly those that were needed.
     let mut running = needed(step.replica, step.before);
     if let Input::Timer(fired) = step.input {
         running.remove(fired);

@@ -17,14 +17,14 @@ use super::{
 use crate::pbft::bugs::Bug;
 use crate::pbft::{Replica, SERVES_DESPITE_CUT, TIMEOUTS_SHRINK};
 
-/// The time in which a cluster must serve again. It has room for two view changes.
+/// The time within which a cluster must serve again. This is enough for two view changes.
 const RECOVERY_MAX: Duration = Duration::from_secs(5);
 
 /// The time for which views must then remain unchanged: several timeouts of a replica that has left
 /// a view.
 const REST: Duration = Duration::from_secs(8);
 
-/// True if the call has returned at each of these proxies, and has taken effect for each.
+/// True if the call has returned at each of the `proxies`, and has taken effect for each of them.
 fn is_served_at(nodes: &[&NodeState<Variant<Replica>>], proxies: NodeSet, call: &Call) -> bool {
     let states = || nodes.iter().filter_map(|node| node.up());
     let mut proxies = (0..).zip(states()).filter_map(|(index, state)| {
@@ -109,7 +109,7 @@ fn four_replicas(name: &str, bug: Option<Bug>) -> Model {
             })
         },
         |recovery| {
-            // A new request would shrink the timeouts by its execution.
+            // Make no calls, because executing a new request would shrink the timeouts anyway.
             let recovery = recovery.without_calls().without_messages();
             recovery.without_history().then_keeps(REST, |_| ())
         },

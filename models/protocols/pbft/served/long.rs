@@ -60,7 +60,8 @@ fn pages(name: &str) -> Model {
         None,
     );
     scale_down(&mut scenario);
-    // Node 2 lacks the state at 2, and two long batches that do not fit one answer.
+    // Node 2 lacks the state at sequence number 2, and two long batches that do not fit into one
+    // retransmission.
     let mut calls = three_puts()[..2].to_vec();
     calls.extend([3, 4].map(|serial| since(2, call(1, serial, put("x", "long")))));
     scenario.past = Past::of(&scenario.nodes, &calls, |to, message| {

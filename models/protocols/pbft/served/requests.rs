@@ -1,9 +1,9 @@
 //! Worlds in which all replicas are correct, and a client chooses every field of its requests.
 //!
-//! A Byzantine node of the checker has no state, so it could send each replica another request, and
-//! the world would grow exponentially in the number of replicas. Here the Byzantine node only picks
-//! requests, and the [`ByzantineClient`] sends the picked ones to all replicas. The network then
-//! delivers them to any subset of the replicas, in any order and any number of times.
+//! A Byzantine node of the checker has no state, so it could send each replica a different request,
+//! and the world would grow exponentially in the number of replicas. Here the Byzantine node only
+//! picks requests, and the [`ByzantineClient`] sends the picked ones to all replicas. The network
+//! then delivers them to any subset of the replicas, in any order and any number of times.
 
 use std::time::Duration;
 
@@ -35,7 +35,8 @@ const NOW: u64 = 3;
 /// A sequence number that no run reaches.
 const FUTURE: u64 = 1_000;
 
-/// A client that sends the requests that the adversary picks. A call makes it send them again.
+/// A client that sends the requests that the adversary picks. Any call makes the client send these
+/// requests again.
 #[derive(Debug)]
 struct ByzantineClient {
     /// The number of different requests that the adversary may pick.
@@ -73,7 +74,8 @@ impl Mutation<Replica> for ByzantineClient {
     }
 }
 
-/// Loses all messages of a replica before the recovery, which then has to retransmit them.
+/// Loses all messages that a replica sends before the recovery. The recovery then has to retransmit
+/// them.
 #[derive(Debug)]
 struct MessagesLost;
 
@@ -165,7 +167,7 @@ fn sending(
     without(world, &["deliver Read", "fire Resend", "fire Suspect"])
 }
 
-/// A request of which the client has chosen all fields but the signature.
+/// A request in which the client has chosen all fields except the signature.
 ///
 /// A replica signs whatever id a session token contains, so the client may choose a replica as its
 /// proxy.
@@ -175,14 +177,15 @@ fn chosen(proxy: NodeId, serial: u64, call: &Call) -> Signed<Request> {
     request(proxy, &call)
 }
 
-/// Each combination of the values that replicas tell apart in the fields of a request.
+/// A request for each combination of the field values that replicas treat differently.
 fn all_requests() -> Vec<Signed<Request>> {
-    // The session has expired, exists, or has never existed.
+    // The three senders have a session that has expired, a session that exists, and no session.
     let senders = [(N0, 1), (N0, 3), (OUTSIDER, 3)];
     let operations = [
         // The operation of the earlier requests.
         put("x", "1"),
-        // Too long to share a batch, and too long for any batch.
+        // The first of these is too long to share a batch, and the second is too long for any
+        // batch.
         get("longer"),
         put("x", &"v".repeat(OPERATION_BYTES_MAX)),
     ];
@@ -250,7 +253,8 @@ fn conflicting_requests(name: &str) -> Model {
         )
 }
 
-/// An honest proxy, whose client resumes an old session token, and then one from before a restore.
+/// A correct proxy, whose client resumes first an outdated session token, and then a token from
+/// before a restore. The id in the second token is from the future.
 fn stale_tokens(name: &str, bug: Option<Bug>) -> Model {
     let happens = |me, _: &State<Replica>, input: &Input<Replica>| {
         matches!(input, Input::Timer(Timer::Retry))

@@ -11,7 +11,7 @@ use quorate_protocols::consensus::raft::{Durable, Event, Message, Raft, Role, Ti
 
 use super::super::bugs::leader_mut;
 
-/// A seeded bug. [`super::bugs`] describes each.
+/// A seeded bug. The checks that [`super::bugs`] returns describe each bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     PromisesNothing,

@@ -1,4 +1,4 @@
-//! The history of leases: their holders, the elections meanwhile, and the drift of the clocks.
+//! The history of leases: their holders, the elections during a lease, and the drift of the clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,7 +12,7 @@ use super::super::history::{ClientHistory, History, KeyValueStore};
 use super::{HasTimers, LEADER, LEASE_EXCLUSIVE, TIMEOUT, Timeouts};
 
 /// The ticks of a follower's clock and of the leader's clock since the follower's election timer
-/// was set. They are counted only while a lease timer of the leader runs.
+/// was set. Ticks are counted only while a lease timer of the leader runs.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Ticks {
     follower: u64,
@@ -34,13 +34,13 @@ pub(in crate::raft) struct LeaseHistory<A: Application = KeyValues> {
     ticks: BTreeMap<NodeId, Ticks>,
     /// The nodes that have a lease.
     holders: BTreeSet<NodeId>,
-    /// The first leader had a lease.
+    /// True once the first leader has had a lease.
     was_leased: bool,
-    /// The first leader's clock has lost more than the permitted drift.
+    /// True once the first leader's clock has lost more than the permitted drift.
     pub(super) has_drifted: bool,
-    /// A node with a lease answered a read.
+    /// True once a node with a lease has answered a read.
     pub(in crate::raft) has_read: bool,
-    /// Another node was elected after the end of a lease.
+    /// True once another node has been elected after the end of a lease.
     pub(super) has_successor: bool,
 }
 
@@ -97,6 +97,8 @@ impl<A: Application> LeaseHistory<A> {
             for ticks in self.ticks.values_mut() {
                 ticks.leader += 1;
             }
+            // Once the leader has counted a whole lease, its clock was fast enough for that
+            // follower.
             self.ticks.retain(|_, ticks| ticks.leader < lease);
         } else if let Some(ticks) = self.ticks.get_mut(&node) {
             ticks.follower += 1;

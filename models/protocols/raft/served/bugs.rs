@@ -275,7 +275,8 @@ impl Bug {
     }
 }
 
-/// Handles a call to change the members as if these nodes had answered its poll already.
+/// Handles a call to change the members, as if the nodes in `presumed_alive` had already answered
+/// the leader's poll.
 fn change_presuming(
     server: &Server,
     state: &mut State<Server>,
@@ -286,7 +287,7 @@ fn change_presuming(
     quorate_machine::handle(server, state, call, out);
     if let Some(poll) = &mut state.volatile.poll {
         poll.answered = poll.answered.union(presumed_alive);
-        // This timer has nothing to write, but ends a poll that is complete.
+        // The write timer has nothing to write here, but handling it ends a poll that is complete.
         quorate_machine::handle(server, state, Input::Timer(Timer::Write), out);
     }
 }
@@ -317,9 +318,9 @@ impl Mutation<Server> for Bug {
         if *self == Self::ForgetsForwardedCalls {
             state.volatile.origins = Map::new();
         }
-        let memory = &mut state.volatile.raft;
-        let members = memory.members.membership;
-        match (self, &input, &mut memory.role) {
+        let volatile = &mut state.volatile.raft;
+        let members = volatile.members.membership;
+        match (self, &input, &mut volatile.role) {
             (Self::NeverStepsDown, _, Role::Leader(leader)) => leader.heard = members.voters,
             (Self::DeafLeaderStays, Input::Timer(timer @ Timer::Raft(raft::Timer::Quorum)), _)
             | (
@@ -357,7 +358,7 @@ impl Mutation<Server> for Bug {
                 Input::Call(Call::Members { change, .. }),
                 Role::Leader(_),
             ) if *change == MemberChange::Remove(correct.raft.me) && members.voters.len() == 1 => {
-                memory.members.membership.voters = NodeSet::EMPTY;
+                volatile.members.membership.voters = NodeSet::EMPTY;
                 return None;
             }
             (Self::AnswersChangeAtOnce, Input::Call(Call::Members { call_id, .. }), _) => {

@@ -17,14 +17,15 @@ use crate::raft::script::Op::Put;
 /// Under any cut of one link or one node, some leader commits its log and remains the leader. Every
 /// member that is connected to all possible leaders then serves a new command.
 pub(super) const SERVES: &str = "serves while a cut lasts";
-/// While one node stays dead, the others serve, whatever changes and transfers were asked for
-/// after its death.
+/// While one node stays dead, the other nodes serve, whatever changes and transfers the operator
+/// has requested since its death.
 pub(super) const STAYS_ALIVE: &str = "operators cannot stop the cluster";
 /// Under any cut of one link or one node, every member frees the state of its calls, even if it
 /// cannot reach a leader.
 pub(super) const FREED: &str = "unanswered calls are freed";
 
-/// Three times the longest timeout that can end a leadership, which is that of the quorum check.
+/// The time for which a leader must stay in office. This is three times the longest timeout that
+/// can end a leadership, which is that of the quorum check.
 const STEADY: Duration = Duration::from_secs(1);
 
 type State<'a> = Snapshot<'a, Member, ServerHistory>;
@@ -52,8 +53,8 @@ pub(super) fn with_lasting_cuts(world: Model, last_voters: NodeSet) -> Model {
 
 /// Adds [`STAYS_ALIVE`], and the one crash of the `dead` node with which the prefix must end.
 ///
-/// The property is checked until that node restarts. A recovery restarts every node, so a cut keeps
-/// the dead node away from the others.
+/// The property is checked until that node restarts. A recovery restarts every node, so a cut that
+/// isolates the dead node stands in for its death.
 pub(super) fn with_dead_node(world: Model, dead: NodeId) -> Model {
     // The operator may try to remove any other node, but never node 0.
     let contacts = NodeSet::first(1);
@@ -71,10 +72,10 @@ pub(super) fn with_dead_node(world: Model, dead: NodeId) -> Model {
 pub(super) fn with_freed_calls(world: Model) -> Model {
     let is_free = |state: &State<'_>, _: &Cut| {
         state.running().all(|(_, node)| {
-            let memory = &node.volatile;
-            let is_waiting = matches!(&memory.raft.role, Role::Leader(leader)
+            let volatile = &node.volatile;
+            let is_waiting = matches!(&volatile.raft.role, Role::Leader(leader)
                 if !leader.waiting.is_empty() || !leader.reads.is_empty());
-            !is_waiting && memory.pending.is_empty() && memory.origins.is_empty()
+            !is_waiting && volatile.pending.is_empty() && volatile.origins.is_empty()
         })
     };
     let cuts = Cut::partial(NodeSet::first(world.len()));
@@ -118,14 +119,20 @@ fn then_stays_and_serves(
         )
 }
 
-/// The leader that has committed its whole log at every member that it is connected to, with its
-/// term. These members have no call left, and the leader has its lease, if there are leases.
+/// Returns the working leader and its term, if there is one. A working leader has committed its
+/// whole log at every member that it is connected to, and these members have no pending call. If
+/// leases are on, the leader also holds its lease.
 fn working_leader(state: &State<'_>, cut: &Cut) -> Option<(NodeId, Term)> {
-    let mut leaders = running(state).filter(|Running { id, disk, memory }| {
-        let Role::Leader(leader) = &memory.role else {
+    let mut leaders = running(state).filter(|node| {
+        let Running {
+            id,
+            durable,
+            volatile,
+        } = node;
+        let Role::Leader(leader) = &volatile.role else {
             return false;
         };
-        let members = memory.members.membership;
+        let members = volatile.members.membership;
         let connected = members.everyone().iter();
         let connected: NodeSet = connected.filter(|it| cut.connects(*id, *it)).collect();
         let mut nodes = state.running().filter(|(it, _)| connected.contains(*it));
@@ -134,13 +141,13 @@ fn working_leader(state: &State<'_>, cut: &Cut) -> Option<(NodeId, Term)> {
             && leader.transfer.is_none()
             && (!uses_leases || leader.lease.held.is_some())
             && nodes.all(|(_, node)| {
-                node.durable.term == disk.term
-                    && node.volatile.raft.commit == disk.log.last().index
+                node.durable.term == durable.term
+                    && node.volatile.raft.commit == durable.log.last().index
                     && node.volatile.pending.is_empty()
                     && node.volatile.poll.is_none()
             })
     });
     leaders
         .next()
-        .map(|Running { id, disk, .. }| (id, disk.term))
+        .map(|Running { id, durable, .. }| (id, durable.term))
 }

@@ -14,18 +14,18 @@ use quorate_protocols::values::keyspace::Keyspace;
 use super::super::history::{ClientHistory, History, operation_id};
 use super::Member;
 
-/// A call gets at most one answer, from the member that took it. The reply to a change of the
-/// members comes only when the whole change is committed, and a node announces an entry as
+/// A call gets at most one answer, from the member that received the call. The reply to a change of
+/// the members comes only when the whole change is committed, and a node announces an entry as
 /// committed only after a leader has announced its decision.
 pub(super) const ANSWERS: &str = "each answer is due";
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct ServerHistory {
     pub(super) clients: ClientHistory<Keyspace>,
-    /// The calls in progress. Each has the member that took it and, for a membership call, the
+    /// The calls in progress. Each has the member that received it and, for a membership call, the
     /// requested change.
     waiting: BTreeMap<CallId, (NodeId, Option<MemberChange>)>,
-    /// The last entry that some leader has found on a majority.
+    /// The index of the last entry that some leader has found on a majority.
     decided: Index,
     pub(super) has_wrong_answer: bool,
 }
@@ -104,7 +104,8 @@ impl Ghost<Member> for ServerHistory {
         self.waiting.retain(|_, (taker, _)| *taker != node);
     }
 
-    /// Worlds that change their members are not symmetric, so the changes stay as they are.
+    /// Renames the members that received calls. The node ids in the changes need no renaming,
+    /// because worlds that change their members are not symmetric.
     fn permuted(&self, permutation: &Permutation) -> Self {
         let mut permuted = self.clone();
         permuted.clients = Ghost::<Member>::permuted(&self.clients, permutation);

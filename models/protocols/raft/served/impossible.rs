@@ -14,14 +14,16 @@ use super::{Model, calls, transfer};
 use crate::raft::script::Op::Put;
 use crate::trials::{self, OUTSIDER, Trial};
 
-/// A member ignores unknown senders, messages that contradict themselves or its own leadership, and
-/// the timers of other roles. No message makes it drop an entry that it knows to be committed.
+/// A member ignores unknown senders, the timers of other roles, and messages that contradict
+/// themselves or its own leadership. No message makes a member drop an entry that it knows to be
+/// committed.
 pub(super) const IGNORED: &str = "impossible messages are ignored";
 
 /// Adds [`IGNORED`] to a world of at least two nodes.
 pub(super) fn with_impossible_messages(world: Model) -> Model {
     trials::always(world, IGNORED, |trial| {
-        // Any input makes a leader write the entries that it has sent, which is a change.
+        // Any input makes a leader write the entries that it has sent. Such a leader changes its
+        // state even if it ignores the input, so it is not tried.
         trial.state.volatile.unwritten.is_some() || ignores_messages(trial) && ignores_timers(trial)
     })
 }

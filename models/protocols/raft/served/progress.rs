@@ -16,11 +16,11 @@ use super::{Member, Model};
 pub(super) const STEPS_DOWN: &str = "a leader without a quorum steps down";
 /// In a recovery with a quorum, some leader lasts through two quorum checks.
 pub(super) const STAYS: &str = "a leader with a quorum stays";
-/// If a cluster is at rest and nothing is lost any more, all further calls return and all members
-/// get the log without a heartbeat or a timeout.
+/// If a cluster is at rest and no more messages are lost, all further calls return and all members
+/// get the log, without waiting for a heartbeat or a timeout.
 pub(super) const PROMPT: &str = "no call waits for a timer";
-/// While a leader lasts, a recovery brings the cluster to rest within a few heartbeats, and so
-/// before any election timer fires.
+/// While a leader stays in office, a recovery brings the cluster to rest within a few heartbeats,
+/// and therefore before any election timer fires.
 pub(super) const CATCHES_UP: &str = "followers catch up within a few heartbeats";
 
 type State<'a> = Snapshot<'a, Member, ServerHistory>;
@@ -33,11 +33,11 @@ pub(super) fn with_quorum_checks(world: Model) -> Model {
     let all = NodeSet::first(3);
     let has_stepped_down = |state: &State<'_>| {
         2 <= state.running().count()
-            || !running(state).any(|Running { memory, .. }| is_leader(memory))
+            || !running(state).any(|Running { volatile, .. }| is_leader(volatile))
     };
     let has_stayed = |state: &State<'_>| {
         running(state)
-            .any(|it| matches!(&it.memory.role, Role::Leader(leader) if 25 <= leader.round))
+            .any(|it| matches!(&it.volatile.role, Role::Leader(leader) if 25 <= leader.round))
     };
     world
         .recovers_with(
@@ -54,26 +54,27 @@ pub(super) fn with_quorum_checks(world: Model) -> Model {
 /// Adds [`PROMPT`]. A millisecond is enough for the timer after which a leader writes its log.
 pub(super) fn with_prompt_answers(world: Model) -> Model {
     let is_done = |state: &State<'_>| {
-        running(state).any(|Running { disk, memory, .. }| {
-            let Role::Leader(leader) = &memory.role else {
+        running(state).any(|member| {
+            let Role::Leader(leader) = &member.volatile.role else {
                 return false;
             };
             // A node that is not a member has no leader to forward its calls to.
-            let members = memory.members.membership.everyone();
+            let members = member.volatile.members.membership.everyone();
             let mut waiting = state.clients.iter().filter_map(|client| client.waiting);
             !waiting.any(|node| members.contains(node))
-                && (leader.progress.values()).all(|it| it.matching == disk.log.last().index)
+                && (leader.progress.values())
+                    .all(|it| it.matching == member.durable.log.last().index)
         })
     };
     let is_idle = |state: &State<'_>| {
         let knows_leader =
             |role: &Role<_>| matches!(role, Role::Leader(_) | Role::Follower { leader: Some(_) });
-        let mut members = running(state).filter(|Running { id, memory, .. }| {
-            memory.members.membership.everyone().contains(*id)
+        let mut members = running(state).filter(|Running { id, volatile, .. }| {
+            volatile.members.membership.everyone().contains(*id)
         });
         is_at_rest(state)
             && state.running().count() == state.nodes().count()
-            && members.all(|Running { memory, .. }| knows_leader(&memory.role))
+            && members.all(|Running { volatile, .. }| knows_leader(&volatile.role))
     };
     world.recovers_with(PROMPT, Duration::from_millis(1), is_done, |it| {
         it.without_history().without_messages().when(is_idle)
@@ -84,8 +85,7 @@ pub(super) fn with_prompt_answers(world: Model) -> Model {
 pub(super) fn with_catching_up(world: Model, within: Duration) -> Model {
     let has_leader = |state: &State<'_>| {
         let latest = state.disks().map(|(_, disk)| disk.term).max();
-        running(state)
-            .any(|Running { disk, memory, .. }| is_leader(memory) && Some(disk.term) == latest)
+        running(state).any(|node| is_leader(node.volatile) && Some(node.durable.term) == latest)
     };
     world.recovers_with(CATCHES_UP, within, is_at_rest, |it| {
         let it = it.without_history().without_calls().without_messages();

@@ -28,10 +28,10 @@ pub(super) const BOUNDED: &str = "memory stays within its limits";
 pub(super) const TIMERS: &str = "timers fit the role";
 /// A message has no more entries, pieces and bytes than the settings allow.
 pub(super) const MESSAGES: &str = "messages stay within their limits";
-/// A call that is forwarded again, to the same leader or to the next, gets no second entry.
+/// A call that is forwarded again, to the same leader or to the next one, gets no second log entry.
 pub(super) const ONE_ENTRY: &str = "a call has one entry";
 
-/// A machine that has a [`Server`] inside.
+/// A machine that contains a [`Server`].
 pub(super) trait HasServer: HasRaft<Application = Keyspace> {
     /// The volatile state of the server.
     fn server(volatile: &Self::Volatile) -> &server::Volatile;
@@ -108,12 +108,13 @@ pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(
         index: Index(0),
         membership: Membership::of(first),
     };
-    running(snapshot).all(|Running { disk, memory, .. }| {
-        let last = disk.snapshot.position.index;
-        let whole_log = committed(disk.log.base().index).chain(disk.log.entries());
-        history.store(last, clients_max).as_ref() == Some(&disk.snapshot.store)
-            && disk.snapshot.members == latest_change(committed(last))
-            && memory.members == latest_change(whole_log).unwrap_or(initial)
+    running(snapshot).all(|node| {
+        let durable = node.durable;
+        let last = durable.snapshot.position.index;
+        let whole_log = committed(durable.log.base().index).chain(durable.log.entries());
+        history.store(last, clients_max).as_ref() == Some(&durable.snapshot.store)
+            && durable.snapshot.members == latest_change(committed(last))
+            && node.volatile.members == latest_change(whole_log).unwrap_or(initial)
     })
 }
 
@@ -133,23 +134,23 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
     else {
         return false;
     };
-    let disk = &state.durable;
-    let memory = M::server(&state.volatile);
-    let snapshot = disk.snapshot.position.index.0;
-    let commit = memory.raft.commit.0;
-    let applied = (snapshot + 1..=commit).filter_map(|index| disk.log.get(Index(index)));
+    let durable = &state.durable;
+    let volatile = M::server(&state.volatile);
+    let snapshot = durable.snapshot.position.index.0;
+    let commit = volatile.raft.commit.0;
+    let applied = (snapshot + 1..=commit).filter_map(|index| durable.log.get(Index(index)));
     let is_compacted = commit - snapshot < entries.into()
         && encoded(applied) < server.snapshot_bytes
-        && snapshot - disk.log.base().index.0 <= kept_max.into();
+        && snapshot - durable.log.base().index.0 <= kept_max.into();
 
     let messages_max = messages_max as usize;
-    let is_paced = match &memory.raft.role {
+    let is_paced = match &volatile.raft.role {
         Role::Leader(leader) => leader.progress.values().all(|progress| {
             let chunks = progress.sending.iter().map(|it| it.ahead.len() + 1).sum();
             progress.in_flight.len().max(chunks) <= messages_max
         }),
         Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
-            memory.origins.is_empty() && memory.poll.is_none()
+            volatile.origins.is_empty() && volatile.poll.is_none()
         }
     };
     let is_needed = |receiving: &raft::Receiving<Keyspace>| {
@@ -157,29 +158,29 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
     };
     is_compacted
         && is_paced
-        && memory.raft.receiving.as_deref().is_none_or(is_needed)
-        && memory.pending.len() <= server.raft.pending_max
+        && volatile.raft.receiving.as_deref().is_none_or(is_needed)
+        && volatile.pending.len() <= server.raft.pending_max
 }
 
 pub(super) fn timers_fit<M: HasServer>(node: &NodeState<M>) -> bool {
     let Some(state) = node.up() else {
         return true;
     };
-    let memory = M::server(&state.volatile);
-    let mut of_raft = vec![raft::Timer::election(memory.raft.doublings)];
-    if let Role::Leader(leader) = &memory.raft.role {
+    let volatile = M::server(&state.volatile);
+    let mut of_raft = vec![raft::Timer::election(volatile.raft.doublings)];
+    if let Role::Leader(leader) = &volatile.raft.role {
         of_raft = vec![raft::Timer::Heartbeat, raft::Timer::Quorum];
         of_raft.extend(leader.transfer.map(|_| raft::Timer::Transfer));
         let rounds = leader.lease.pending.into_iter().chain(leader.lease.held);
         of_raft.extend(rounds.map(raft::Timer::Lease));
     }
     let mut needed: BTreeSet<Timer> = of_raft.into_iter().map(Timer::Raft).collect();
-    needed.extend(memory.unwritten.as_ref().map(|_| Timer::Write));
-    needed.extend(memory.poll.map(|_| Timer::Poll));
+    needed.extend(volatile.unwritten.as_ref().map(|_| Timer::Write));
+    needed.extend(volatile.poll.map(|_| Timer::Poll));
     let mut set = M::timers(node);
-    let knows_leader =
-        is_leader(&memory.raft) || matches!(memory.raft.role, Role::Follower { leader: Some(_) });
-    for call_id in memory.pending.keys() {
+    let knows_leader = is_leader(&volatile.raft)
+        || matches!(volatile.raft.role, Role::Follower { leader: Some(_) });
+    for call_id in volatile.pending.keys() {
         needed.insert(Timer::GiveUp(*call_id));
         // Without a leader, the timer that was set for the previous leader may still run.
         if knows_leader {
@@ -191,7 +192,7 @@ pub(super) fn timers_fit<M: HasServer>(node: &NodeState<M>) -> bool {
     set == needed
 }
 
-/// [`ONE_ENTRY`], for a world in which no client retries.
+/// Checks [`ONE_ENTRY`]. The check is valid only in a world in which no client retries.
 pub(super) fn has_no_repeated_command(nodes: &[&NodeState<Member>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|disk| {
@@ -218,31 +219,30 @@ pub(super) fn message_fits(server: &Server, message: &Message) -> bool {
     }
 }
 
-/// True if a leader has committed its log, and nothing is left of any call, message or snapshot
-/// that was in progress. A node that is not a member may still wait for a leader.
+/// True if a leader has committed its log, and no call, message or snapshot transfer is still in
+/// progress. A node that is not a member may still wait for a leader.
 pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    let mut leaders =
-        running(snapshot).filter_map(|Running { disk, memory, .. }| match &memory.role {
-            Role::Leader(leader) => Some((disk, memory.members.membership, leader)),
-            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
-        });
-    let is_quiet = |(disk, members, leader): (&M::Durable, Membership, &raft::Leader<Keyspace>)| {
+    let is_quiet = |node: Running<'_, Keyspace>| {
+        let Role::Leader(leader) = &node.volatile.role else {
+            return false;
+        };
+        let members = node.volatile.members.membership;
         let mut nodes = (snapshot.running()).filter(|(id, _)| members.everyone().contains(*id));
         leader.waiting.is_empty()
             && nodes.all(|(id, state)| {
-                let memory = M::server(&state.volatile);
+                let volatile = M::server(&state.volatile);
                 let is_known = |progress: &raft::Progress<Keyspace>| {
-                    progress.matching == disk.log.last().index
+                    progress.matching == node.durable.log.last().index
                         && progress.in_flight.is_empty()
                         && progress.sending.is_none()
                 };
-                memory.pending.is_empty()
-                    && memory.origins.is_empty()
-                    && memory.unwritten.is_none()
-                    && memory.poll.is_none()
+                volatile.pending.is_empty()
+                    && volatile.origins.is_empty()
+                    && volatile.unwritten.is_none()
+                    && volatile.poll.is_none()
                     && leader.progress.get(&id).is_none_or(is_known)
                     && snapshot.clients.iter().all(|it| it.waiting != Some(id))
             })
     };
-    a_leader_committed(snapshot) && leaders.any(is_quiet)
+    a_leader_committed(snapshot) && running(snapshot).any(is_quiet)
 }

@@ -16,9 +16,9 @@ use super::{Member, Model, calls, changes, transfer};
 use crate::raft::script::Op::{Get, Put};
 use crate::trials::{self, Trial};
 
-/// A call is refused if and only if there is a documented reason, and then for that reason. A
-/// change of the members that is not refused has exactly the effect that was asked for: at once, or
-/// after a poll if the new voters need one.
+/// A call is refused if and only if there is a documented reason, and the refusal names that
+/// reason. A membership change that is not refused has exactly the requested effect. It takes
+/// effect at once, or after a poll if the new voters need one.
 pub(super) const REFUSALS: &str = "calls are refused for their reasons only";
 
 /// Adds [`REFUSALS`].
@@ -97,12 +97,12 @@ fn is_judged_right(trial: &Trial<Server>, call: &Call) -> bool {
 /// The members after Raft has accepted a call, or the reason why it must refuse the call.
 fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membership, Refusal> {
     let raft = &server.raft;
-    let memory = &state.volatile.raft;
-    let members = memory.members.membership;
+    let volatile = &state.volatile.raft;
+    let members = volatile.members.membership;
     let refuse_if = |is_refused: bool, refusal| if is_refused { Err(refusal) } else { Ok(()) };
     let is_read = matches!(call, Call::Read { .. });
     refuse_if(is_read && raft.reads == Reads::Log, Refusal::NoReads)?;
-    let Role::Leader(leader) = &memory.role else {
+    let Role::Leader(leader) = &volatile.role else {
         return Err(Refusal::NotLeader);
     };
     let is_full = raft.pending_max <= leader.waiting.len();
@@ -124,9 +124,9 @@ fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membe
             refuse_if(raft.changes == MemberChanges::Never, Refusal::FixedMembers)?;
             refuse_if(leader.transfer.is_some(), Refusal::TransferUnderWay)?;
             refuse_if(is_full, Refusal::Busy)?;
-            let is_committed = memory.members.index <= memory.commit;
+            let is_committed = volatile.members.index <= volatile.commit;
             refuse_if(!is_committed || members.is_joint(), Refusal::ChangeUnderWay)?;
-            let committed = state.durable.log.position(memory.commit);
+            let committed = state.durable.log.position(volatile.commit);
             let is_own = committed.is_some_and(|entry| entry.term == state.durable.term);
             refuse_if(!is_own, Refusal::NoCommitInTerm)?;
             let after = changed(server, state, leader, *change).ok_or(Refusal::Invalid)?;
@@ -148,10 +148,10 @@ fn changed(
     change: MemberChange,
 ) -> Option<Membership> {
     let raft = &server.raft;
-    let memory = &state.volatile.raft;
+    let volatile = &state.volatile.raft;
     let Membership {
         voters, learners, ..
-    } = memory.members.membership;
+    } = volatile.members.membership;
     let known = raft.members.union(raft.spares);
     let is_single = raft.changes == MemberChanges::OneByOne;
     let one = |node: NodeId| NodeSet::from_iter([node]);
@@ -162,7 +162,7 @@ fn changed(
         }
         MemberChange::Promote(node) => {
             let has_all =
-                (leader.progress.get(&node)).is_some_and(|it| memory.commit <= it.matching);
+                (leader.progress.get(&node)).is_some_and(|it| volatile.commit <= it.matching);
             let is_valid = is_single && learners.contains(node) && has_all;
             (
                 is_valid,

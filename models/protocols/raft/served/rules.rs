@@ -1,4 +1,4 @@
-//! The rules for a single step of a server, besides [those of Raft](super::super::rules).
+//! The rules for a single step of a server, in addition to [those of Raft](super::super::rules).
 
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::consensus::raft::{Event, Index, Raft, Role, Snapshots};
@@ -26,8 +26,9 @@ impl Ruled for Server {
     }
 }
 
-/// When a server gives up a command, it reports a refusal only if no leader ever got the command.
-/// It reports the command as abandoned only if some leader did.
+/// True if the server records, for each pending call, whether it was ever sent to a leader. When
+/// the server gives up a command, this record decides whether it reports the command as refused
+/// (never sent) or as abandoned.
 fn notes_forwarding(step: &Step<'_, Server>) -> bool {
     let before = &step.before.volatile;
     let after = &step.after.volatile;
@@ -41,7 +42,8 @@ fn notes_forwarding(step: &Step<'_, Server>) -> bool {
     })
 }
 
-/// A server takes no snapshot before the number or the size of the new entries calls for one.
+/// True unless the server takes a snapshot before the number or the size of the new entries
+/// requires one.
 fn waits_to_compact(step: &Step<'_, Server>) -> bool {
     /// The maximum number of bytes by which a member may overestimate the encoding of an entry.
     const SLACK: usize = 20;

@@ -1,4 +1,5 @@
-//! The properties of the settings for slow networks: the window, and growing election timeouts.
+//! Properties of the settings for slow networks: the flow-control window, and growing election
+//! timeouts.
 
 use quorate_checker::state::NodeState;
 use quorate_protocols::consensus::raft::{Index, Log, Progress, Role, Sending};
@@ -9,8 +10,8 @@ use super::{Member, Model};
 
 /// A leader sends another message only while the bytes in flight are below the window size.
 pub(super) const WINDOW: &str = "the window bounds the bytes in flight";
-/// The timeout of a candidate is doubled for each term since its last entry, up to the bound. A
-/// node that has an entry of the current term has the shortest timeout.
+/// The election timeout of a candidate doubles for each term since its last entry, up to a maximum.
+/// A node that has an entry of the current term has the shortest timeout.
 pub(super) const GROWS: &str = "election timeouts grow with failed elections";
 const ELECTED_LATE: &str = "a leader is elected with a longer timeout";
 

@@ -34,7 +34,7 @@ use super::{
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED};
 use crate::raft::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 
-// The kinds of steps that never change anything in some worlds: see `World::never`.
+// Kinds of steps, for the worlds in which they never change the state. See `World::never`.
 const ELECTIONS: &str = "fire Raft Election";
 const HEARTBEATS: &str = "fire Raft Heartbeat";
 const QUORUM_CHECKS: &str = "fire Raft Quorum";
@@ -51,8 +51,8 @@ const CRASHES: &str = "crash";
 
 const CORRECT: Make<'static, Server> = &Variant::correct;
 
-/// Shorter than the timeout of an election or a transfer, but long enough for a lost call to be
-/// forwarded again.
+/// A time limit that is shorter than the timeout of an election or a transfer, but long enough for
+/// a lost call to be forwarded again.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_millis(149);
 
 const N0: NodeId = NodeId(0);
@@ -79,8 +79,8 @@ const SECOND_ELECTION: [&str; 5] = [
     "n1 receives from n2: Vote",
 ];
 
-/// The operator's call for a change after [`FIRST_COMMIT`], and node 1's answer to the poll, which
-/// is still on its way.
+/// Steps that follow [`FIRST_COMMIT`]: the operator requests a change, and node 1 answers the
+/// leader's poll. That answer is still in flight.
 const POLL_OF_N1: [&str; 2] = [
     "client 0 calls n0",
     "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
@@ -126,13 +126,15 @@ fn two_terms(name: &str, scenario: Scenario) -> Model {
         .sometimes(TWO_LEADERS, two_leaders)
 }
 
-/// Node 2 has missed the no-op and two commands, of which the log keeps one. A third may follow.
+/// Node 2 has missed the no-op and two commands, and the leader's log keeps only one of these
+/// entries. A third command may follow.
 pub(super) fn lagging(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         snapshots: snapshots(1, 1),
         ..ONE_LEADER
     };
-    // Three heartbeats: for the snapshot, for the entries after it, and for the commit index.
+    // The time limit allows three heartbeats: one for the snapshot, one for the entries after it,
+    // and one for the commit index.
     lagging_in(scenario, name, Duration::from_millis(100), make)
 }
 
@@ -180,7 +182,8 @@ fn handing_over() -> Vec<Call> {
     calls
 }
 
-/// Every feature but leases: a cluster of one grows by a snapshot, and changes its leader.
+/// A world with every feature except leases. A spare joins a cluster of one by a snapshot, and
+/// becomes the leader.
 fn growing(name: &str, scenario: Scenario, operator: Vec<Call>, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         checks_quorum: true,
@@ -279,7 +282,7 @@ pub(super) fn by_window(name: &str, make: Make<'_, Server>) -> Model {
     with_window(sized(name, 10_000, 100, make), 100)
 }
 
-/// Two members whose elections may fail in two terms. The timeout doubles once at most.
+/// Two members, whose elections may fail in two terms. The election timeout doubles at most once.
 pub(super) fn backing_off(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         members: 2,
@@ -360,8 +363,8 @@ fn sessions(name: &str) -> Model {
     without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], reading(world))
 }
 
-/// Two members. A client retries an increment at the follower, and another one reads twice at any
-/// member. Either member may give up a call at any time.
+/// Two members. A client retries an increment at the follower, and another client reads twice at
+/// any member. Either member may give up a call at any time.
 fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         members: 2,
@@ -379,7 +382,7 @@ fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
 }
 
 /// Three members with leases, for [`with_quorum_checks`]. Nobody else campaigns, so the leader's
-/// read needs no clocks to be right.
+/// read is correct without a model of the clocks.
 pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         rounds: 3,
@@ -406,7 +409,7 @@ pub(super) fn without_quorum_checks(name: &str, make: Make<'_, Server>) -> Model
     (scenario.world(name, make))
         .client_at(N0, changes(&[Remove(N2)]))
         .begins_after(&[&FIRST_COMMIT[..], &POLL_OF_N1, &SECOND_ELECTION].concat())
-        // The property expects the timer of the quorum check.
+        // `TIMERS` expects a leader to have the timer of the quorum check.
         .except(TIMERS)
 }
 
@@ -449,7 +452,8 @@ fn cut_with_leases(name: &str) -> Model {
     with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
 }
 
-/// Five members, of which three have elected node 0 and replicate a put. The others know nothing.
+/// Five members, three of which have elected node 0 and replicate a put. The other two have heard
+/// nothing from the leader.
 fn cut_among_five(name: &str) -> Model {
     let scenario = Scenario {
         members: 5,
@@ -522,7 +526,8 @@ pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
     showing(with_dead_node(world, N2), &[CHANGED])
 }
 
-/// A lone member has brought a learner up to date, which is dead when the operator promotes it.
+/// A lone member has brought a learner up to date. The learner is dead when the operator tries to
+/// promote it.
 fn dead_learner(name: &str) -> Model {
     let scenario = Scenario {
         members: 1,
@@ -575,7 +580,7 @@ fn leases(name: &str) -> TimedModel {
         .begins_after(&prefix.concat())
 }
 
-/// Every feature: as [`growing`], with leases and clocks.
+/// A world with every feature: like [`growing`], but with leases and clocks.
 fn growing_with_leases(name: &str) -> TimedModel {
     let script = [calls(0, &[Put("A")]), handing_over(), calls(1, &[Get])];
     let prefix = [
@@ -745,7 +750,10 @@ fn fewer_members() -> Vec<Check> {
         }),
         Check::holds(4, 5, || {
             let scenario = Scenario {
-                unserved: |raft| (raft.reads, raft.changes) = (Reads::Log, MemberChanges::Never),
+                unserved: |raft| {
+                    raft.reads = Reads::Log;
+                    raft.changes = MemberChanges::Never;
+                },
                 ..GROWING
             };
             let world = with_refusals(scenario.world("fixed-members", CORRECT));
@@ -914,8 +922,8 @@ pub fn large() -> AnyWorld {
         ..THREE
     };
     let spare = NodeId(5);
-    // Only the leader takes these calls, and the walk chooses any node, so each is made three
-    // times.
+    // Only the leader accepts these calls, and the walk picks a random node for each, so each call
+    // is made three times.
     let steps = [AddLearner(spare), Promote(spare), Remove(N0), Remove(N1)];
     let mut operator = changes(steps.map(|change| [change; 3]).as_flattened());
     operator.splice(6..6, [2, 3, 4].map(transfer));

@@ -5,7 +5,7 @@ use quorate_protocols::storage::rebalance::{Call, Message, Proposal, Rebalance, 
 
 use crate::prelude::*;
 
-/// A seeded bug. [`Bug::description`] says what each does.
+/// A seeded bug. [`Bug::description`] describes each bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     ConditionIgnored,
@@ -118,7 +118,7 @@ impl Bug {
     }
 }
 
-/// Lets a node with these limits handle the input.
+/// Handles the input as the correct machine would, but with other limits.
 fn handle_with(
     limits: Limits,
     correct: &Rebalance,
@@ -131,7 +131,8 @@ fn handle_with(
     quorate_machine::handle(&machine, state, input, out);
 }
 
-/// Forgets that transactions proposed their changes, if a collection has passed them.
+/// Makes each transaction forget that it has proposed its change, if tombstones have been collected
+/// past that proposal.
 fn forget_collected_proposals(state: &mut State<Rebalance>) {
     let fences = state.durable.database.fences.values();
     let swept = fences.filter_map(|fence| fence.swept).max();

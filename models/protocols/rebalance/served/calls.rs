@@ -93,7 +93,8 @@ pub(super) fn at_time(time: u64, mut call: Call) -> Call {
     call
 }
 
-/// The call with this id. The clock shows ten times the id, unless [`at_time`] has set it.
+/// Gives the call the id `id`. Its clock reading becomes ten times the id, unless [`at_time`] has
+/// set one.
 pub(super) fn numbered(id: CallId, mut call: Call) -> Call {
     match &mut call {
         Call::Change { call_id, .. } | Call::Database(database::Call::Read { call_id, .. }) => {

@@ -39,8 +39,8 @@ pub(super) fn is_of_write(message: Option<&database::Message>) -> bool {
     matches!(message, Some(database::Message::Write { .. }))
 }
 
-/// A world of [`increment_and_delete`], in which the `outsiders` may stay down without keeping a
-/// tombstone from being collected.
+/// A world of [`increment_and_delete`]. Tombstones must be collected even if one of the `outsiders`
+/// stays down.
 fn orphaned(
     name: &str,
     deployment: &Deployment,
@@ -107,8 +107,9 @@ const GIVEN_UP: &[&str] = &[
     "n0's timer fires: Database(Retry(0))",
 ];
 
-/// The ballot that finishes an orphan competes with a read that supersedes the orphan, and with the
-/// collection that frees the promises of that read. A second read must agree with the first.
+/// A world with an orphan: an accepted proposal whose coordinator has given up. The ballot that
+/// finishes the orphan competes with a read that supersedes the orphan, and with the collection
+/// that frees the promises of that read. A second read must agree with the first.
 pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
     use database::Message::{Commit, Fence, Fenced, Prepare, Propose};
     let deployment = Deployment {
@@ -174,9 +175,9 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
     .describe("three members; an orphan is finished while another reads and a third collects")
 }
 
-/// All nodes store a value. Node 0 alone accepts its deletion, and gives up. Node 2 begins to
-/// collect a later promise for another key, and node 1 is fenced. Then a read at node 1 gets the
-/// deletion chosen, and only node 1 stores it.
+/// All nodes store a value. Only node 0 accepts the deletion of that value, and then gives up. Node
+/// 2 begins to collect a later promise for another key, and node 1 is fenced. Then a read at node 1
+/// gets the deletion chosen, and only node 1 stores the deletion.
 const CHOSEN_BEHIND_FENCE: &[&str] = &[
     "client 0 calls n0",
     "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
@@ -203,8 +204,8 @@ const CHOSEN_BEHIND_FENCE: &[&str] = &[
     "n1 receives from n0: Database { stage: e1 settled, message: Accepted",
 ];
 
-/// Only the open version at node 0 keeps a collection from discarding a chosen deletion, and the
-/// next change displaces that version.
+/// A world in which only the open version at node 0 keeps a collection from discarding a chosen
+/// deletion. The next change displaces that version.
 pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
     use database::Message::{Prepare, Propose, Read};
     let deployment = Deployment {
@@ -259,7 +260,7 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
 }
 
 /// Node 2 begins to collect its promise of a ballot, and node 1 is fenced. Then the second ballot
-/// of node 0 gets the same change chosen, and only node 0 stores it.
+/// of node 0 gets the same change chosen, and only node 0 stores the change.
 const RETRIED_BEHIND_FENCE: &[&str] = &[
     "client 0 calls n0",
     "n2 receives from n0: Database { stage: e1 settled, message: Prepare",
@@ -279,8 +280,9 @@ const RETRIED_BEHIND_FENCE: &[&str] = &[
     "n0 receives from n1: Database { stage: e1 settled, message: Accepted",
 ];
 
-/// A plain write replaces the only copy of a chosen version, which is then in no digest. Both have
-/// the same value, so the ledger allows that value whichever call returns first.
+/// A plain write replaces the only copy of a chosen version, so that no replica's digest includes
+/// that version. The write and the version have the same value, so the ledger allows that value
+/// whichever call returns first.
 pub(super) fn hidden(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let deployment = Deployment {
         arrives: |route| !is_of_write(route.of_database()),

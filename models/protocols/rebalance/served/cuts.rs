@@ -17,8 +17,8 @@ use crate::prelude::*;
 /// The replicas that reach a majority converge and have no open proposal. If all replicas reach a
 /// majority, no tombstone is left either.
 pub(super) const CLEANS_UP: &str = "cleans up while a cut lasts";
-/// The nodes that reach a majority agree on the stage, and serve writes in it. The ring is settled
-/// unless a node that gains keys is not among them.
+/// The nodes that reach a majority agree on the stage, and serve writes in that stage. The ring is
+/// settled, unless a node that gains keys cannot reach a majority.
 pub(super) const CHANGE_ENDS: &str = "a change ends while a cut lasts";
 
 const MEMBERS: NodeSet = NodeSet::first(3);

@@ -40,16 +40,17 @@ pub(super) fn join(node: NodeId) -> Proposal {
     }
 }
 
-/// The result of a call from before the world begins. Its hint has expired.
+/// The result of a call that was made before the world begins. The call's hint has expired.
 #[derive(Clone, Debug)]
 pub(super) struct Stored {
     pub(super) key: Key,
-    /// The written value. `None` is a transaction that found no value, and left only its ballot.
+    /// The written value. `None` stands for a transaction that found no value, and left only its
+    /// ballot.
     pub(super) value: Option<String>,
     /// The nodes that took part in the call.
     pub(super) holders: NodeSet,
-    /// The nodes that have accepted the value but not stored it, or that took part in an earlier
-    /// ballot only.
+    /// The nodes that have accepted the value but not stored it, or that took part only in an
+    /// earlier ballot.
     pub(super) lagging: NodeSet,
 }
 
@@ -118,16 +119,17 @@ impl<'a> Route<'a> {
 pub(super) struct Deployment {
     pub(super) members: usize,
     pub(super) spares: usize,
-    /// Scales down sizes, and changes nothing else.
+    /// Scales down the sizes in the settings. The function must change nothing else.
     pub(super) sizes: fn(Database) -> Database,
     /// Scales down the number of polls after which a silent node counts as unreachable.
     pub(super) missed_polls_max: Option<u32>,
     /// The interval at which replicas compare their trees.
     pub(super) comparisons: Range<Duration>,
     pub(super) stored: Vec<Stored>,
-    /// A key whose replicas have collected tombstones up to this stamp.
+    /// A key, and the stamp up to which its replicas have collected their tombstones.
     pub(super) collected: Option<(&'static str, Stamp)>,
-    /// The nodes whose disks show that the first spare has joined. The others missed every step.
+    /// The nodes whose disks show that the first spare has joined. The other nodes have missed
+    /// every step of that join.
     pub(super) joined: NodeSet,
     /// True for the messages that may arrive before a recovery. The others are lost.
     pub(super) arrives: fn(Route<'_>) -> bool,

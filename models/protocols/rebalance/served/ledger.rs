@@ -12,9 +12,9 @@ use crate::prelude::*;
 
 /// The values that each key may have, judging by the calls and their answers alone.
 ///
-/// A key has several possible values while a change of it is in progress, or after a change whose
-/// outcome is unknown. In each world only one client may change a given key, and that client's
-/// clock must not go back.
+/// A key has several possible values while a change to that key is in progress, or after a change
+/// whose outcome is unknown. In each world only one client may change a given key, and that
+/// client's clock must not go back.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Ledger {
     pub(super) values: BTreeMap<Key, BTreeSet<Value>>,
@@ -58,7 +58,8 @@ impl fmt::Debug for Ledger {
 impl Ledger {
     pub(super) fn new(stored: &[Stored]) -> Self {
         let possible = |it: &Stored| {
-            // A change that no node has stored may never take effect.
+            // A change that no node has stored may never take effect, so the key may also have no
+            // value.
             let absent = it.holders.is_empty().then_some(None);
             absent.into_iter().chain([it.value.clone()]).collect()
         };
@@ -71,12 +72,13 @@ impl Ledger {
         }
     }
 
-    /// Judges the answer of a call that succeeded, and narrows the possible values by it.
+    /// Checks the answer to a call that succeeded, and removes the possible values that the answer
+    /// rules out.
     fn on_answer(&mut self, OpenCall { call, before }: OpenCall, event: &Event) {
         for (key, mut possible) in before {
             let values = self.values.entry(key.clone()).or_default();
             if only_reads(&call) {
-                // A read may also find a change that began after it.
+                // A read may also find a change that began after the read did.
                 possible.extend(values.iter().cloned());
             }
             possible.retain(|value| explains(&call, value, event));
@@ -89,7 +91,8 @@ impl Ledger {
         }
     }
 
-    /// A session remembers its latest writes, as many as a token has room for.
+    /// Checks the token of a write. A session must remember its latest writes, as many as a token
+    /// has room for.
     fn on_written(&mut self, answer: &Token) {
         let Some(session) = &mut self.session else {
             return;
@@ -114,7 +117,7 @@ fn only_reads(call: &Call) -> bool {
     }
 }
 
-/// The value of a key after the call took effect on this value.
+/// The new value of `key` after the call takes effect, given its old `value`.
 fn effect(call: &Call, key: &Key, value: &Value) -> Value {
     match call {
         Call::Write { writes, .. } => {

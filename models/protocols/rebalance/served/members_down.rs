@@ -48,8 +48,8 @@ fn operator_call(proposal: Proposal) -> Call {
     numbered(900, change(proposal))
 }
 
-/// Four members and a spare. `fate` says what becomes of the proposal, given the nodes that are
-/// down.
+/// A world of four members and a spare. `fate` returns the required outcome of the proposal, given
+/// the nodes that are down.
 fn world(
     name: &str,
     proposal: Proposal,
@@ -84,7 +84,7 @@ fn world(
 }
 
 pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    // Any two nodes are old or new replicas of some key that moves.
+    // For any two nodes, some key that moves has both among its old or its new replicas.
     let fate = |down: NodeSet| match down.len() {
         2.. => Fate::Refused,
         _ if down.contains(SPARE) => Fate::Waits,
@@ -95,7 +95,7 @@ pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
 }
 
 pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    // Each member that stays gains keys.
+    // Each member that stays gains keys, so all of these members must be running.
     let fate = |down: NodeSet| {
         if down.iter().all(|node| node == LEAVING || node == SPARE) {
             Fate::Ends

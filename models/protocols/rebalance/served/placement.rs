@@ -5,13 +5,13 @@ use quorate_protocols::values::ring::{Member, Rack, Ring, Token, TokenRange};
 
 use crate::prelude::*;
 
-/// Tokens are those of Cassandra, a key's replicas are the first distinct nodes from its token on,
-/// and ranges and moves agree with the replicas. Stored data outlives software versions, so this
-/// placement must never change.
+/// Tokens are computed as in Cassandra. A key's replicas are the first distinct nodes on the ring,
+/// starting at the key's token. Ranges and moves agree with the replicas. Stored data outlives
+/// software versions, so this placement must never change.
 pub(super) const PLACED: &str = "keys are placed as specified";
 
-/// Keys with their tokens by Cassandra's `Murmur3Partitioner`: an empty one, a short one, and one
-/// with full blocks and a long tail.
+/// Keys with their tokens according to Cassandra's `Murmur3Partitioner`: an empty key, a short key,
+/// and a key with full blocks and a long tail.
 const TOKENS: [(&str, i64); 3] = [
     ("", i64::MIN),
     ("test", -6_017_608_668_500_074_083),
@@ -74,7 +74,8 @@ fn prefers_another_rack(ring: &Ring, samples: &[Token]) -> bool {
 pub(super) fn is_placed(view: &View) -> bool {
     let old = view.old();
     let new = view.next();
-    // Replicas change only from a node's token to the token after it.
+    // The replicas can differ only between a node's token and the next token value, so sampling
+    // these two covers every range.
     let tokens = old.tokens().chain(new.tokens());
     let samples = tokens.flat_map(|(token, _)| [token, Token(token.0.wrapping_add(1))]);
     let samples: Vec<Token> = samples.collect();

@@ -1,7 +1,8 @@
-//! Properties of one node, which say what it would do with an input.
+//! Properties that specify how a single node would react to an input.
 //!
-//! A script tries a refusal in the few states in which its client calls. A probe tries it in every
-//! state of the node, on a copy, and so adds no states to the world.
+//! A script tests a refusal only in the few states in which its client calls. A probe tests the
+//! refusal in every state of the node. The probe works on a copy, and so adds no states to the
+//! world.
 
 use quorate_machine::handle;
 use quorate_protocols::storage::database::{
@@ -22,15 +23,16 @@ use super::calls::{
 use super::deployment::{join, stamp};
 use crate::prelude::*;
 
-/// A call is refused if and only if it has a documented reason, and then changes nothing.
+/// A call is refused if and only if there is a documented reason. A refused call changes nothing.
 pub(super) const REFUSED: &str = "refusals have their reason";
-/// A node neither answers nor acts on a message that no node of its configuration and stage sends.
+/// A node neither answers nor acts on a message that no node with the same settings and stage would
+/// send.
 pub(super) const IGNORED: &str = "stray messages are ignored";
 /// A node keeps, sends and hands over no more hints than its limits allow, and only the hints of
 /// single writes expire.
 pub(super) const LIMITED: &str = "hints keep their limits";
 
-/// A node that is in no world.
+/// A node id that no world uses.
 const STRANGER: NodeId = NodeId(9);
 
 /// A running node, without the bounds of its world.
@@ -173,7 +175,7 @@ impl Probed<'_> {
     }
 }
 
-/// The id of every call of a probe.
+/// The id of every call that a probe makes.
 const PROBE: CallId = 900;
 
 fn refused(refusal: Refusal) -> Event {
@@ -293,7 +295,8 @@ fn requests_to_store(key: &str, bytes: usize) -> Vec<database::Message> {
     ]
 }
 
-/// Requests of a node with other limits, another ring or another shape of trees.
+/// Requests from a node that has different limits, a different ring, or Merkle trees of a different
+/// shape.
 fn misconfigured_requests(view: &View, me: NodeId) -> Vec<database::Message> {
     let operation = NO_OPERATION;
     let names = || (0..=WRITE_KEYS_MAX).map(|number| format!("s{number}"));
@@ -439,7 +442,8 @@ pub(super) fn ignores_strays(node: Probed<'_>) -> bool {
         && ignores_all(STRANGER, stage, of_stranger)
         && ignores_all(peer, earlier, requests_to_store("x", 1))
         && about_the_ring.all(|message| node.ignores(STRANGER, message))
-        // Only a single node that stands for the log takes a step without a ballot.
+        // Only the single node that stands in for the log, in other worlds, takes a step without a
+        // ballot.
         && node.ignores(peer, Message::Propose { at, proposal })
         && node.ignores(peer, Message::Poll { stage })
 }
@@ -467,7 +471,8 @@ pub(super) fn keeps_limits(node: Probed<'_>) -> bool {
     let expired = fire(Timer::Database(database::Timer::Expire)).state;
     let expires_rightly = disk.hints.iter().all(|(operation, hint)| {
         let stays = expired.durable.database.hints.contains_key(operation);
-        // With spares, a single write may also be a cell that is handed over.
+        // A batch never expires. If there are spares, the hint of a single write may last too,
+        // because it may be a cell that is being handed over.
         stays == (hint.writes.len() > 1) || (stays && hint.lasts && !machine.nodes.is_empty())
     });
 

@@ -12,12 +12,13 @@ use crate::prelude::*;
 
 /// Each call is answered at most once, and as a single map would answer it.
 pub(super) const AS_ONE_MAP: &str = "answers are those of one map";
-/// The newest cell of a key on all disks has the last acknowledged value, or that of a later call.
+/// The newest cell of a key, among all disks, has the last acknowledged value or the value of a
+/// later call.
 pub(super) const KEPT: &str = "nothing is lost or comes back";
 /// Each call, hint and ballot has its timer, and no retry or hint timer outlives its purpose.
 pub(super) const TIMED: &str = "timers match the state";
-/// Once faults end, each cell is at exactly its replicas, and no call, hint, ballot, open proposal,
-/// or collectable tombstone or promise is left.
+/// Once faults end, each cell is stored at all of its replicas and nowhere else. No call, hint,
+/// ballot or open proposal is left, and no tombstone or promise that could be collected.
 pub(super) const RESTS: &str = "the cluster comes to rest";
 /// In a quiet cluster that loses no message, calls and changes succeed before any timer fires.
 pub(super) const PROMPT: &str = "a healthy cluster waits for no timer";
@@ -49,8 +50,8 @@ pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, ledger: &Ledger) -
     })
 }
 
-/// True if every majority of the replicas of a key includes one with an allowed value, and one with
-/// the ballot of an earlier transaction.
+/// True if every majority of the replicas of a key includes a replica that has an allowed value
+/// and, if an earlier transaction left a ballot, knows that ballot.
 ///
 /// The replicas are those of the latest view. A pending replica that has its keys counts already,
 /// since reads may switch to it at any moment.
@@ -166,8 +167,8 @@ pub(super) fn have_converged(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     })
 }
 
-/// True if the disk has a version that it has accepted, and whose fate it does not know. The
-/// version may have been displaced since.
+/// True if the disk has accepted a version without knowing whether that version was chosen. A later
+/// proposal may have displaced the version since.
 pub(super) fn has_open_proposal(disk: &Durable) -> bool {
     let mut promises = disk.database.promises.values();
     promises.any(|promise| promise.open_version().is_some()) || !disk.database.displaced.is_empty()

@@ -1,7 +1,7 @@
 //! Assertions about single steps of a node.
 //!
-//! The properties of a world see no step, and no state within a recovery. These assertions see
-//! both. One that fails violates *no machine panics*.
+//! The properties of a world see neither single steps nor the states within a recovery. These
+//! assertions see both. A failed assertion violates *no machine panics*.
 
 use quorate_protocols::storage::database::{
     self, Accepted, Cell, Database, Hint, KEY_BYTES_MAX, Key, Phase, Promise, Task,
@@ -14,7 +14,7 @@ use quorate_protocols::values::merkle::keyed::Place;
 
 use crate::prelude::*;
 
-/// Panics unless the step from `before` to `after` keeps the rules of every step.
+/// Panics unless the step from `before` to `after` obeys the rules that hold for every step.
 pub(super) fn watch(
     machine: &Rebalance,
     before: &State<Rebalance>,
@@ -65,7 +65,8 @@ pub(super) fn watch(
             trees.all(|it| it.branches(shape, Place::ROOT) == is_large(it.len())),
             "a tree does not have its shape"
         );
-        // A deployment cannot afford to check this invariant of the database.
+        // This invariant of the database is too expensive to check in a deployment, so it is
+        // checked here.
         let inner = State {
             durable: new.clone(),
             volatile: after.volatile.database.clone(),
@@ -117,7 +118,7 @@ fn watch_outputs(
     if before.durable.view != after.durable.view && outputs.iter().any(is_step) {
         let old = machine.view(&before.durable).old().clone();
         let has_ended = machine.view(&after.durable).old().members() != old.members();
-        // This step has brought at most one more report.
+        // This step may have received one more `Ready` report, but not several.
         let reports = before.volatile.ready.len() + 1;
         assert!(
             !has_ended || old.quorum() <= reports,
@@ -147,7 +148,7 @@ fn is_redirected(
     kept.map(|it| it.missing) == (!lacking.is_empty()).then_some(lacking)
 }
 
-/// True if the node counts no other node's answer, and has no vote.
+/// True if the node has counted no answer from another node, and has no Paxos state for the log.
 fn begins_anew(me: NodeId, state: &State<Rebalance>) -> bool {
     let counted = |task: &Task| match task {
         Task::Write { stored, .. } => *stored,
@@ -212,7 +213,8 @@ fn only_advances(
         })
 }
 
-/// True if the clock covers all cells and fences, and nothing is kept that is collected or settled.
+/// True if the clock is at or after the stamps of all cells and fences, and the disk keeps no
+/// collected tombstone and no superseded proposal.
 fn is_tidy(database: &Database, disk: &database::Durable) -> bool {
     let swept = |key: &str| {
         let fence = disk.fences.get(&database.placement.replicas(key));
@@ -233,7 +235,7 @@ fn is_tidy(database: &Database, disk: &database::Durable) -> bool {
         })
 }
 
-/// True if a message of several cells keeps the limits that let it fit one datagram.
+/// True if a message with several cells stays within the limits that let it fit into one datagram.
 fn fits(machine: &Rebalance, message: &Message) -> bool {
     use database::Message::{Entries, Write};
     let bytes = |key: &Key, cell: &Cell| key.len() + cell.values().concat().len();
@@ -285,8 +287,9 @@ fn leaves_nothing_out(
         .all(|key| items.iter().any(|it| it.key == *key))
 }
 
-/// True if each accepted version is still there, unless a later ballot, a cell or a collection of
-/// its own group supersedes it, or its key has moved.
+/// True if each accepted version is still on the disk. A version may be gone if its key has moved,
+/// or if it was superseded by a later ballot, a newer cell, or a collection among the key's
+/// replicas.
 fn keeps_proposals(
     database: &Database,
     before: &database::Durable,

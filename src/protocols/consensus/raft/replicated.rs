@@ -33,14 +33,15 @@ pub const COMMAND_BYTES_MAX: usize = 32 << 10;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Replicated<S> {
     tuning: Tuning,
-    /// The encoding of this struct labels the journal, so the timeouts are left out of it. Without
-    /// leases, members may have different timeouts, and may change them at a restart.
+    /// The encoding of this struct labels the journal, so the timeouts are not serialized.
+    /// `Replicated` uses no leases, so members may have different timeouts, and may change them at
+    /// a restart.
     #[serde(skip)]
     timeouts: Timeouts,
     state_machine: PhantomData<S>,
 }
 
-/// The error for timeouts that are zero or would keep any leader from keeping its leadership. Its
+/// The error for timeouts that are zero, or under which no leader could stay in office. The error's
 /// message says what to change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidTimeouts(&'static str);
@@ -154,7 +155,7 @@ impl<S: StateMachine> Replicated<S> {
     }
 
     /// Returns the settings of [`Raft::for_slow_links`], which `quorate serve` uses too. All
-    /// members must use them, from their first start on.
+    /// members must use these settings, from their first start on.
     pub fn for_slow_links() -> Self {
         Self {
             tuning: Tuning::SlowLinks,
@@ -177,9 +178,11 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
-    /// Returns the Raft configuration of the member `me`.
+    /// Returns the Raft settings of the member `me`.
     pub fn raft(&self, me: NodeId, members: NodeSet) -> Raft<Whole<S>> {
         let mut raft = Raft::new(me, members, S::SNAPSHOT_ENTRIES.max(1));
+        // Sessions must not expire, because `answer_abandoned` reads outcomes from them. Their
+        // number is bounded anyway: each member owns `PENDING_MAX` sessions.
         raft.clients_max = u32::MAX;
         raft.timeouts = self.timeouts;
         if self.tuning == Tuning::SlowLinks {
@@ -238,6 +241,8 @@ impl<S: StateMachine> Replicated<S> {
         }
     }
 
+    /// Frees the call's session, if it has one, and answers the call. Anything but a reply of the
+    /// state machine becomes a refusal.
     fn answer(node: &mut Node<Self>, call_id: CallId, reply: Option<Applied<S::Reply>>) {
         node.volatile.pending.retain(|_, (id, _)| *id != call_id);
         match reply {
@@ -274,6 +279,7 @@ impl<S: StateMachine> Replicated<S> {
         Some(RequestId::new(client, index.0))
     }
 
+    /// Returns the term of the last applied entry, or `None` if Raft has not been booted.
     fn applied_term(node: &Node<Self>) -> Option<Term> {
         let commit = node.volatile.raft.as_ref()?.commit;
         Some(node.durable.log.position(commit)?.term)
