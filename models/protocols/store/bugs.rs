@@ -196,8 +196,7 @@ impl Bug {
                 Message::Report { number, key, .. } | Message::Prepared { number, key, .. },
             ) => {
                 if let Role::Leader(leader) = &state.volatile.role {
-                    let work = leader.work.get(key);
-                    *number = work.map_or(*number, |work| work.number);
+                    *number = leader.work.get(key).map_or(*number, |work| work.number);
                 }
             }
             (
