@@ -541,7 +541,8 @@ impl Check {
                 })
             }
             (Expected::Violates { property, steps }, Verdict::Refuted { .. }) => {
-                let (steps, found) = (steps?, found_steps.unwrap_or(0));
+                let steps = steps?;
+                let found = found_steps.unwrap_or(0);
                 (found != steps).then(|| {
                     format!("expected {property:?} violated in {steps} steps, found {found}")
                 })
@@ -597,7 +598,8 @@ impl Check {
     pub fn reductions(&self, states_max: usize) -> Reductions {
         // Properties cost time and change no count.
         let world = || (self.make)().only(&[]);
-        let (is_symmetric, drops) = (world().is_symmetric(), world().drops_obsolete());
+        let is_symmetric = world().is_symmetric();
+        let drops = world().drops_obsolete();
         let all = |world: AnyWorld| Count::of(&world, Subsumption::Never, states_max);
         let maximal = |world: AnyWorld| Count::of(&world, Subsumption::Always, states_max);
         // A declaration is measured in the search that the world is checked by.
@@ -905,7 +907,8 @@ pub struct Suite {
 impl Suite {
     /// A suite that is named after its first world, with further worlds and seeded bugs.
     pub fn new(first: AnyWorld, others: impl IntoIterator<Item = Check>) -> Self {
-        let (name, summary) = (first.name.clone().leak(), first.summary.clone().leak());
+        let name = first.name.clone().leak();
+        let summary = first.summary.clone().leak();
         let all = [Check::unpinned(move || first.clone())]
             .into_iter()
             .chain(others);

@@ -291,7 +291,8 @@ fn with_examples(parser: clap::Command, program: &str, registry: &[Suite]) -> cl
         "--bug"
     };
     parser.mut_subcommands(|command| {
-        let (name, protocol) = (command.get_name().to_owned(), quoted(first.name));
+        let name = command.get_name().to_owned();
+        let protocol = quoted(first.name);
         let rest = match name.as_str() {
             "atlas" | "schema" => return command,
             "trace" => format!(" {check}"),
@@ -601,7 +602,8 @@ fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, Str
         None => stop_on_interrupt()?,
     };
     let is_text = arguments.format == Format::Text;
-    let (mut totals, mut reports) = (Totals::default(), Vec::new());
+    let mut totals = Totals::default();
+    let mut reports = Vec::new();
     // Threads that share a world each compute its steps, so that pays only where they would be
     // idle, or memory is short.
     let states = |(_, check): &Job<'_>| match check.expected {
@@ -699,8 +701,9 @@ fn run_all(
 ) -> Result<(), String> {
     let (mut settings, lanes) = (settings.clone(), settings.workers.threads.min(jobs.len()));
     settings.workers.threads /= lanes;
-    let (started, taken, (sender, finished)) =
-        (AtomicUsize::new(0), AtomicUsize::new(0), channel());
+    let started = AtomicUsize::new(0);
+    let taken = AtomicUsize::new(0);
+    let (sender, finished) = channel();
     let bar = progress::shared_bar();
     let run_next = || {
         let at = started.fetch_add(1, Ordering::Relaxed);
@@ -716,7 +719,8 @@ fn run_all(
         for sender in vec![sender; lanes] {
             scope.spawn(move || std::iter::from_fn(run_next).all(|done| sender.send(done).is_ok()));
         }
-        let (mut early, mut next) = (BTreeMap::new(), 0);
+        let mut early = BTreeMap::new();
+        let mut next = 0;
         for (at, report) in finished {
             early.insert(at, report);
             while let Some(report) = early.remove(&next) {
@@ -813,7 +817,8 @@ fn run_one(
 const LONG: Duration = Duration::from_secs(3);
 
 fn warn_of_growth(world: &AnyWorld, bar: &ProgressBar) {
-    let (name, fields) = (world.name(), growing_fields(world).join("`, `"));
+    let name = world.name();
+    let fields = growing_fields(world).join("`, `");
     if !fields.is_empty() {
         bar.suspend(|| {
             eprintln!("    {name} may have no end: `{fields}` only grows.");

@@ -155,7 +155,8 @@ pub(crate) fn environments(world: &AnyWorld) -> (usize, HashSet<u128>) {
     };
     let (_, search) =
         workers::run(world, exactly, &Workers::default(), &mut ignore_progress).expect(READABLE);
-    let ((vectors, _), space) = (search.exact.unwrap_or_default(), search.space);
+    let (vectors, _) = search.exact.unwrap_or_default();
+    let space = search.space;
     let environment = |at| {
         space
             .environments

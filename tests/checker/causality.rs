@@ -153,7 +153,8 @@ struct Definition {
 
 impl Definition {
     fn of(history: &[Vec<One>]) -> Self {
-        let (mut operations, mut sessions) = (Vec::new(), Vec::new());
+        let mut operations = Vec::new();
+        let mut sessions = Vec::new();
         for session in history {
             let mut returned: Vec<usize> = Vec::new();
             for one in session {
@@ -326,7 +327,8 @@ proptest! {
     #[test]
     fn verdicts_are_those_of_the_definition(history in history()) {
         let definition = Definition::of(&history);
-        let (weak, converges) = (causal(&history), convergent(&history));
+        let weak = causal(&history);
+        let converges = convergent(&history);
         prop_assert_eq!(weak.is_ok(), definition.holds(false), "{:?}", weak);
         prop_assert_eq!(converges.is_ok(), definition.holds(true), "{:?}", converges);
     }
@@ -350,7 +352,8 @@ fn long_histories_are_checked() {
     for value in 0..100_000_u32 {
         // Any fixed permutation will do.
         let mixed = value.wrapping_mul(2_654_435_761) >> 16;
-        let (session, key) = ((mixed % 8) as usize, (mixed / 8 % 3) as usize);
+        let session = (mixed % 8) as usize;
+        let key = (mixed / 8 % 3) as usize;
         let name = ["x", "y", "z"][key];
         history[session].push(if mixed / 24 % 4 == 0 {
             store[key] = Some(value);

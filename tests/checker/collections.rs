@@ -51,7 +51,8 @@ fn fed(value: &impl Hash) -> Vec<u8> {
 /// Checks that equality, order, hash and encoding of two values agree, and that hashes are
 /// prefix-free.
 fn assert_coherent<T: Value>(left: &T, right: &T) {
-    let (left_fed, right_fed) = (fed(left), fed(right));
+    let left_fed = fed(left);
+    let right_fed = fed(right);
     let bytes = |value| postcard::to_stdvec(value).unwrap();
     assert_eq!(left == right, left.cmp(right).is_eq());
     assert_eq!(left.partial_cmp(right), Some(left.cmp(right)));
@@ -204,7 +205,8 @@ fn assert_seq_is<T: Value>(seq: &Seq<T>, model: &Vec<T>) {
         assert!(seq.suffix(from).eq(suffix));
         assert!(seq.suffix(from).rev().eq(suffix.iter().rev()));
     }
-    let (mut ours, mut theirs) = (seq.iter(), model.iter());
+    let mut ours = seq.iter();
+    let mut theirs = model.iter();
     while let Some(front) = ours.next() {
         assert_eq!(
             (Some(front), ours.next_back()),
@@ -383,7 +385,8 @@ fn assert_map_is(map: &Map<u16, u8>, model: &Model, keys: u16) {
         assert_eq!(map.get(&key), model.get(&key));
         assert_eq!(map.contains_key(&key), model.contains_key(&key));
     }
-    let (mut ours, mut theirs) = (map.iter(), model.iter());
+    let mut ours = map.iter();
+    let mut theirs = model.iter();
     while let Some(front) = ours.next() {
         assert_eq!(
             (Some(front), ours.next_back()),
@@ -795,7 +798,8 @@ proptest! {
 
     #[test]
     fn a_node_set_is_a_set_of_ids_below_64(ops in vec((any::<bool>(), node()), 0..60)) {
-        let (mut set, mut model) = (NodeSet::EMPTY, BTreeSet::new());
+        let mut set = NodeSet::EMPTY;
+        let mut model = BTreeSet::new();
         for (insert, node) in ops {
             if insert {
                 prop_assert_eq!(set.insert(node), node.0 < 64 && model.insert(node));
@@ -814,8 +818,10 @@ proptest! {
     #[test]
     fn node_sets_combine_as_btree_sets_do(left in vec(node(), 0..40), right in vec(node(), 0..40)) {
         let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<NodeSet>();
-        let (ours, theirs) = (set(&left), set(&right));
-        let (left, right) = (members(&left), members(&right));
+        let ours = set(&left);
+        let theirs = set(&right);
+        let left = members(&left);
+        let right = members(&right);
         prop_assert!(ours.iter().eq(left.iter().copied()));
         prop_assert!(ours.union(theirs).iter().eq(left.union(&right).copied()));
         prop_assert!(ours.intersection(theirs).iter().eq(left.intersection(&right).copied()));

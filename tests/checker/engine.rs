@@ -302,7 +302,8 @@ fn a_search_resumes_with_any_number_of_workers() {
 
 #[test]
 fn a_damaged_or_foreign_checkpoint_is_refused() {
-    let (world, folder) = (two_phase(4), tempfile::tempdir().expect("a folder"));
+    let world = two_phase(4);
+    let folder = tempfile::tempdir().expect("a folder");
     resume(&world, folder.path(), 1, 200).expect("it starts");
     let refusal = |world| resume(world, folder.path(), 2, 0).expect_err("no verdict");
     let other = two_phase(5);

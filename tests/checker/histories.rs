@@ -345,12 +345,15 @@ fn played<C: Clone, R: Clone>(
     fits: impl Fn(&C, &R) -> bool,
 ) -> Vec<(usize, Event<C, R>)> {
     let mut open: BTreeMap<usize, (usize, OperationId, C)> = BTreeMap::new();
-    let (mut events, mut begun, mut abandoned) = (Vec::new(), 0, 0);
+    let mut events = Vec::new();
+    let mut begun = 0;
+    let mut abandoned = 0;
     for turn in turns {
         match (open.remove(&turn.client), &turn.reply) {
             (None, _) if begun == operations => {}
             (None, _) => {
-                let (id, thread) = (OperationId(begun), turn.client + 100 * abandoned);
+                let id = OperationId(begun);
+                let thread = turn.client + 100 * abandoned;
                 events.push((thread, Event::Called(id, turn.call.clone())));
                 open.insert(turn.client, (thread, id, turn.call.clone()));
                 begun += 1;
@@ -666,7 +669,8 @@ proptest! {
                 other.swap(at, at + 1);
             }
         }
-        let (one, other) = (recorded(events), recorded(other));
+        let one = recorded(events);
+        let other = recorded(other);
         prop_assert_eq!(one == other, precedence(&one) == precedence(&other));
         prop_assert_eq!(one == other, hash_of(&one) == hash_of(&other));
     }

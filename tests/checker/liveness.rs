@@ -265,7 +265,9 @@ proptest! {
 /// misses them.
 #[test]
 fn random_worlds_satisfy_goals_and_violate_them_by_cycles_and_by_final_states() {
-    let (mut satisfied, mut cycles, mut ends) = (0, 0, 0);
+    let mut satisfied = 0;
+    let mut cycles = 0;
+    let mut ends = 0;
     for seed in 0..60 {
         let world = random_world(seed, 0, 0);
         if graph(&world).is_none() {

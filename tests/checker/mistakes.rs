@@ -259,7 +259,8 @@ type BlindEq = Blind<true, false, false>;
 
 #[test]
 fn comparisons_that_ignore_a_field_are_noticed() {
-    let (rule, field) = (Rule::Distinguishable, "the field `payload` differs");
+    let rule = Rule::Distinguishable;
+    let field = "the field `payload` differs";
     let at_n1 = "n1 receives 1 from n0";
     assert_breaks(copier::<u8, u8, BlindAll>(), rule, &[field, at_n1]);
     assert_breaks(copier::<u8, u8, BlindHash>(), rule, &[field, at_n1]);

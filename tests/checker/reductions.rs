@@ -71,7 +71,8 @@ proptest! {
 /// Random conditions are seldom sound and of effect at once, so both verdicts are counted.
 #[test]
 fn the_audit_refutes_what_brute_force_refutes() {
-    let (mut runner, mut verdicts) = (TestRunner::deterministic(), [0; 2]);
+    let mut runner = TestRunner::deterministic();
+    let mut verdicts = [0; 2];
     for _ in 0..4_000 {
         let plan = plan().new_tree(&mut runner).unwrap().current();
         let few = Options {
@@ -88,10 +89,8 @@ fn the_audit_refutes_what_brute_force_refutes() {
             plan.observed()
                 .drop_obsolete(is_chosen, |_, node| !fingerprint(node).is_multiple_of(4))
         };
-        let (oracle, audit) = (
-            obsolete::obligations(world),
-            check_dropped(&world(), usize::MAX),
-        );
+        let oracle = obsolete::obligations(world);
+        let audit = check_dropped(&world(), usize::MAX);
         // The audit is stricter in one case: it objects to a lost forgery even if that has no
         // effect.
         let is_strict =

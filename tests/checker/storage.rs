@@ -17,7 +17,8 @@ proptest! {
             0..10,
         ),
     ) {
-        let (table, mut model) = (Table::default(), BTreeSet::new());
+        let table = Table::default();
+        let mut model = BTreeSet::new();
         for batch in batches {
             let keys: Vec<u128> =
                 batch.iter().map(|(high, low)| high << 70 | u128::from(*low)).collect();
@@ -32,7 +33,8 @@ proptest! {
     ) {
         let vectors: Vec<Vec<u32>> =
             vectors.iter().map(|all| all.iter().map(|n| n >> shift).collect()).collect();
-        let (mut level, mut back) = (Level::new(room), Vec::new());
+        let mut level = Level::new(room);
+        let mut back = Vec::new();
         vectors.iter().for_each(|vector| level.push(vector));
         level.seal();
         for chunk in level.chunks() {
@@ -44,9 +46,8 @@ proptest! {
 
 #[test]
 fn each_fingerprint_is_new_to_one_thread_alone_and_takes_less_than_14_bytes() {
-    let (table, hash) = (Table::default(), |number: u64| {
-        u128::from(fingerprint(&number))
-    });
+    let table = Table::default();
+    let hash = |number: u64| u128::from(fingerprint(&number));
     let keys: Vec<u128> = (0..2_000_000)
         .map(|at| hash(at) << 64 | hash(!at))
         .collect();

@@ -237,7 +237,8 @@ fn a_violation_is_reported_even_if_the_search_for_its_trace_is_stopped() {
         ..Settings::default()
     };
     // The depth falls when the second search begins.
-    let (mut deepest, mut is_stopped) = (0, false);
+    let mut deepest = 0;
+    let mut is_stopped = false;
     let mut watch = |progress: &Progress| {
         is_stopped |= progress.depth < deepest;
         deepest = progress.depth;

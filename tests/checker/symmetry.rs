@@ -142,7 +142,8 @@ impl Ghost<Unbiased> for Last {
     }
 
     fn on_event(&mut self, node: NodeId, (_, favourite): &(CallId, Option<NodeId>)) {
-        (self.node, self.favourite) = (Some(node), *favourite);
+        self.node = Some(node);
+        self.favourite = *favourite;
     }
 
     fn permuted(&self, permutation: &Permutation) -> Self {

@@ -109,7 +109,9 @@ fn cuts_reach_no_node_state_that_loss_alone_does_not() {
 
 #[test]
 fn each_kind_of_cut_blocks_its_links_alone() {
-    let (a, b, c) = (NodeId(0), NodeId(1), NodeId(2));
+    let a = NodeId(0);
+    let b = NodeId(1);
+    let c = NodeId(2);
     let side = NodeSet::from_iter([a]);
     let split = Cut::Split(side);
     assert!(split.blocks(a, b) && split.blocks(b, a) && !split.blocks(b, c));

@@ -78,7 +78,8 @@ impl<'a> Display<'a> {
         }
         // Without its reductions a world has more states than are pinned.
         let total = self.total.filter(|total| progress.unique <= *total);
-        let (states, depth) = (thousands(progress.unique), progress.depth);
+        let states = thousands(progress.unique);
+        let depth = progress.depth;
         let memory = match progress.megabytes_elsewhere {
             Some(elsewhere) => format!("{} MB in all processes", resident_megabytes() + elsewhere),
             None => format!("{} MB", resident_megabytes()),

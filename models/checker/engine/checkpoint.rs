@@ -297,7 +297,8 @@ impl Checkpoint {
                 File::create(self.path(search.tally.depth, worker, kind))
                     .map(|file| BufWriter::with_capacity(1 << 20, file))
             };
-            let (mut keys, mut states) = (create("keys")?, create("states")?);
+            let mut keys = create("keys")?;
+            let mut states = create("states")?;
             let mut encoder = Encoder::new(&mut search.space);
             let backlog = search.backlog.levels().flat_map(Level::chunks);
             for chunk in level.chunks().chain(backlog) {

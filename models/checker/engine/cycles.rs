@@ -71,7 +71,8 @@ fn action(space: &Space<'_>, environment: u32, step: u32, next: &StateVector) ->
             _ => ActionId::Fault,
         };
     }
-    let ((node, input), place) = (space.cause(step), space.stepped(step).place);
+    let (node, input) = space.cause(step);
+    let place = space.stepped(step).place;
     match input {
         Input::Message(envelope) if !space.is_forged(input) => ActionId::Deliver(envelope),
         Input::Message(_) | Input::Crash => ActionId::Fault,
@@ -98,7 +99,8 @@ impl Graph {
         );
         numbers.insert(fingerprint, 0);
 
-        let (mut at, mut successors) = (0, Successors::default());
+        let mut at = 0;
+        let mut successors = Successors::default();
         while at < graph.vectors.len() {
             let number = short(at);
             let source = graph.vectors.get(at).0;
@@ -177,9 +179,11 @@ impl Graph {
     /// without recursion).
     fn components(&self) -> Vec<Vec<u32>> {
         let count = self.misses.len();
-        let (mut order, mut low) = (vec![UNSEEN; count], vec![0; count]);
+        let mut order = vec![UNSEEN; count];
+        let mut low = vec![0; count];
         let mut is_open = vec![false; count];
-        let (mut open, mut found) = (Vec::new(), Vec::new());
+        let mut open = Vec::new();
+        let mut found = Vec::new();
         let mut next = 0;
         for root in (0..count).filter(|at| self.misses[*at]) {
             if order[root] != UNSEEN {
@@ -188,9 +192,11 @@ impl Graph {
             // The depth-first stack: each state with the number of its edges followed so far.
             let mut path = vec![(short(root), 0)];
             while let Some((state, followed)) = path.last_mut() {
-                let (at, state_now) = (*state as usize, *state);
+                let at = *state as usize;
+                let state_now = *state;
                 if *followed == 0 {
-                    (order[at], low[at]) = (next, next);
+                    order[at] = next;
+                    low[at] = next;
                     next += 1;
                     open.push(state_now);
                     is_open[at] = true;

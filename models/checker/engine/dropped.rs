@@ -30,7 +30,8 @@ struct Messages(SmallVec<[u64; 2]>);
 impl Messages {
     /// Adds a message. True if it is new.
     fn insert(&mut self, envelope: u32) -> bool {
-        let (at, bit) = (envelope as usize / 64, 1 << (envelope % 64));
+        let at = envelope as usize / 64;
+        let bit = 1 << (envelope % 64);
         self.0.resize(self.0.len().max(at + 1), 0);
         let is_new = self.0[at] & bit == 0;
         self.0[at] |= bit;
@@ -88,7 +89,8 @@ impl Reached {
 ///
 /// Describes a message that breaks an obligation, and a state in which it does so.
 pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, ObligationError> {
-    let (mut space, mut reached) = (Space::new(world), Reached::default());
+    let mut space = Space::new(world);
+    let mut reached = Reached::default();
     let (initial, fingerprint) = space.initial();
     let at_first = space.dropped_before(&initial);
     reached.add((&initial, fingerprint), &at_first);
@@ -98,10 +100,8 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, Obliga
             return Ok(true);
         };
         reached.is_waiting[at] = false;
-        let (vector, mut dropped) = (
-            reached.vectors.get(at).0.to_vec(),
-            reached.dropped[at].clone(),
-        );
+        let vector = reached.vectors.get(at).0.to_vec();
+        let mut dropped = reached.dropped[at].clone();
         let (next, steps) = space
             .advance(&vector, &mut dropped, &mut successors)
             .map_err(ObligationError::Refuted)?;
@@ -112,7 +112,8 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, Obliga
         reached.dropped[at].merge(&dropped);
     }
     let mut rng = Rng::with_seed(1);
-    let (mut vector, mut dropped) = (initial.clone(), at_first.clone());
+    let mut vector = initial.clone();
+    let mut dropped = at_first.clone();
     for _ in 0..states_max / 4 {
         let (next, steps) = space
             .advance(&vector, &mut dropped, &mut successors)
@@ -172,7 +173,8 @@ impl Space<'_> {
         step: u32,
         next: &StateVector,
     ) -> Messages {
-        let (kept, mut dropped) = (self.parts(next).2, before.clone());
+        let kept = self.parts(next).2;
+        let mut dropped = before.clone();
         let sent = if step == NONE { &[] } else { self.sent(step) };
         for envelope in self.parts(vector).2.iter().chain(sent) {
             if !kept.contains(envelope) {
@@ -249,7 +251,8 @@ impl Space<'_> {
     /// True if a step leaves its node and the environment as they are, and sends nothing that is
     /// new and not obsolete.
     fn is_inert(&mut self, vector: &StateVector, node: u32, step: u32) -> bool {
-        let ((_, environment, envelopes), entry) = (self.parts(vector), *self.stepped(step));
+        let (_, environment, envelopes) = self.parts(vector);
+        let entry = *self.stepped(step);
         entry.after == node
             && self.after_observation(environment, entry.observation) == environment
             && (0..self.sent(step).len()).all(|at| {
@@ -260,7 +263,8 @@ impl Space<'_> {
 
     #[cold]
     fn refutation(&self, vector: &StateVector, envelope: u32, fault: &str) -> String {
-        let ((nodes, environment, envelopes), interner) = (self.parts(vector), &self.interner);
+        let (nodes, environment, envelopes) = self.parts(vector);
+        let interner = &self.interner;
         let network = envelopes.iter().map(|it| interner.envelope_content(*it));
         let state = WorldState {
             nodes: interner.node_contents(nodes).into_iter().cloned().collect(),

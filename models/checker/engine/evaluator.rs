@@ -82,7 +82,9 @@ impl<'w> Evaluator<'w> {
     /// Restarts the evaluation with the properties in the bit set `open`, and forgets which states
     /// were evaluated.
     pub(super) fn ask(&mut self, open: u64) {
-        (self.open, self.cores, self.classes) = (open, Cache::default(), Cache::default());
+        self.open = open;
+        self.cores = Cache::default();
+        self.classes = Cache::default();
         self.of_pairs
             .iter_mut()
             .for_each(|(_, sets)| sets.seen = Cache::default());

@@ -79,23 +79,25 @@ impl Space<'_> {
     #[inline(never)]
     fn read(&mut self, vector: &StateVector, source: &mut Source) {
         let (nodes, environment, envelopes) = self.parts(vector);
-        let (views, mut fingerprint) = (
-            &mut *source.views,
-            self.environments.fingerprint(environment),
-        );
+        let views = &mut *source.views;
+        let mut fingerprint = self.environments.fingerprint(environment);
         let known = &self.nodes.fingerprints[..];
         for (view, node) in views.iter_mut().zip(nodes) {
             let own = known[*node as usize];
-            (fingerprint, *view) = (fingerprint.wrapping_add(own), low(own));
+            fingerprint = fingerprint.wrapping_add(own);
+            *view = low(own);
         }
         // Advancing the clock invalidates the `seen` marks of the previous state without a pass to
         // clear them.
         self.clock += 1;
-        let (now, entries) = (self.clock, &mut self.envelopes.values[..]);
+        let now = self.clock;
+        let entries = &mut self.envelopes.values[..];
         for envelope in envelopes {
             let entry = &mut entries[*envelope as usize];
-            let (own, view) = (entry.fingerprint, &mut views[usize::from(entry.to)]);
-            (fingerprint, *view) = (fingerprint.wrapping_add(own), view.wrapping_add(low(own)));
+            let own = entry.fingerprint;
+            let view = &mut views[usize::from(entry.to)];
+            fingerprint = fingerprint.wrapping_add(own);
+            *view = view.wrapping_add(low(own));
             entry.seen = now;
         }
         source.fingerprint = fingerprint;
@@ -105,7 +107,8 @@ impl Space<'_> {
     /// and adds the message to the keeper's view.
     #[inline(never)]
     fn find_keepers(&mut self, vector: &StateVector, source: &mut Source) {
-        let (envelopes, views) = (self.parts(vector).2, &mut *source.views);
+        let envelopes = self.parts(vector).2;
+        let views = &mut *source.views;
         if source.keepers.len() < envelopes.len() {
             source.keepers.resize(envelopes.len(), NOBODY);
         }
@@ -121,7 +124,8 @@ impl Space<'_> {
                 select_unpredictable(is_obsolete(entry.to), entry.from, NOBODY)
             };
             let view = &mut views[usize::from(place)];
-            (*keeper, *view) = (place, view.wrapping_add(low(entry.fingerprint >> 64)));
+            *keeper = place;
+            *view = view.wrapping_add(low(entry.fingerprint >> 64));
         }
     }
 
@@ -145,7 +149,8 @@ impl Space<'_> {
     #[inline]
     fn make_moves<const DROPS: bool>(&mut self, vector: &StateVector, sink: &mut Successors) {
         let places = 0..self.node_count;
-        let (source, moves) = (&sink.source, &mut sink.moves);
+        let source = &sink.source;
+        let moves = &mut sink.moves;
         let offers = self.environments.get(vector[self.node_count]).offers;
         let mut next = moves.choose(&source.views, offers, places.clone(), 0);
         while let Err((place, count)) = next {
@@ -175,13 +180,20 @@ impl Space<'_> {
         reason = "`reserve` and `find_moves` check the lengths"
     )]
     fn try_moves<const DROPS: bool>(&mut self, vector: &StateVector, sink: &mut Successors) {
-        let (moves, source) = (&sink.moves, &sink.source);
-        let (entries, now, fired) = (&self.envelopes.values[..], self.clock, &mut self.fired[..]);
-        let (differences, added) = (&mut sink.differences[..], &mut sink.added[..]);
-        let (mut len, mut end, before) = (sink.len, sink.added_len, vector[self.node_count]);
+        let moves = &sink.moves;
+        let source = &sink.source;
+        let entries = &self.envelopes.values[..];
+        let now = self.clock;
+        let fired = &mut self.fired[..];
+        let differences = &mut sink.differences[..];
+        let added = &mut sink.added[..];
+        let mut len = sink.len;
+        let mut end = sink.added_len;
+        let before = vector[self.node_count];
         for &index in moves.chosen() {
             let made = &moves.list[index as usize];
-            let (mut fingerprint, start) = (source.fingerprint.wrapping_add(made.change), end);
+            let mut fingerprint = source.fingerprint.wrapping_add(made.change);
+            let start = end;
             for &marked in moves.sent(made) {
                 let envelope = if DROPS { marked & !DONE_WITH } else { marked };
                 let entry = &entries[envelope as usize];
@@ -209,14 +221,16 @@ impl Space<'_> {
             fired[made.input as usize] += u64::from(changes);
             len += usize::from(changes);
         }
-        (sink.len, sink.added_len) = (len, end);
+        sink.len = len;
+        sink.added_len = end;
     }
 
     /// Removes the differences from `start` on that lead to an environment which the world assumes
     /// to be unreachable.
     pub(super) fn exclude(&mut self, before: u32, start: usize, sink: &mut Successors) {
         for at in start..std::mem::replace(&mut sink.len, start) {
-            let (difference, list) = (sink.differences[at], &sink.moves.list);
+            let difference = sink.differences[at];
+            let list = &sink.moves.list;
             let made = &list[difference.made as usize];
             let after = self.environment_after(before, made);
             if after != before && self.is_excluded(after) {
@@ -231,7 +245,8 @@ impl Space<'_> {
     /// Adds the differences of the cuts of the network, or of their healing.
     #[inline(never)]
     fn expand_cuts(&mut self, vector: &StateVector, heals: bool, sink: &mut Successors) {
-        let (before, made) = (vector[self.node_count], sink.moves.stay(vector[0]));
+        let before = vector[self.node_count];
+        let made = sink.moves.stay(vector[0]);
         let next = self.cuts(before);
         self.cuts_and_healings[usize::from(heals)] += next.len() as u64;
         let rest = (sink.source.fingerprint).wrapping_sub(self.environments.fingerprint(before));

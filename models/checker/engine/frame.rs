@@ -14,7 +14,8 @@ pub(super) fn write(to: &mut dyn Write, value: &impl Serialize) -> io::Result<()
 }
 
 pub(super) fn read<T: DeserializeOwned>(from: &mut dyn Read) -> io::Result<T> {
-    let (mut head, mut bytes) = ([[0; 8]; 2], Vec::new());
+    let mut head = [[0; 8]; 2];
+    let mut bytes = Vec::new();
     from.read_exact(head.as_flattened_mut())?;
     let [len, checksum] = head.map(u64::from_le_bytes);
     // The length may be damaged, so the buffer grows with the data instead of being preallocated.

@@ -52,7 +52,8 @@ impl Space<'_> {
         });
         self.interner.sort(&mut inbox);
         inbox.dedup();
-        let (node, list) = (nodes[place], self.lists.put(&inbox));
+        let node = nodes[place];
+        let list = self.lists.put(&inbox);
         let reach = self.fusion.known.get(node, list).unwrap_or_else(|| {
             let reach = self.find_reach(node, &inbox);
             self.fusion.known.insert(node, list, reach)
@@ -61,10 +62,12 @@ impl Space<'_> {
     }
 
     fn find_reach(&mut self, node: u32, inbox: &[u32]) -> u32 {
-        let (mut nodes, mut distances) = (vec![node], vec![0]);
+        let mut nodes = vec![node];
+        let mut distances = vec![0];
         let mut places: WordMap<u32> = WordMap::default();
         places.insert(u64::from(node), 0);
-        let (mut edges, mut steps) = (Vec::new(), Vec::new());
+        let mut edges = Vec::new();
+        let mut steps = Vec::new();
         let mut at = 0;
         while at < nodes.len() {
             let before = nodes[at];

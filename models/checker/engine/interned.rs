@@ -80,11 +80,13 @@ impl Lists {
     /// The start of a list, which is added if it is new.
     pub(super) fn put(&mut self, list: &[u32]) -> u32 {
         // Not `==`: `memcmp` is slow on the dangling pointer of an empty list.
-        let (hash, is) = (hash_all(0, list), |at: &u32| self.get(*at).iter().eq(list));
+        let hash = hash_all(0, list);
+        let is = |at: &u32| self.get(*at).iter().eq(list);
         if let Some(start) = self.starts.find(hash, is) {
             return *start;
         }
-        let (start, mut starts) = (short(self.numbers.len()), std::mem::take(&mut self.starts));
+        let start = short(self.numbers.len());
+        let mut starts = std::mem::take(&mut self.starts);
         self.numbers.push(short(list.len()));
         self.numbers.extend(list);
         starts.insert_unique(hash, start, |other| hash_all(0, self.get(*other)));

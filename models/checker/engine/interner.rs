@@ -136,7 +136,8 @@ impl<'w> Interner<'w> {
         }
         let node_count = self.world.len();
         let place = |id: NodeId| usize::try_from(id.0).ok().filter(|at| *at < node_count);
-        let (from, to) = (place(content.from)?, place(content.to)?);
+        let from = place(content.from)?;
+        let to = place(content.to)?;
         let sent = Sent { content, from, to };
         let envelope = self.envelopes.add(fingerprint, sent);
         self.ranks.push(NONE);
@@ -538,8 +539,8 @@ impl<'w> Interner<'w> {
 
     /// True if a node considers a message obsolete, as its sender, its receiver, or both.
     pub(super) fn is_obsolete_for(&self, node: u32, envelope: u32) -> bool {
-        let (Placed { place, content }, sent) =
-            (self.nodes.get(node), self.envelopes.get(envelope));
+        let Placed { place, content } = self.nodes.get(node);
+        let sent = self.envelopes.get(envelope);
         self.world.obsolete.as_ref().is_some_and(|obsolete| {
             (sent.from != *place || (obsolete.sender)(&sent.content, content))
                 && (sent.to != *place || (obsolete.receiver)(&sent.content, content))

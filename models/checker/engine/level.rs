@@ -110,7 +110,8 @@ impl Level {
 
     /// Ends the last chunk.
     pub fn seal(&mut self) {
-        let (states, numbers) = (std::mem::take(&mut self.open.1), self.open.0.0.len());
+        let states = std::mem::take(&mut self.open.1);
+        let numbers = self.open.0.0.len();
         if states == 0 {
             return;
         }
@@ -147,8 +148,8 @@ impl Level {
         match &packed.place {
             Place::Memory(bytes) => Ok(Chunk::unpack(bytes, packed.numbers)),
             Place::Disk { start, len } => {
-                let (mut file, mut bytes) =
-                    (self.file.as_ref().expect("it was written"), vec![0; *len]);
+                let mut file = self.file.as_ref().expect("it was written");
+                let mut bytes = vec![0; *len];
                 let read = file
                     .seek(SeekFrom::Start(*start))
                     .and_then(|_| file.read_exact(&mut bytes));

@@ -79,7 +79,8 @@ impl Memo {
         if let Some(Line(keys, values)) = row.get_mut(Self::home(row, b))
             && let Some(at) = keys.iter().position(|key| *key == EMPTY)
         {
-            (keys[at], values[at]) = (b, value);
+            keys[at] = b;
+            values[at] = value;
             return;
         }
         let wider = vec![Line([EMPTY; 8], [0; 8]); row.len() * 3 / 2 + 1];
@@ -125,8 +126,8 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
     /// overlapping.
     #[inline]
     pub(super) fn get(&self, hash: u64) -> Option<V> {
-        let (Bucket(keys, values), key) =
-            (&self.buckets[scale(hash, self.buckets.len())], hash.max(1));
+        let Bucket(keys, values) = &self.buckets[scale(hash, self.buckets.len())];
+        let key = hash.max(1);
         let found = |found, at| select_unpredictable(keys[at] == key, at, found);
         let at = (1..WAYS).fold(0, found);
         (keys[at] == key).then_some(values[at])
@@ -164,7 +165,8 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
         let Bucket(keys, values) = &mut self.buckets[at];
         keys.copy_within(..WAYS - 1, 1);
         values.copy_within(..WAYS - 1, 1);
-        (keys[0], values[0]) = (hash.max(1), value);
+        keys[0] = hash.max(1);
+        values[0] = value;
     }
 }
 

@@ -184,7 +184,8 @@ impl Moves {
         places: Range<usize>,
         mut count: usize,
     ) -> Result<(), (usize, usize)> {
-        let (known, chosen) = (&self.views[..], &mut self.chosen[..]);
+        let known = &self.views[..];
+        let chosen = &mut self.chosen[..];
         for place in places {
             // The modulo changes no index, but lets the compiler omit the bounds check.
             let key = views[place % 256] ^ offers;
@@ -208,10 +209,12 @@ impl Moves {
 /// Indices are written eight at a time, so `indices` needs eight spare slots.
 #[inline]
 fn append(indices: &mut [u32], count: usize, [mut first, len]: [u32; 2]) -> usize {
-    let (mut at, end) = (count, count + len as usize);
+    let mut at = count;
+    let end = count + len as usize;
     loop {
         indices[at..at + 8].copy_from_slice(&[0, 1, 2, 3, 4, 5, 6, 7].map(|next| first + next));
-        (at, first) = (at + 8, first + 8);
+        at = at + 8;
+        first = first + 8;
         if end <= at {
             return end;
         }
@@ -231,11 +234,9 @@ impl Space<'_> {
         moves: &mut Moves,
         count: usize,
     ) -> usize {
-        let (node, first, me) = (
-            vector[place],
-            short(moves.list.len()),
-            place.to_le_bytes()[0],
-        );
+        let node = vector[place];
+        let first = short(moves.list.len());
+        let me = place.to_le_bytes()[0];
         self.find_steps(vector, place, source, moves);
         let is_mine = source.keepers.iter().map(|keeper| *keeper == me);
         let kept = select(&mut moves.kept, self.parts(vector).2, is_mine);
@@ -249,12 +250,14 @@ impl Space<'_> {
                 .fold(0, |sum, (step, _)| sum ^ self.stepped(*step).after),
         );
         for &(step, action) in &moves.steps {
-            let (entry, start) = (*self.stepped(step), moves.messages.len());
+            let entry = *self.stepped(step);
+            let start = moves.messages.len();
             let sent = self.lists.get(entry.outgoing);
             sent.iter()
                 .for_each(|envelope| moves.messages.push(*envelope));
             moves.sent_max = moves.sent_max.max(sent.len());
-            let (mut change, end) = (0, moves.messages.len());
+            let mut change = 0;
+            let end = moves.messages.len();
             if entry.after != node {
                 change = self.nodes.fingerprint(entry.after).wrapping_sub(before);
                 (self.obsolete).append(&self.interner, entry.after, kept, &mut moves.messages);
@@ -301,9 +304,11 @@ impl Space<'_> {
         source: &Source,
         moves: &mut Moves,
     ) {
-        let ((nodes, environment, envelopes), id) = (self.parts(vector), NodeId(place as u64));
+        let (nodes, environment, envelopes) = self.parts(vector);
+        let id = NodeId(place as u64);
         let Adversary { crashes, cut, .. } = self.environments.get(environment).adversary;
-        let (node, mut reach) = (nodes[place], None);
+        let node = nodes[place];
+        let mut reach = None;
         moves.steps.clear();
         let mut add = |list: &[u32], action| {
             list.iter()

@@ -47,7 +47,8 @@ pub(super) fn select<'b>(
     if buffer.len() < envelopes.len() {
         buffer.resize(envelopes.len(), 0);
     }
-    let (slots, mut count) = (&mut buffer[..], 0);
+    let slots = &mut buffer[..];
+    let mut count = 0;
     for (envelope, passes) in envelopes.iter().zip(passes) {
         slots[count] = *envelope;
         count += usize::from(passes);

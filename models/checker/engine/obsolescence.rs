@@ -46,12 +46,14 @@ impl Obsolescence {
                 .words
                 .get(start..start + self.width)
                 .unwrap_or_default();
-            let (mut known, mut set) = (2, 0);
+            let mut known = 2;
+            let mut set = 0;
             for envelope in some.iter().rev() {
                 let pair = row
                     .get(*envelope as usize / 32)
                     .map_or(0, |word| word >> (envelope % 32 * 2));
-                (known, set) = (known & pair, set * 2 + (pair & 1));
+                known = known & pair;
+                set = set * 2 + (pair & 1);
             }
             // `known` is zero if any answer is missing from the row, so `set` may be incomplete.
             if known == 0 {
@@ -65,9 +67,8 @@ impl Obsolescence {
     #[cold]
     #[inline(never)]
     fn learn(&mut self, interner: &Interner<'_>, node: u32, envelope: u32) -> bool {
-        let (column, ask) = (envelope as usize / 32, || {
-            interner.is_obsolete_for(node, envelope)
-        });
+        let column = envelope as usize / 32;
+        let ask = || interner.is_obsolete_for(node, envelope);
         if WIDTH_MAX <= column {
             let known = self.rest.get(node, envelope);
             return known.unwrap_or_else(|| self.rest.insert(node, envelope, ask().into())) != 0;
@@ -80,7 +81,8 @@ impl Obsolescence {
             }
             self.width = width;
         }
-        let (start, is_obsolete) = (node as usize * self.width, ask());
+        let start = node as usize * self.width;
+        let is_obsolete = ask();
         (self.words).resize(self.words.len().max(start + self.width), 0);
         self.words[start + column] |= (2 + u64::from(is_obsolete)) << (envelope % 32 * 2);
         is_obsolete

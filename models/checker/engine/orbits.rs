@@ -90,7 +90,8 @@ impl Orbits {
         let size = self.group.len();
         for (kind, all) in self.images.iter_mut().enumerate() {
             for part in short(all.len())..short(interner.count(kind)) {
-                let (own, mut images) = (interner.fingerprint(kind, part), [0; IMAGES]);
+                let own = interner.fingerprint(kind, part);
+                let mut images = [0; IMAGES];
                 let known = self.known.get(&own).copied();
                 for (at, permutation) in self.group.iter().enumerate() {
                     images[at] = match known {

@@ -277,7 +277,8 @@ impl fmt::Display for Verdict {
 /// their `parts` a 64-bit hash.
 pub fn collision(unique: usize, parts: usize) -> f64 {
     #[expect(clippy::cast_precision_loss, reason = "a bound for people")]
-    let (unique, parts) = (unique as f64, parts as f64);
+    let unique = unique as f64;
+    let parts = parts as f64;
     unique * unique / 2_f64.powi(BITS + 1) + parts * parts / 2_f64.powi(65)
 }
 

@@ -95,7 +95,8 @@ impl<'w> Recovering<'w> {
     #[cold]
     #[inline(never)]
     fn first_import(&mut self, start: &mut Start<'_, '_>, kind: usize, part: u32) -> u32 {
-        let (searched, index) = (start.searched, start.permutation);
+        let searched = start.searched;
+        let index = start.permutation;
         let hash =
             (kind == NODE).then(|| low(start.symmetry.image_of(searched, index, NODE, &[part])));
         let permutation = start.symmetry.permutation(index);
@@ -120,8 +121,10 @@ impl<'w> Recovering<'w> {
         plan: &Plan,
         steps: &mut Vec<u32>,
     ) -> Arrivals {
-        let (searched, vector) = (start.searched, start.vector);
-        let (mut inbox, envelopes) = (std::mem::take(&mut self.inbox), searched.parts(vector).2);
+        let searched = start.searched;
+        let vector = start.vector;
+        let mut inbox = std::mem::take(&mut self.inbox);
+        let envelopes = searched.parts(vector).2;
         let count = select(
             &mut inbox,
             envelopes,
@@ -138,7 +141,8 @@ impl<'w> Recovering<'w> {
         {
             node = space.stepped(crash).after;
         }
-        let (first, mut hash) = (steps.len(), 0);
+        let first = steps.len();
+        let mut hash = 0;
         if count > 0 {
             space.interner.sort(&mut inbox[..count]);
             let boot = restart(space, node);
@@ -155,7 +159,8 @@ impl<'w> Recovering<'w> {
                 }
             }
             if first < steps.len() {
-                (hash, node) = (boot.map_or(hash, |step| mix(hash, pair(2, step))), now);
+                hash = boot.map_or(hash, |step| mix(hash, pair(2, step)));
+                node = now;
             }
         }
         let hash = mix(hash, searched.is_up(vector[place]).into());
@@ -342,7 +347,8 @@ impl<'w> Recoveries<'w> {
         recovering: &mut Recovering<'_>,
         start: &mut Start<'_, '_>,
     ) -> Option<u64> {
-        let (searched, plan) = (start.searched, &self.property.plan);
+        let searched = start.searched;
+        let plan = &self.property.plan;
         let (nodes, environment, envelopes) = searched.parts(start.vector);
         if searched.has_failed(environment) {
             return None;
@@ -370,14 +376,16 @@ impl<'w> Recoveries<'w> {
             self.steps.clear();
         }
         self.bounds.resize(nodes.len(), [0; 2]);
-        let (mut hash, mut is_quiet) = (0, true);
+        let mut hash = 0;
+        let mut is_quiet = true;
         for (place, bounds) in self.bounds.iter_mut().enumerate() {
             let key = recovering.keys[place];
             let arrivals = &mut self.arrivals[scale(key, room)];
             if arrivals.key != key {
                 *arrivals = recovering.arrive(start, place, plan, &mut self.steps);
             }
-            (hash, *bounds) = (arrivals.hash.wrapping_add(hash), arrivals.steps);
+            hash = arrivals.hash.wrapping_add(hash);
+            *bounds = arrivals.steps;
             is_quiet &= bounds[0] == bounds[1];
         }
         self.failures = if is_quiet { &plan.failures } else { &[] };
@@ -397,7 +405,8 @@ impl<'w> Recoveries<'w> {
         for (place, [first, end]) in self.bounds.iter().enumerate() {
             let node = recovering.import(start, NODE, start.vector[place]);
             let place = recovering.space.interner.place(node);
-            (recovering.start[place], arrivals[place]) = (node, *first as usize..*end as usize);
+            recovering.start[place] = node;
+            arrivals[place] = *first as usize..*end as usize;
         }
         let Recovering { space, start, .. } = recovering;
         let failures = self.failures;
@@ -429,16 +438,16 @@ impl<'w> Recoveries<'w> {
 
     /// True if the schedule reaches its goal in time, and the new call is served then.
     fn follow(&mut self, space: &mut Space<'_>) -> bool {
-        let (first, budget, mut spent) = (self.path.len(), self.limit.budget(), 0);
+        let first = self.path.len();
+        let budget = self.limit.budget();
+        let mut spent = 0;
         let total = loop {
             let schedule = &mut self.schedule;
             if budget < spent || !schedule.settle(space) {
                 return false;
             }
-            let (refused, state) = (
-                schedule.attempts.refused(schedule.callers(space)),
-                schedule.hash(),
-            );
+            let refused = schedule.attempts.refused(schedule.callers(space));
+            let state = schedule.hash();
             let timers = schedule
                 .due
                 .iter()
@@ -497,7 +506,8 @@ impl<'w> Recoveries<'w> {
     /// throughout the steadiness period.
     fn watch(&mut self, space: &mut Space<'_>, steadiness: &Steadiness) -> Watched {
         let first = self.value(space, steadiness);
-        let (mut kept, mut cost) = (0, 0);
+        let mut kept = 0;
+        let mut cost = 0;
         while kept < steadiness.period.budget() {
             let Some(waited) = self.schedule.fire(space).map(Duration::from_nanos) else {
                 break;
@@ -530,7 +540,8 @@ impl<'w> Recoveries<'w> {
     fn serves(&mut self, space: &mut Space<'_>, probe: &Probe) -> bool {
         self.schedule.history = WAITING;
         self.remembering(self.schedule.hash(), |this| {
-            let (schedule, call) = (&mut this.schedule, space.probe_number(probe));
+            let schedule = &mut this.schedule;
+            let call = space.probe_number(probe);
             schedule.begin(space, NodeSet::first(schedule.nodes.len()));
             for place in places(probe.contacts, space.node_count) {
                 if schedule.history == WAITING {
@@ -590,7 +601,8 @@ impl Schedule<'_> {
     fn begin(&mut self, space: &mut Space<'_>, stay_down: NodeSet) {
         self.in_flight.clear();
         self.due.clear();
-        (self.failed, self.attempts) = (false, Attempts::default());
+        self.failed = false;
+        self.attempts = Attempts::default();
         for place in 0..self.nodes.len() {
             for timer in space.timers(self.nodes[place]) {
                 self.due.push((

@@ -197,7 +197,8 @@ impl Search<'_> {
         level: &Level,
         state: &StateVector,
     ) -> Result<Option<Vec<u32>>, String> {
-        let (key, count) = (self.key(state), self.space.node_count);
+        let key = self.key(state);
+        let count = self.space.node_count;
         let classes: Vec<u64> = state[..count]
             .iter()
             .map(|node| self.symmetry.class(*node))

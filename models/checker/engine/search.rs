@@ -125,7 +125,8 @@ impl<'w> Search<'w> {
         self.record(&sources);
         let has_keys = self.space.orbits.is_some() || self.symmetry.is_trivial();
         let keeps = has_keys && self.exact.is_none() && !self.space.rules.has_boundary;
-        let (successors, batch) = (&self.successors, &mut self.batch);
+        let successors = &self.successors;
+        let batch = &mut self.batch;
         if keeps && let Some(partition) = &mut self.partition {
             return partition.propose(&self.table, &successors.keys, |at, numbers| {
                 successors.build(at, self.space.node_count, &sources, numbers);
@@ -188,7 +189,8 @@ impl<'w> Search<'w> {
             }
             self.distribute(&all);
         } else {
-            let (successors, batch) = (&self.successors, &mut self.batch);
+            let successors = &self.successors;
+            let batch = &mut self.batch;
             for at in self.table.insert(&successors.keys) {
                 batch.push(&[], successors.keys[at]);
                 successors.build(at, self.space.node_count, sources, &mut batch.numbers);
@@ -378,7 +380,9 @@ impl<'w> Search<'w> {
     pub(super) fn restart(&mut self) -> Result<(), String> {
         self.space.take_single_steps();
         self.evaluator.ask(0);
-        (self.table, self.exact, self.expanded) = (Arc::default(), None, Some(Vec::new()));
+        self.table = Arc::default();
+        self.exact = None;
+        self.expanded = Some(Vec::new());
         self.successors = successors(false, &self.space);
         self.tally.depth = 0;
         self.begin();

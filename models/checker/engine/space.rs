@@ -506,7 +506,8 @@ impl<'w> Space<'w> {
 
     /// A state as the properties see it.
     pub(super) fn view(&self, vector: &StateVector) -> Parts<'_> {
-        let ((nodes, environment, envelopes), interner) = (self.parts(vector), &self.interner);
+        let (nodes, environment, envelopes) = self.parts(vector);
+        let interner = &self.interner;
         let mut envelopes = SmallVec::<[u32; 32]>::from_slice(envelopes);
         interner.sort(&mut envelopes);
         Parts::new(
@@ -674,7 +675,8 @@ impl<'w> Space<'w> {
     /// Returns false if the message is always obsolete at both ends right after `sender` sends it.
     /// Marks the message with `DONE_WITH` if it is obsolete for the sender.
     fn may_be_added(&mut self, sender: u32, marked: &mut u32) -> bool {
-        let (envelope, (from, to)) = (*marked, self.ends(*marked));
+        let envelope = *marked;
+        let (from, to) = self.ends(*marked);
         if !self.is_obsolete_for(sender, envelope) {
             return true;
         }

@@ -206,7 +206,8 @@ fn breadth_first(
     watch: &mut Watch<'_>,
 ) -> Result<Outcome, String> {
     options.subsumption = Subsumption::Never;
-    let (started, properties) = (Instant::now(), world.properties());
+    let started = Instant::now();
+    let properties = world.properties();
     let (mut tally, mut search) = workers::run(world, options, workers, watch)?;
     let mut lassos = vec![None; properties.len()];
     for (at, property) in properties.iter().enumerate() {

@@ -62,7 +62,8 @@ impl StateVectors {
         &mut self,
         mut takes: impl FnMut(&StateVector, Fingerprint) -> bool,
     ) -> Self {
-        let (all, mut taken) = (std::mem::take(self), Self::default());
+        let all = std::mem::take(self);
+        let mut taken = Self::default();
         for (vector, fingerprint) in (0..all.len()).map(|at| all.get(at)) {
             let into = if takes(vector, fingerprint) {
                 &mut taken

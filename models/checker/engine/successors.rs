@@ -66,7 +66,8 @@ impl Successors {
     /// Forgets the last successors.
     pub(super) fn begin(&mut self, distinct_nodes: usize) {
         self.moves.make_room(distinct_nodes);
-        (self.len, self.added_len) = (0, 0);
+        self.len = 0;
+        self.added_len = 0;
         self.grown.clear();
         self.grew.clear();
     }
@@ -165,9 +166,11 @@ impl Successors {
         let Some(recent) = self.recent.as_deref_mut() else {
             return;
         };
-        let (fresh, mut count) = (&mut self.fresh[..], 0);
+        let fresh = &mut self.fresh[..];
+        let mut count = 0;
         for (at, Difference { fingerprint, .. }) in (0..).zip(&self.differences[..self.len]) {
-            let (slot, own) = (scale(low(fingerprint >> 64), RECENT), low(*fingerprint));
+            let slot = scale(low(fingerprint >> 64), RECENT);
+            let own = low(*fingerprint);
             fresh[count] = at;
             count += usize::from(std::mem::replace(&mut recent[slot], own) != own);
         }
@@ -177,7 +180,8 @@ impl Successors {
     /// Finds the keys of orbits from the images of each state, and those of the parts that change.
     #[inline(never)]
     fn find_orbits(&mut self, orbits: &Orbits, count: usize, sources: &[&StateVector]) {
-        let (mut last, mut before) = (u16::MAX, Images::default());
+        let mut last = u16::MAX;
+        let mut before = Images::default();
         let [nodes, envelopes, environments] =
             [NODE, ENVELOPE, ENVIRONMENT].map(|kind| orbits.of_parts(kind));
         for at in &self.fresh {
@@ -189,12 +193,11 @@ impl Successors {
             } = &self.differences[*at as usize];
             let vector = sources[usize::from(source)];
             if last != source {
-                (last, before) = (
-                    source,
-                    orbits.images(&vector[..count], &vector[count + 1..]),
-                );
+                last = source;
+                before = orbits.images(&vector[..count], &vector[count + 1..]);
             }
-            let (made, mut images) = (&self.moves.list[made as usize], before);
+            let made = &self.moves.list[made as usize];
+            let mut images = before;
             images += &environments[environment as usize];
             images += &nodes[made.after as usize];
             images -= &nodes[vector[usize::from(made.place)] as usize];

@@ -230,7 +230,8 @@ impl Symmetry {
             return Some(IDENTITY);
         }
         self.add_signatures(space, vector);
-        let (mut order, mut ties) = (0, self.pairs.len() > 64);
+        let mut order = 0;
+        let mut ties = self.pairs.len() > 64;
         for (one, other) in &self.pairs {
             order = order << 1 | u64::from(self.sums[*one] < self.sums[*other]);
             ties |= self.sums[*one] == self.sums[*other];
@@ -362,7 +363,8 @@ impl Symmetry {
         (start, end): (usize, usize),
     ) -> bool {
         (start + 1..end).all(|at| {
-            let (one, other) = (self.order[at - 1], self.order[at]);
+            let one = self.order[at - 1];
+            let other = self.order[at];
             self.places.clear();
             let places = self.members.iter().map(|place| short(*place));
             self.places.extend(places);

@@ -90,7 +90,8 @@ impl Table {
 
     /// Adds fingerprints, and returns the indices of those that were not there.
     pub fn insert(&self, fingerprints: &[Fingerprint]) -> Vec<usize> {
-        let (mut new, mut lines) = (Vec::with_capacity(fingerprints.len()), self.lines());
+        let mut new = Vec::with_capacity(fingerprints.len());
+        let mut lines = self.lines();
         (fingerprints.iter().take(AHEAD)).for_each(|key| lines.prefetch(*key));
         let mut at = 0;
         while let Some(key) = fingerprints.get(at) {
@@ -152,7 +153,8 @@ impl Lines {
     #[inline]
     fn prefetch(&self, fingerprint: Fingerprint) {
         let (first, at) = self.home(fingerprint);
-        let (block, at) = (&*self.blocks[(first + at) / BLOCK], (first + at) % BLOCK);
+        let block = &*self.blocks[(first + at) / BLOCK];
+        let at = (first + at) % BLOCK;
         prefetch_index(block, at);
         prefetch_index(block, at + 1);
     }
@@ -160,7 +162,8 @@ impl Lines {
     /// Adds a fingerprint, and returns whether it is new. Returns `None` if its part is full.
     #[inline]
     fn insert(&self, fingerprint: Fingerprint) -> Option<bool> {
-        let ((first, mut at), word) = (self.home(fingerprint), low(fingerprint).max(1));
+        let (first, mut at) = self.home(fingerprint);
+        let word = low(fingerprint).max(1);
         for _ in 0..self.width {
             for slot in self.slots(first + at) {
                 let mut found = slot.load(Relaxed);

@@ -308,7 +308,8 @@ impl Worker<'_, '_> {
         let options = &team.options;
         let mut all = self.begin()?;
         let before = all.unique;
-        let (started, resumed) = (Instant::now(), all.unique.saturating_sub(1));
+        let started = Instant::now();
+        let resumed = all.unique.saturating_sub(1);
         self.search.tally.depth = all.depth;
         let subsumes = self.team.antichains.is_some();
         if all.depth == 0 {
@@ -423,7 +424,8 @@ impl Worker<'_, '_> {
 
     /// Expands the states of this level, and then those that the others can spare.
     fn expand(&mut self, halts: &mut dyn FnMut() -> bool) -> Result<(), String> {
-        let (me, count) = (self.me, self.peers.len());
+        let me = self.me;
+        let count = self.peers.len();
         let team = self.team;
         let others = (1..count).map(|after| (me + after) % count);
         // With subsumption a state must stay in the process that has the antichain of its core.
@@ -595,7 +597,8 @@ impl Worker<'_, '_> {
     }
 
     fn receive(&mut self, from: usize, message: Message) -> Result<(), String> {
-        let (search, peer) = (&mut *self.search, &mut self.peers[from]);
+        let search = &mut *self.search;
+        let peer = &mut self.peers[from];
         match message {
             Message::Query(keys) => {
                 let partition = search.partition.as_mut().ok_or(UNASKED)?;

@@ -174,7 +174,8 @@ pub(crate) fn search(
     for thread in threads {
         thread.join().expect("stateright's search does not panic");
     }
-    let (model, discovered) = (checker.model(), checker.discoveries());
+    let model = checker.model();
+    let discovered = checker.discoveries();
     let first = |is_wanted: &dyn Fn(Kind, bool) -> bool| {
         let mut properties = model.world.properties().iter();
         let found = properties.find(|it| is_wanted(it.kind, discovered.contains_key(it.name)));

@@ -71,7 +71,8 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     })?;
     let (_, expected) = environments(world);
     let (states, found) = environments(reduced);
-    (done.reduced, done.environments) = (states, found.len());
+    done.reduced = states;
+    done.environments = found.len();
     if expected == found {
         Ok(done)
     } else {

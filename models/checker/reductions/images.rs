@@ -102,7 +102,8 @@ impl AnyWorld {
         signature: &Signature<'_>,
         envelope: &AnyEnvelope,
     ) -> u64 {
-        let (from, to) = (signature.of_id(envelope.from), signature.of_id(envelope.to));
+        let from = signature.of_id(envelope.from);
+        let to = signature.of_id(envelope.to);
         let message = self
             .permuter()
             .message_signature(signature, &envelope.message);
@@ -136,7 +137,8 @@ impl<'a> Images<'a> {
     }
 
     pub(crate) fn state(&mut self, state: &WorldState) -> WorldState {
-        let (world, permutation) = (self.world, self.permutation);
+        let world = self.world;
+        let permutation = self.permutation;
         let mut nodes = state.nodes.clone();
         for (id, node) in (0..).map(NodeId).zip(&state.nodes) {
             let place = usize::try_from(permutation.node(id).0).expect("a node of this world");
@@ -157,7 +159,8 @@ impl<'a> Images<'a> {
     }
 
     fn envelope(&mut self, envelope: &Shared<AnyEnvelope>) -> Shared<AnyEnvelope> {
-        let (world, permutation) = (self.world, self.permutation);
+        let world = self.world;
+        let permutation = self.permutation;
         let image = self.envelopes.entry(envelope.clone());
         let image = image.or_insert_with(|| world.permuted_envelope(permutation, envelope));
         image.clone()

@@ -204,7 +204,8 @@ fn compare_findings(
     let reference = run(world, Subsumption::Never, 1)?;
     let findings = reference.findings.iter().zip(&outcome.findings);
     for (property, (expected, found)) in world.properties().iter().zip(findings) {
-        let (is_expected, is_found) = (expected.steps.is_some(), found.steps.is_some());
+        let is_expected = expected.steps.is_some();
+        let is_found = found.steps.is_some();
         let may_be_missed = || {
             let mut maximal = antichains.values().flatten();
             matches!(property.kind, Kind::Recovers { .. })

@@ -91,7 +91,8 @@ pub(crate) fn check_on_walks(world: &AnyWorld, states: usize) -> Result<(), Stri
     let swaps = swaps(world.len(), &world.symmetric);
     let mut images = Images::all(world, &swaps);
     begins_alike(world, &mut images)?;
-    let (mut rng, mut state) = (Rng::with_seed(1), world.initial());
+    let mut rng = Rng::with_seed(1);
+    let mut state = world.initial();
     for _ in 0..states {
         let mut next = successors(world, &state);
         for image in &mut images {

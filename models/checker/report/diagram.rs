@@ -12,11 +12,14 @@ use crate::world::action::Action;
 pub(crate) fn svg(world: &AnyWorld, steps: &Steps) -> String {
     let x = |node: NodeId| 20 + 60 * node.0;
     let count = world.len() as u64;
-    let (right, mut y, mut body) = (x(NodeId(count)) - 30, 40, String::new());
+    let right = x(NodeId(count)) - 30;
+    let mut y = 40;
+    let mut body = String::new();
     for (last, action) in steps {
         let Some(action) = action else { break };
         if let Action::Deliver(sent) | Action::Forge(sent) = action {
-            let (from, to) = (x(sent.from), x(sent.to));
+            let from = x(sent.from);
+            let to = x(sent.to);
             let back = if from < to { -9 } else { 9 };
             body += &format!("<path d='M{from} {y}H{to}l{back} -4v8L{to} {y}' stroke='black'/>");
         } else if let Some(node) = action.node() {

@@ -85,7 +85,8 @@ pub(crate) fn deviation(world: &AnyWorld, last: &WorldState, action: &Action) ->
     let effect = world.effect_of(last, node, &input)?;
     let correct = as_correct(|| world.recompute(last, node, &input))?;
     if correct.sent == effect.sent && correct.events == effect.events {
-        let (timers, others) = (correct.after.timers(), effect.after.timers());
+        let timers = correct.after.timers();
+        let others = effect.after.timers();
         if timers != others {
             return Some(format!(
                 "The correct machine now has the timers {timers:?}, not {others:?}."

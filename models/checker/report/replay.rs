@@ -151,7 +151,9 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
 }
 
 fn deliver(sent: &AnyEnvelope) -> Instruction {
-    let (from, to, message) = (place(sent.from), place(sent.to), sent.message.encode());
+    let from = place(sent.from);
+    let to = place(sent.to);
+    let message = sent.message.encode();
     if from == to {
         let input = LocalInput::Own(message);
         Instruction::Input { node: to, input }

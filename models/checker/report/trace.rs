@@ -90,7 +90,8 @@ pub fn link(world: &AnyWorld, path: &[Action]) -> String {
 
 /// A diff of the `Debug` texts of two states: the lines removed and added, marked `-` and `+`.
 pub fn difference(last: &WorldState, next: &WorldState) -> String {
-    let (old, new) = (format!("{last:?}"), format!("{next:?}"));
+    let old = format!("{last:?}");
+    let new = format!("{next:?}");
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
     let mut text = String::new();
     for operation in capture_diff_slices(Algorithm::Myers, &old, &new) {
@@ -119,7 +120,8 @@ pub enum Source {
 /// Wraps `text` at spaces into lines of at most `width` characters. The first line begins with
 /// `first`, and the others with `indent`.
 pub(crate) fn wrap(first: &str, indent: &str, text: &str, width: usize) -> String {
-    let (mut lines, mut line) = (String::new(), first.to_owned());
+    let mut lines = String::new();
+    let mut line = first.to_owned();
     for (at, word) in text.split(' ').enumerate() {
         if 0 < at && width < line.chars().count() + word.chars().count() {
             let _ = writeln!(lines, "{}", line.trim_end());
@@ -253,7 +255,8 @@ fn head(
     source: Source,
     cycle: Option<usize>,
 ) {
-    let (name, summary) = (world.name(), world.summary());
+    let name = world.name();
+    let summary = world.summary();
     page.line("# ", &format!("{protocol}/{name}: {summary}"));
     let mut properties = world.properties().iter();
     let is_under_cuts = properties.any(|it| it.name == property && !it.under_cuts.is_empty());

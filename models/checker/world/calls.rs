@@ -127,7 +127,8 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
     }
 
     fn on_call(&mut self, _: usize, node: NodeId, Numbered(id, call): &Numbered<P::Call>) {
-        let (operation, before) = (operation_id(*id), std::mem::take(&mut self.history));
+        let operation = operation_id(*id);
+        let before = std::mem::take(&mut self.history);
         // A refused call is retried under the same id, so remove its earlier attempt from the
         // history.
         let others = before

@@ -300,7 +300,8 @@ impl<'a, K: Ord, V: Ord> Causes<'a, K, V> {
                 let Some(last) = before.checked_sub(1).map(|last| puts[last]) else {
                     continue;
                 };
-                let (put, get) = (self.places[last], self.places[at]);
+                let put = self.places[last];
+                let get = self.places[at];
                 match seen {
                     None => return Err(Pattern::PutBeforeNothing { put, get }),
                     Some(seen) if seen == last => {}

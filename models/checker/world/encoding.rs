@@ -70,7 +70,8 @@ fn not_restored(old: &dyn Debug, new: &dyn Debug, replayed: &dyn Debug) -> Journ
 /// A remark that names the first field in which two values print differently, such as "; the field
 /// `vote.term` differs". Empty if the difference is not inside a named field.
 pub(crate) fn differing_field(one: &dyn Debug, other: &dyn Debug) -> String {
-    let (one, other) = (format!("{one:#?}"), format!("{other:#?}"));
+    let one = format!("{one:#?}");
+    let other = format!("{other:#?}");
     // The enclosing fields of the present line, each with its indentation.
     let mut path: Vec<(usize, &str)> = Vec::new();
     for (line, other_line) in one.lines().zip(other.lines()) {

@@ -185,7 +185,8 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
     }
 
     fn equal_parts(&self, other: &AnyNode) -> [bool; 2] {
-        let (one, other) = (&self.value, other.typed::<M>());
+        let one = &self.value;
+        let other = other.typed::<M>();
         let states = one.up().zip(other.up());
         [
             one.durable() == other.durable(),
@@ -575,7 +576,9 @@ fn collect<M: Machine>(
     unflushed: Vec<M::Durable>,
     outputs: Vec<Output<M>>,
 ) -> Effect {
-    let (mut sent, mut set, mut events) = (Vec::new(), Vec::new(), Vec::new());
+    let mut sent = Vec::new();
+    let mut set = Vec::new();
+    let mut events = Vec::new();
     for output in outputs {
         match output {
             Output::Send { to, message } => {

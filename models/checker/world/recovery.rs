@@ -424,7 +424,8 @@ impl<'a> Schedule<'a> {
     /// and the value stays the same.
     fn watch(&mut self, limit: Within, steadiness: &Steadiness) -> Watched {
         let first = steadiness.value(&self.state.parts());
-        let (mut kept, mut cost) = (0, 0);
+        let mut kept = 0;
+        let mut cost = 0;
         while kept < steadiness.period.budget() {
             let before = self.now;
             if !self.fire() {

@@ -73,7 +73,9 @@ impl Hash for Adversary {
 impl Adversary {
     /// Ends all faults.
     pub(crate) fn retire(&mut self) {
-        (self.crashes, self.cuts, self.cut) = (0, 0, None);
+        self.crashes = 0;
+        self.cuts = 0;
+        self.cut = None;
         self.resets = 0;
     }
 }

@@ -119,7 +119,8 @@ impl AnyWorld {
         require(count <= PROPERTIES_MAX, || {
             format!("there are {count} properties: keep at most {PROPERTIES_MAX}, or join some")
         })?;
-        let (all, mut names) = (NodeSet::first(self.len()), BTreeSet::new());
+        let all = NodeSet::first(self.len());
+        let mut names = BTreeSet::new();
         for Property { name, .. } in &self.properties {
             require(names.insert(name), || {
                 format!("two properties are called {name:?}: rename or remove one")
