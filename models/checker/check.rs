@@ -5,6 +5,7 @@ mod audit;
 mod second_opinion;
 mod witness;
 
+use std::error::Error;
 use std::fmt;
 use std::ops::ControlFlow;
 
@@ -21,6 +22,7 @@ use crate::reductions::fusion;
 use crate::reductions::obsolete;
 use crate::reductions::symmetry;
 use crate::report::counterexample::Counterexample;
+use crate::report::replay::{Script, script};
 use crate::report::trace::{self, Source};
 use crate::rules::guard::guarded;
 use crate::rules::inspector::SAMPLES;
@@ -647,15 +649,11 @@ impl Check {
     /// # Errors
     ///
     /// As [`Check::run`].
-    pub fn script(&self) -> Result<Option<crate::report::replay::Script>, CheckError> {
+    #[doc(hidden)]
+    pub fn script(&self) -> Result<Option<Script>, CheckError> {
         let world = self.world();
         world.validate()?;
-        guarded(|| {
-            Some(crate::report::replay::script(
-                &world,
-                &self.violation(&world)?.1,
-            ))
-        })
+        guarded(|| Some(script(&world, &self.violation(&world)?.1)))
     }
 }
 
@@ -790,12 +788,28 @@ pub struct Obligation {
 }
 
 impl Obligation {
-    /// A claim that is proven by a function. It must fail where nothing was proven, too.
+    /// Creates an obligation that the function `discharge` proves. Any error that the function
+    /// returns counts as a refutation. The function should also fail if its claim holds vacuously.
+    ///
+    /// ```
+    /// # use quorate_checker::check::Obligation;
+    /// # use quorate_checker::prelude::*;
+    /// let obligation = Obligation::new("two majorities intersect", || {
+    ///     let nodes = NodeSet::first(5);
+    ///     if 2 * nodes.majority() <= nodes.len() {
+    ///         return Err(format!("{nodes} has two disjoint majorities").into());
+    ///     }
+    ///     Ok(())
+    /// });
+    /// assert!(obligation.discharge().is_ok());
+    /// ```
     pub fn new(
         name: &'static str,
-        discharge: impl Fn() -> Result<(), String> + Send + Sync + 'static,
+        discharge: impl Fn() -> Result<(), Box<dyn Error>> + Send + Sync + 'static,
     ) -> Self {
-        Self::of(name, move || discharge().map_err(ObligationError::Refuted))
+        Self::of(name, move || {
+            discharge().map_err(|error| ObligationError::Refuted(error.to_string()))
+        })
     }
 
     fn of(
@@ -855,8 +869,8 @@ impl Obligation {
     pub fn refuted(self) -> Self {
         let Self { name, discharge } = self;
         Self::new(name, move || match discharge() {
-            Ok(()) => Err("the wrong reduction was not refuted".to_owned()),
-            Err(ObligationError::Vacuous(reason)) => Err(reason),
+            Ok(()) => Err("the wrong reduction was not refuted".into()),
+            Err(ObligationError::Vacuous(reason)) => Err(reason.into()),
             Err(ObligationError::Refuted(_)) => Ok(()),
         })
     }

@@ -405,6 +405,30 @@ pub enum UnknownName {
     },
 }
 
+/// The reason why [`select`] returns no check.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SelectError {
+    /// The registry has no such protocol, world or seeded bug.
+    #[error(transparent)]
+    Unknown(#[from] UnknownName),
+    /// The protocol has neither worlds nor seeded bugs.
+    #[error("{protocol} has no worlds")]
+    NoWorlds {
+        /// The name of the protocol.
+        protocol: &'static str,
+    },
+    /// The world of the check is not [valid](AnyWorld::validate).
+    #[error(transparent)]
+    Invalid(#[from] CheckError),
+}
+
+/// For programs whose errors are only ever printed.
+impl From<SelectError> for String {
+    fn from(error: SelectError) -> Self {
+        error.to_string()
+    }
+}
+
 /// For programs whose errors are only ever printed.
 impl From<UnknownName> for String {
     fn from(error: UnknownName) -> Self {
@@ -482,6 +506,7 @@ fn list(registry: &[Suite], protocol: Option<&str>) -> Result<ExitCode, String> 
 static NETWORK: OnceLock<&'static dyn Connector> = OnceLock::new();
 
 /// Gives `check --hosts` its network. `quorate_cluster::install` calls this; the first call counts.
+#[doc(hidden)]
 pub fn set_network(network: &'static dyn Connector) {
     NETWORK.get_or_init(|| network);
 }
@@ -699,7 +724,8 @@ fn run_all(
     stopped: &AtomicBool,
     take: &mut dyn FnMut(Job<'_>, Result<Report, CheckError>) -> Result<(), String>,
 ) -> Result<(), String> {
-    let (mut settings, lanes) = (settings.clone(), settings.workers.threads.min(jobs.len()));
+    let lanes = settings.workers.threads.min(jobs.len());
+    let mut settings = settings.clone();
     settings.workers.threads /= lanes;
     let started = AtomicUsize::new(0);
     let taken = AtomicUsize::new(0);
@@ -849,7 +875,9 @@ fn stop_on_interrupt() -> Result<Arc<AtomicBool>, String> {
     Ok(stopped)
 }
 
-/// A number with commas.
+/// Formats a number with commas between groups of three digits. Public for the tests that generate
+/// this repository's tables.
+#[doc(hidden)]
 pub fn thousands(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -1066,16 +1094,16 @@ pub fn select<'a>(
     registry: &'a [Suite],
     protocol: &str,
     name: Option<String>,
-) -> Result<(&'a Suite, &'a Check), String> {
+) -> Result<(&'a Suite, &'a Check), SelectError> {
     let (protocol, name) = match registry {
         [only] if only.name != protocol => (only, Some(protocol.to_owned())),
         _ => (find(registry, protocol)?, name),
     };
     let check = match name {
         Some(name) => find_check(protocol, &name)?,
-        None => {
-            (protocol.checks().next()).ok_or_else(|| format!("{} has no worlds", protocol.name))?
-        }
+        None => protocol.checks().next().ok_or(SelectError::NoWorlds {
+            protocol: protocol.name,
+        })?,
     };
     check.world().validate()?;
     Ok((protocol, check))

@@ -47,10 +47,14 @@ mod frame;
 mod fusion;
 mod interned;
 mod interner;
+// Public only so that the storage tests can reach it.
+#[doc(hidden)]
 pub mod level;
 mod memo;
 mod message;
 mod moves;
+// Public for `quorate-cluster`, which implements it.
+#[doc(hidden)]
 pub mod network;
 mod numbers;
 mod obsolescence;
@@ -68,6 +72,8 @@ mod state_vectors;
 mod subsumer;
 mod successors;
 mod symmetry;
+// Public only so that the storage tests can reach it.
+#[doc(hidden)]
 pub mod table;
 mod workers;
 

@@ -1,6 +1,11 @@
 //! The reasons why a check can end without a verdict.
 
+use std::any::Any;
+use std::path::PathBuf;
+
 use thiserror::Error;
+
+use crate::engine::network::NetworkError;
 
 /// The reason why a check has no verdict. Each message says what to change.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -30,8 +35,135 @@ pub enum CheckError {
         message: String,
     },
     /// The search could not use its disk, its checkpoint or the other processes.
-    #[error("{0}")]
-    Search(String),
+    #[error(transparent)]
+    Search(#[from] SearchError),
+}
+
+/// A failure of the disk, the threads or the other processes of a search.
+///
+/// Errors of the operating system are kept as text, so that every worker can get a copy.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum SearchError {
+    /// An exact search was given a checkpoint folder or other processes.
+    #[error("an exact search has neither several processes nor checkpoints")]
+    ExactUnsupported,
+    /// States that were spilled to a temporary file cannot be read back.
+    #[error("states that waited on disk cannot be read, so there is no verdict: {reason}")]
+    SpilledStates {
+        /// The error of the file system.
+        reason: String,
+    },
+    /// The running executable cannot be read. Its hash identifies the build in checkpoints and to
+    /// other processes.
+    #[error("cannot read this program's own file: {reason}")]
+    Executable {
+        /// The error of the file system.
+        reason: String,
+    },
+    /// The checkpoint folder cannot be created, or another search has locked it.
+    #[error("cannot keep checkpoints in {}: {reason}; choose another folder", folder.display())]
+    CheckpointFolder {
+        /// The checkpoint folder.
+        folder: PathBuf,
+        /// The error of the file system.
+        reason: String,
+    },
+    /// The checkpoint was written with a different list of hosts.
+    #[error(
+        "cannot resume from {}: it is of {}; run the command as before, or remove that folder to \
+         start again",
+        folder.display(),
+        describe_writers(hosts)
+    )]
+    CheckpointHosts {
+        /// The checkpoint folder.
+        folder: PathBuf,
+        /// The addresses in the checkpoint. Empty if a single process wrote it.
+        hosts: Vec<String>,
+    },
+    /// The checkpoint is damaged, or belongs to another world, build or process.
+    #[error(
+        "cannot resume from {}: {reason}; remove that folder{} to start again",
+        folder.display(),
+        if *is_distributed { ", and those of the other processes," } else { "" }
+    )]
+    CheckpointRead {
+        /// The checkpoint folder.
+        folder: PathBuf,
+        /// The defect of the checkpoint, or the error of the file system.
+        reason: String,
+        /// True if other processes hold further parts of the checkpoint.
+        is_distributed: bool,
+    },
+    /// A checkpoint cannot be written.
+    #[error(
+        "cannot write to {}: {reason}; make room, and the same command resumes from the last level",
+        folder.display()
+    )]
+    CheckpointWrite {
+        /// The checkpoint folder.
+        folder: PathBuf,
+        /// The error of the file system.
+        reason: String,
+    },
+    /// Two workers computed different results for the same step.
+    #[error(
+        "a step had different results at two workers: it is not deterministic, or the processes \
+         are not of one build.\n{}",
+        Rule::Deterministic.advice()
+    )]
+    WorkersDisagree,
+    /// The operating system refused to start a worker thread.
+    #[error("cannot start a thread: {reason}; use fewer workers")]
+    Thread {
+        /// The error of the operating system.
+        reason: String,
+    },
+    /// Another worker of this process panicked, or found a rule broken.
+    #[error("another worker has stopped with an error")]
+    WorkerStopped,
+    /// Another process is about to run a different search.
+    #[error(
+        "{other} has another {setting} than {own}: start one program everywhere, with the same \
+         arguments except --process"
+    )]
+    ProcessDiffers {
+        /// The index and the address of the other process.
+        other: String,
+        /// The index and the address of this process.
+        own: String,
+        /// The first setting that differs, such as "world" or "number of workers".
+        setting: &'static str,
+    },
+    /// A message from another process cannot be decoded, or names no worker as its sender.
+    #[error("another process has sent a damaged message")]
+    DamagedMessage,
+    /// A message from another process does not fit the state of the search.
+    #[error("another process answers what was not asked")]
+    UnexpectedMessage,
+    /// The connection to another process has failed.
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+}
+
+fn describe_writers(hosts: &[String]) -> String {
+    if hosts.is_empty() {
+        "a single process, without a list of hosts".to_owned()
+    } else {
+        format!("another list of hosts ({})", hosts.join(", "))
+    }
+}
+
+/// The message of a panic, given the payload that [`std::panic::catch_unwind`] returned.
+///
+/// Public for `quorate-foreign`, which catches the panics of the libraries that it wraps.
+#[doc(hidden)]
+pub fn panic_message(payload: &(dyn Any + Send)) -> String {
+    // `panic!` has a `String` as its payload if it formats arguments, and a `&str` otherwise.
+    let message = payload.downcast_ref::<String>().map(String::as_str);
+    let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
+    message.unwrap_or("a panic without a message").to_owned()
 }
 
 /// For programs whose errors are only ever printed.
@@ -50,13 +182,6 @@ pub enum ObligationError {
     /// The reduction never applied, or two ways to prove the obligation disagree.
     #[error("{0}")]
     Vacuous(String),
-}
-
-/// For obligations that a protocol composes from those of the checker.
-impl From<ObligationError> for String {
-    fn from(error: ObligationError) -> Self {
-        error.to_string()
-    }
 }
 
 /// A rule that a verdict rests on, and that the checker tests while it searches.

@@ -70,9 +70,14 @@ pub use cli::main;
 pub use oracles::{brute_force, laws, random_walk, reference};
 pub use quorate_histories as histories;
 pub use reductions::{fusion, obsolete, subsumption, symmetry};
-pub use report::{counterexample, growth, replay, trace};
+pub use report::{counterexample, trace};
+// Public for this repository's atlas and for the tests of its tables of results.
 #[cfg(feature = "cli")]
+#[doc(hidden)]
 pub use report::{export, record};
+// Public for this repository's tests and for `quorate-simulator`, which replays traces.
+#[doc(hidden)]
+pub use report::{growth, replay};
 pub use world::network::Network;
 pub use world::{
     action, bounded, calls, causality, ghost, property, recovery, state, timed, value, variant,

@@ -64,9 +64,17 @@ use crate::world::state::{
 use crate::world::value::{AnyValue, Shared};
 use crate::world::variant::{Mutation, Variant};
 
-/// A function that takes a cut, the default plan of a recovery under it, and the world's list of
-/// probe calls. It returns the goal, the completed plan and the updated list.
-type UnderCut<'a> = dyn Fn(Cut, Plan, Vec<AnyValue>) -> (Condition, Plan, Vec<AnyValue>) + 'a;
+/// A function that takes a cut, the default plan of a recovery under that cut, and the world's list
+/// of probe calls, and applies the user's options to them.
+type UnderCut<'a> = dyn Fn(Cut, Plan, Vec<AnyValue>) -> CutRecovery + 'a;
+
+/// The recovery that [`World::tolerates_cuts`] requires under one cut.
+struct CutRecovery {
+    goal: Condition,
+    plan: Plan,
+    /// The world's list of probe calls, including any that this recovery has added.
+    probes: Vec<AnyValue>,
+}
 
 /// The messages that a Byzantine node can forge, given the protocol's message types and signatures.
 ///
@@ -644,6 +652,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Fuses invisible steps even while the network may still be cut. This is unsound: a deferred
     /// message may be blocked by a cut, although it could have arrived earlier. The method exists
     /// so that a test can show that the proof obligations detect this.
+    #[doc(hidden)]
     #[must_use]
     pub fn fuse_invisible_steps_despite_cuts(self) -> Self {
         self.with(|world| world.steps = Steps::FusedDespiteCuts)
@@ -872,7 +881,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             let Recovery { plan, probes, .. } = options(recovery, &cut);
             let goal = Arc::clone(&goal);
             let goal = Condition::whole(move |state| goal(state, &cut));
-            (goal, plan, probes)
+            CutRecovery { goal, plan, probes }
         };
         let within = within.into();
         self.with(|world| world.add_lasting_cuts(name, within, cuts, &case))
@@ -1049,13 +1058,13 @@ impl AnyWorld {
         let without = |is_it: fn(&FailureKind) -> bool| {
             let condition = move |parts: &Parts<'_>| {
                 let failure = parts.environment.failure.as_ref();
-                failure.is_none_or(|failure| !is_it(&failure.bug))
+                failure.is_none_or(|failure| !is_it(&failure.kind))
             };
             Condition::Of(property::Scope::Observed, Arc::new(condition))
         };
-        let panics = without(|bug| matches!(bug, FailureKind::Panic(_)));
+        let panics = without(|kind| matches!(kind, FailureKind::Panic(_)));
         world.add_property(NO_PANIC, Kind::Always, panics);
-        let breaks = without(|bug| *bug == FailureKind::Invariant);
+        let breaks = without(|kind| *kind == FailureKind::Invariant);
         world.add_property(INVARIANTS, Kind::Always, breaks);
         world
     }
@@ -1125,12 +1134,13 @@ impl AnyWorld {
                 cut: Some(cut.clone()),
                 ..common.clone()
             };
-            let (condition, plan, probes) = case(cut, plan, std::mem::take(&mut self.probes));
+            let CutRecovery { goal, plan, probes } =
+                case(cut, plan, std::mem::take(&mut self.probes));
             self.probes = probes;
             under_cuts.push(Property {
                 name,
                 kind,
-                condition,
+                condition: goal,
                 plan,
                 under_cuts: Vec::new(),
             });
@@ -1212,7 +1222,7 @@ impl AnyWorld {
 
     /// Switches off the fusion of invisible steps.
     #[must_use]
-    pub fn without_fusion(mut self) -> Self {
+    pub(crate) fn without_fusion(mut self) -> Self {
         self.steps = Steps::Single;
         self
     }
@@ -1242,7 +1252,7 @@ impl AnyWorld {
     /// Computes every step anew, so that no result rests on a content hash. Slow: for brute-force
     /// checks.
     #[must_use]
-    pub fn without_memo(mut self) -> Self {
+    pub(crate) fn without_memo(mut self) -> Self {
         self.memo = Memo::disabled();
         self
     }
@@ -1285,12 +1295,12 @@ impl AnyWorld {
     }
 
     /// True if invisible steps are fused.
-    pub fn is_fused(&self) -> bool {
+    pub(crate) fn is_fused(&self) -> bool {
         self.steps != Steps::Single
     }
 
     /// True if some nodes are declared symmetric.
-    pub fn is_symmetric(&self) -> bool {
+    pub(crate) fn is_symmetric(&self) -> bool {
         !self.symmetric.is_empty()
     }
 
@@ -1346,7 +1356,8 @@ impl AnyWorld {
         (&**self.machines.first()? as &dyn Any).downcast_ref()
     }
 
-    /// The machine of a node, for a process that replays a trace.
+    /// The machine of a node, for a process of `quorate-simulator` that replays a trace.
+    #[doc(hidden)]
     pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn encoded::EncodedMachine>> {
         self.machines
             .get(node)
@@ -1373,7 +1384,7 @@ impl AnyWorld {
     }
 
     /// True if the state is within the world's boundary.
-    pub fn is_within_boundary(&self, state: &WorldState) -> bool {
+    pub(crate) fn is_within_boundary(&self, state: &WorldState) -> bool {
         let overflows = |longest| state.network.iter().any(|sent| longest <= sent.position);
         if self.queue_boundary().is_some_and(overflows) {
             return false;

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate_checker::error::CheckError;
+use quorate_checker::error::{CheckError, panic_message};
 use quorate_machine::{NodeId, NodeSet, state};
 
 use crate::draw::{Undecided, with_outcomes};
@@ -156,7 +156,5 @@ fn interrupted(payload: &(dyn Any + Send)) -> Outcome {
     if let Some(Undecided { outcomes }) = payload.downcast_ref() {
         return Outcome::Draws(*outcomes);
     }
-    let message = payload.downcast_ref::<String>().map(String::as_str);
-    let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
-    Outcome::Failed(message.unwrap_or("a panic without a message").to_owned())
+    Outcome::Failed(panic_message(payload))
 }

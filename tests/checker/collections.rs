@@ -557,11 +557,13 @@ fn the_boundary_between_two_collections_is_hashed() {
     };
     assert_ne!(fed(&(map(&[7]), map(&[]))), fed(&(map(&[]), map(&[7]))));
     let nested = |left: &[u64], right: &[u64]| [seq(left), seq(right)].into_iter().collect();
-    let (left, right): (Seq<_>, Seq<_>) = (nested(&[7], &[]), nested(&[], &[7]));
+    let left: Seq<_> = nested(&[7], &[]);
+    let right: Seq<_> = nested(&[], &[7]);
     assert_ne!(fed(&left), fed(&right));
     let nested =
         |left: &[u64], right: &[u64]| [(1, map(left)), (2, map(right))].into_iter().collect();
-    let (left, right): (Map<_, _>, Map<_, _>) = (nested(&[7], &[]), nested(&[], &[7]));
+    let left: Map<_, _> = nested(&[7], &[]);
+    let right: Map<_, _> = nested(&[], &[7]);
     assert_ne!(fed(&left), fed(&right));
 }
 

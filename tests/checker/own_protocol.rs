@@ -153,11 +153,11 @@ fn a_recovery_is_bounded_in_timers_or_in_time() {
 fn a_field_that_only_grows_is_named_and_can_be_bounded() {
     assert_eq!(
         growing_fields(&world(Echo::CountsRetries)),
-        ["memory.retries"]
+        ["volatile.retries"]
     );
     assert_eq!(
         growing_fields(&world(Echo::KeepsRequests)),
-        ["memory.requests"]
+        ["volatile.requests"]
     );
     let bounded = world(Echo::CountsRetries).timers_fire_if(|state, _| state.volatile.retries < 3);
     assert!(growing_fields(&bounded).is_empty());

@@ -179,7 +179,8 @@ impl Byzantine<RandomMachine> for Forger {
     }
 }
 
-fn content(sent: &Envelope<'_, u64>) -> (NodeId, NodeId, u64) {
+/// The receiver, the sender and the message, as input for a hash.
+fn content(sent: &Envelope<'_, u64>) -> impl std::hash::Hash + use<> {
     (sent.to, sent.from, *sent.message)
 }
 

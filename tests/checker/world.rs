@@ -210,7 +210,7 @@ fn a_panic_is_a_violation_with_a_trace() {
     let (end, _) = replay(&world, path).pop().expect("a path has an end");
     let failure = end.environment.failure.expect("the panic is in the state");
     assert!(
-        matches!(&failure.bug, FailureKind::Panic(words) if words.contains("a forbidden count"))
+        matches!(&failure.kind, FailureKind::Panic(words) if words.contains("a forbidden count"))
     );
 }
 

@@ -34,6 +34,7 @@ use super::state_vectors::StateVectors;
 use super::subsumer::Subsumer;
 use super::symmetry::Symmetry;
 use super::table::{Key, fingerprints_of, key_of};
+use crate::error::SearchError;
 use crate::world::AnyWorld;
 use crate::world::value::fingerprint;
 
@@ -89,12 +90,14 @@ pub(super) struct Checkpoint {
 }
 
 /// A hash of the running program.
-pub(super) fn build() -> Result<u64, String> {
+pub(super) fn build() -> Result<u64, SearchError> {
     // Read once: the file may be built again during a long run.
     static PROGRAM: LazyLock<io::Result<u64>> =
         LazyLock::new(|| hash_file(&std::env::current_exe()?));
     let program = PROGRAM.as_ref().copied();
-    program.map_err(|error| format!("cannot read this program's own file: {error}"))
+    program.map_err(|error| SearchError::Executable {
+        reason: error.to_string(),
+    })
 }
 
 /// Hashes a file block by block. A program can be larger than its share of a search, so reading it
@@ -134,7 +137,7 @@ fn read_manifest(path: &Path) -> io::Result<Option<Manifest>> {
 }
 
 /// Refuses a folder that holds a checkpoint written with a different list of hosts.
-fn require_same_hosts(folder: &Path, hosts: &[String]) -> Result<(), String> {
+fn require_same_hosts(folder: &Path, hosts: &[String]) -> Result<(), SearchError> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let parts = entries.filter(|it| it.file_name().to_string_lossy().starts_with("process-"));
     for part in parts.map(|it| it.path()).chain([folder.to_owned()]) {
@@ -142,16 +145,10 @@ fn require_same_hosts(folder: &Path, hosts: &[String]) -> Result<(), String> {
         if let Ok(Some(manifest)) = read_manifest(&part.join(COMMITTED))
             && manifest.hosts != hosts
         {
-            let writers = if manifest.hosts.is_empty() {
-                "a single process, without a list of hosts".to_owned()
-            } else {
-                format!("another list of hosts ({})", manifest.hosts.join(", "))
-            };
-            return Err(format!(
-                "cannot resume from {}: it is of {writers}; run the command as before, or remove \
-                 that folder to start again",
-                folder.display()
-            ));
+            return Err(SearchError::CheckpointHosts {
+                folder: folder.to_owned(),
+                hosts: manifest.hosts,
+            });
         }
     }
     Ok(())
@@ -163,7 +160,7 @@ impl Checkpoint {
         world: &AnyWorld,
         subsumes: bool,
         hosts: Option<&Hosts>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, SearchError> {
         let mut folder = folder.to_owned();
         // A world may be searched in both ways, one after the other.
         if subsumes {
@@ -181,11 +178,9 @@ impl Checkpoint {
                 .map_err(|_| io::Error::other("another search uses it"))?;
             Ok(lock)
         };
-        let lock = lock().map_err(|error| {
-            format!(
-                "cannot keep checkpoints in {}: {error}; choose another folder",
-                folder.display()
-            )
+        let lock = lock().map_err(|error| SearchError::CheckpointFolder {
+            folder: folder.clone(),
+            reason: error.to_string(),
         })?;
         Ok(Self {
             folder,
@@ -209,7 +204,7 @@ impl Checkpoint {
     }
 
     /// Returns the committed level and the prepared level in the folder, where they exist.
-    pub(super) fn kept(&self) -> Result<Kept, String> {
+    pub(super) fn kept(&self) -> Result<Kept, SearchError> {
         self.reading(|| {
             let committed = self.manifest(COMMITTED)?;
             if (committed.as_ref()).is_some_and(|it| it.identity != self.identity) {
@@ -227,7 +222,11 @@ impl Checkpoint {
     /// Loads a saved level as the next level of a new search, without changing any file. Returns
     /// true if this process has only prepared the level, which must then still be
     /// [committed](Self::commit).
-    pub(super) fn resume(&self, stamp: Stamp, search: &mut Search<'_>) -> Result<bool, String> {
+    pub(super) fn resume(
+        &self,
+        stamp: Stamp,
+        search: &mut Search<'_>,
+    ) -> Result<bool, SearchError> {
         let kept = self.kept()?;
         self.reading(|| {
             let is_prepared = kept.committed != Some(stamp) && kept.prepared == Some(stamp);
@@ -279,18 +278,16 @@ impl Checkpoint {
         Ok(())
     }
 
-    fn reading<T>(&self, read: impl FnOnce() -> io::Result<T>) -> Result<T, String> {
-        let others = (self.hosts.as_ref()).map_or("", |_| ", and those of the other processes,");
-        read().map_err(|error| {
-            format!(
-                "cannot resume from {}: {error}; remove that folder{others} to start again",
-                self.folder.display()
-            )
+    fn reading<T>(&self, read: impl FnOnce() -> io::Result<T>) -> Result<T, SearchError> {
+        read().map_err(|error| SearchError::CheckpointRead {
+            folder: self.folder.clone(),
+            reason: error.to_string(),
+            is_distributed: self.hosts.is_some(),
         })
     }
 
     /// Writes the level that a worker is about to expand.
-    pub(super) fn save(&self, worker: usize, search: &mut Search<'_>) -> Result<(), String> {
+    pub(super) fn save(&self, worker: usize, search: &mut Search<'_>) -> Result<(), SearchError> {
         let level = std::mem::take(&mut search.level);
         self.writing(|| {
             let create = |kind| {
@@ -339,7 +336,7 @@ impl Checkpoint {
         waiting: usize,
         tally: &Tally,
         search: &Search<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), SearchError> {
         self.writing(|| {
             let last = self.manifest(COMMITTED)?.filter(|_| !self.subsumes);
             let mut workers = last.map(|last| last.workers).unwrap_or_default();
@@ -376,7 +373,7 @@ impl Checkpoint {
 
     /// Commits the prepared level and deletes the files that it supersedes. Once the search has
     /// finished, only its result is kept.
-    pub(super) fn commit(&self, tally: &Tally) -> Result<(), String> {
+    pub(super) fn commit(&self, tally: &Tally) -> Result<(), SearchError> {
         self.writing(|| {
             fs::rename(self.folder.join(PREPARED), self.folder.join(COMMITTED))?;
             self.flush_folder();
@@ -398,13 +395,10 @@ impl Checkpoint {
         })
     }
 
-    fn writing(&self, write: impl FnOnce() -> io::Result<()>) -> Result<(), String> {
-        write().map_err(|error| {
-            format!(
-                "cannot write to {}: {error}; make room, and the same command resumes from the \
-                 last level",
-                self.folder.display()
-            )
+    fn writing(&self, write: impl FnOnce() -> io::Result<()>) -> Result<(), SearchError> {
+        write().map_err(|error| SearchError::CheckpointWrite {
+            folder: self.folder.clone(),
+            reason: error.to_string(),
         })
     }
 }
@@ -448,7 +442,7 @@ fn files(workers: &[usize]) -> impl Iterator<Item = (usize, usize)> {
 
 fn read_all<T: DeserializeOwned>(
     path: &Path,
-    mut take: impl FnMut(T) -> Result<(), String>,
+    mut take: impl FnMut(T) -> Result<(), SearchError>,
 ) -> io::Result<()> {
     let named = |error| io::Error::other(format!("{}: {error}", path.display()));
     let mut file = BufReader::with_capacity(1 << 20, File::open(path).map_err(named)?);

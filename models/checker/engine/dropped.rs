@@ -13,7 +13,7 @@ use fastrand::Rng;
 use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 
-use super::numbers::{Fingerprint, Input, NONE, StateVector, bits, short};
+use super::numbers::{Fingerprint, Input, NONE, StateVector, VectorParts, bits, short};
 use super::space::{Forgeries, Origin, Space};
 use super::state_vectors::StateVectors;
 use super::successors::Successors;
@@ -118,13 +118,15 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, Obliga
         let (next, steps) = space
             .advance(&vector, &mut dropped, &mut successors)
             .map_err(ObligationError::Refuted)?;
-        (vector, dropped) = match rng.choice(steps).filter(|_| rng.usize(..WALK) != 0) {
-            None => (initial.clone(), at_first.clone()),
-            Some((index, step)) => (
-                next.get(index).0.to_vec(),
-                space.dropped_after(&vector, &dropped, step, next.get(index).0),
-            ),
-        };
+        if let Some((index, step)) = rng.choice(steps).filter(|_| rng.usize(..WALK) != 0) {
+            let (successor, _) = next.get(index);
+            dropped = space.dropped_after(&vector, &dropped, step, successor);
+            vector = successor.to_vec();
+        } else {
+            // The walk has ended, so the next one begins.
+            vector.clone_from(&initial);
+            dropped.clone_from(&at_first);
+        }
     }
     Ok(false)
 }
@@ -140,7 +142,9 @@ impl Space<'_> {
         let mut dropped = Messages::default();
         for sent in state.network.iter() {
             let envelope = self.interner.number_envelope(sent.clone());
-            if let Some(envelope) = envelope.filter(|it| !self.parts(initial).2.contains(it)) {
+            if let Some(envelope) =
+                envelope.filter(|it| !self.parts(initial).envelopes.contains(it))
+            {
                 dropped.insert(envelope);
             }
         }
@@ -173,10 +177,10 @@ impl Space<'_> {
         step: u32,
         next: &StateVector,
     ) -> Messages {
-        let kept = self.parts(next).2;
+        let kept = self.parts(next).envelopes;
         let mut dropped = before.clone();
         let sent = if step == NONE { &[] } else { self.sent(step) };
-        for envelope in self.parts(vector).2.iter().chain(sent) {
+        for envelope in self.parts(vector).envelopes.iter().chain(sent) {
             if !kept.contains(envelope) {
                 dropped.insert(*envelope);
             }
@@ -192,7 +196,9 @@ impl Space<'_> {
         dropped: &mut Messages,
         Successors { source, moves, .. }: &Successors,
     ) -> Result<(), String> {
-        let (nodes, _, envelopes) = self.parts(vector);
+        let VectorParts {
+            nodes, envelopes, ..
+        } = self.parts(vector);
         for made in moves.chosen().iter().map(|at| moves.list[*at as usize]) {
             let step = made.step;
             if made.action == NONE && self.is_inert(vector, nodes[usize::from(made.place)], step) {
@@ -251,7 +257,11 @@ impl Space<'_> {
     /// True if a step leaves its node and the environment as they are, and sends nothing that is
     /// new and not obsolete.
     fn is_inert(&mut self, vector: &StateVector, node: u32, step: u32) -> bool {
-        let (_, environment, envelopes) = self.parts(vector);
+        let VectorParts {
+            environment,
+            envelopes,
+            ..
+        } = self.parts(vector);
         let entry = *self.stepped(step);
         entry.after == node
             && self.after_observation(environment, entry.observation) == environment
@@ -263,7 +273,11 @@ impl Space<'_> {
 
     #[cold]
     fn refutation(&self, vector: &StateVector, envelope: u32, fault: &str) -> String {
-        let (nodes, environment, envelopes) = self.parts(vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = self.parts(vector);
         let interner = &self.interner;
         let network = envelopes.iter().map(|it| interner.envelope_content(*it));
         let state = WorldState {

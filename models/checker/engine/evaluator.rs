@@ -7,7 +7,9 @@
 
 use super::interned::Interned;
 use super::memo::Cache;
-use super::numbers::{ENVELOPE, NODE, NONE, StateVector, bits, hash_all, low, mix, short};
+use super::numbers::{
+    ENVELOPE, NODE, NONE, StateVector, VectorParts, bits, hash_all, low, mix, short,
+};
 use super::recovery::{Recoveries, Recovering, Start};
 use super::space::Space;
 use super::symmetry::Symmetry;
@@ -270,7 +272,9 @@ impl<'w> PairSets<'w> {
 
     /// False if an earlier state had the same pairs.
     fn is_new(&mut self, space: &Space<'_>, vector: &StateVector) -> bool {
-        let (nodes, _, envelopes) = space.parts(vector);
+        let VectorParts {
+            nodes, envelopes, ..
+        } = space.parts(vector);
         let mut set = 0;
         for (kind, parts) in [(NODE, nodes), (ENVELOPE, envelopes)] {
             let known = &mut self.of_parts[kind];

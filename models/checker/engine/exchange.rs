@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::level::{Chunk, Level};
 use super::numbers::{ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, short};
 use super::space::{Origin, Space, each_part};
-use crate::error::Rule;
+use crate::error::SearchError;
 
 /// States, with the definitions and the hashes of the parts that are new to the receiver.
 #[derive(Clone, Serialize, Deserialize)]
@@ -231,13 +231,9 @@ pub(super) struct Decoder {
 #[derive(Debug)]
 pub(super) struct Mismatch;
 
-impl From<Mismatch> for String {
+impl From<Mismatch> for SearchError {
     fn from(Mismatch: Mismatch) -> Self {
-        let advice = Rule::Deterministic.advice();
-        format!(
-            "a step had different results at two workers: it is not deterministic, or the \
-             processes are not of one build.\n{advice}"
-        )
+        Self::WorkersDisagree
     }
 }
 
@@ -375,7 +371,7 @@ impl Decoder {
         space: &mut Space<'_>,
         parcel: &Parcel,
         into: &mut Level,
-    ) -> Result<(), String> {
+    ) -> Result<(), SearchError> {
         self.learn(space, parcel)?;
         let mut ours = Vec::new();
         for theirs in parcel.states.vectors() {

@@ -9,7 +9,7 @@
 use std::hint::select_unpredictable;
 
 use super::moves::{NOBODY, Source};
-use super::numbers::{NONE, StateVector, low, only_if, places};
+use super::numbers::{NONE, StateVector, VectorParts, low, only_if, places};
 use super::space::{DONE_WITH, Space};
 use super::state_vectors::StateVectors;
 use super::successors::{Difference, Successors};
@@ -78,7 +78,11 @@ impl Space<'_> {
     /// Marks the messages of a state as seen, and sums its fingerprint and those of its views.
     #[inline(never)]
     fn read(&mut self, vector: &StateVector, source: &mut Source) {
-        let (nodes, environment, envelopes) = self.parts(vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = self.parts(vector);
         let views = &mut *source.views;
         let mut fingerprint = self.environments.fingerprint(environment);
         let known = &self.nodes.fingerprints[..];
@@ -107,7 +111,7 @@ impl Space<'_> {
     /// and adds the message to the keeper's view.
     #[inline(never)]
     fn find_keepers(&mut self, vector: &StateVector, source: &mut Source) {
-        let envelopes = self.parts(vector).2;
+        let envelopes = self.parts(vector).envelopes;
         let views = &mut *source.views;
         if source.keepers.len() < envelopes.len() {
             source.keepers.resize(envelopes.len(), NOBODY);

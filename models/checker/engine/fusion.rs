@@ -14,8 +14,8 @@
 
 use super::interner::{NodeStatus, Steps};
 use super::memo::WordMap;
-use super::numbers::{Input, NONE, StateVector, short};
-use super::space::{Reach, Space, StepEntry};
+use super::numbers::{Input, NONE, StateVector, VectorParts, short};
+use super::space::{InvisibleStep, Reach, Space, StepEntry};
 
 impl Space<'_> {
     /// True if invisible steps are deferred in this state.
@@ -40,7 +40,11 @@ impl Space<'_> {
         place: usize,
         forgeries: &[u32],
     ) -> (u32, u32) {
-        let (nodes, environment, envelopes) = self.parts(vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = self.parts(vector);
         let cut = self.environments.get(environment).adversary.cut;
         let mut inbox = envelopes.to_vec();
         for forgeries in forgeries {
@@ -90,12 +94,12 @@ impl Space<'_> {
                     short(nodes.len() - 1)
                 });
                 if distances[at] < distances[to as usize] {
-                    edges.push((short(at), to, step));
+                    edges.push(InvisibleStep { to, step });
                 }
             }
             at += 1;
         }
-        edges.sort_by_key(|(_, to, _)| *to);
+        edges.sort_by_key(|edge| edge.to);
         let reach = short(self.fusion.reaches.len());
         self.fusion.reaches.push(Reach {
             nodes: nodes.into(),
@@ -156,9 +160,9 @@ impl Space<'_> {
         let after = self.stepped(step).after;
         let (node, input) = self.cause(step);
         let edges = &self.fusion.reaches[reach as usize].edges;
-        let edges = edges[edges.partition_point(|(_, to, _)| *to < at)..].iter();
-        let edges = edges.take_while(|(_, to, _)| *to == at);
-        let last: Vec<u32> = edges.map(|(.., step)| *step).collect();
+        let edges = edges[edges.partition_point(|edge| edge.to < at)..].iter();
+        let edges = edges.take_while(|edge| edge.to == at);
+        let last: Vec<u32> = edges.map(|edge| edge.step).collect();
         last.into_iter().any(|last| {
             let (before, last_input) = self.cause(last);
             let Some(earlier) = self.step_like(node, input, before) else {

@@ -363,7 +363,8 @@ impl<'w> Interner<'w> {
     /// Computes the effects of an input on a node. Returns `None` if the input is not enabled.
     pub(super) fn step(&mut self, node: u32, input: Input) -> Option<Effects> {
         let Placed { place, content } = self.nodes.get(node);
-        let (place, me) = (*place, NodeId(*place as u64));
+        let place = *place;
+        let me = NodeId(place as u64);
         let timer;
         let input = match input {
             Input::Message(envelope) => NodeInput::Message(&self.envelopes.get(envelope).content),

@@ -7,6 +7,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use serde::{Deserialize, Serialize};
 
 use super::numbers::{StateVector, short};
+use crate::error::SearchError;
 
 /// State vectors that are expanded, sent and stored together. Each vector is prefixed by its
 /// length.
@@ -144,7 +145,7 @@ impl Level {
         file.write_all(bytes).map(|()| start)
     }
 
-    fn read(&self, packed: &Packed) -> Result<Chunk, String> {
+    fn read(&self, packed: &Packed) -> Result<Chunk, SearchError> {
         match &packed.place {
             Place::Memory(bytes) => Ok(Chunk::unpack(bytes, packed.numbers)),
             Place::Disk { start, len } => {
@@ -153,10 +154,8 @@ impl Level {
                 let read = file
                     .seek(SeekFrom::Start(*start))
                     .and_then(|_| file.read_exact(&mut bytes));
-                read.map_err(|error| {
-                    format!(
-                        "states that waited on disk cannot be read, so there is no verdict: {error}"
-                    )
+                read.map_err(|error| SearchError::SpilledStates {
+                    reason: error.to_string(),
                 })?;
                 Ok(Chunk::unpack(&bytes, packed.numbers))
             }
@@ -164,12 +163,12 @@ impl Level {
     }
 
     /// The chunks in order, or the errors of the disk.
-    pub fn chunks(&self) -> impl ExactSizeIterator<Item = Result<Chunk, String>> {
+    pub fn chunks(&self) -> impl ExactSizeIterator<Item = Result<Chunk, SearchError>> {
         self.chunks.iter().map(|packed| self.read(packed))
     }
 
     /// Takes the chunk at an index, if there is one.
-    pub(super) fn take(&mut self, at: usize) -> Result<Option<Chunk>, String> {
+    pub(super) fn take(&mut self, at: usize) -> Result<Option<Chunk>, SearchError> {
         let Some(packed) = self.chunks.remove(at) else {
             return Ok(None);
         };

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::exchange::Parcel;
 use super::outcome::Tally;
 use super::table::Key;
+use crate::error::SearchError;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Message {
@@ -24,8 +25,10 @@ pub(super) enum Message {
     Tally(Tally),
     /// The shares of all processes, at a barrier.
     Gathered(Vec<Vec<u8>>),
-    /// The search cannot go on.
-    Failed(String),
+    /// The search cannot continue. This message stays within a process: other processes are told by
+    /// [`Link::abort`](super::network::Link::abort).
+    #[serde(skip)]
+    Failed(SearchError),
 }
 
 /// A message to a worker of another process.

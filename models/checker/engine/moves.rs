@@ -12,7 +12,7 @@ use quorate_machine::NodeId;
 
 use super::interner::NodeStatus;
 use super::memo::scale;
-use super::numbers::{Fingerprint, Input, NONE, StateVector, select, short};
+use super::numbers::{Fingerprint, Input, NONE, StateVector, VectorParts, select, short};
 use super::space::{Space, StepEntry};
 use crate::world::state::Adversary;
 
@@ -213,8 +213,8 @@ fn append(indices: &mut [u32], count: usize, [mut first, len]: [u32; 2]) -> usiz
     let end = count + len as usize;
     loop {
         indices[at..at + 8].copy_from_slice(&[0, 1, 2, 3, 4, 5, 6, 7].map(|next| first + next));
-        at = at + 8;
-        first = first + 8;
+        at += 8;
+        first += 8;
         if end <= at {
             return end;
         }
@@ -239,7 +239,7 @@ impl Space<'_> {
         let me = place.to_le_bytes()[0];
         self.find_steps(vector, place, source, moves);
         let is_mine = source.keepers.iter().map(|keeper| *keeper == me);
-        let kept = select(&mut moves.kept, self.parts(vector).2, is_mine);
+        let kept = select(&mut moves.kept, self.parts(vector).envelopes, is_mine);
         let before = self.nodes.fingerprint(node);
         let few = |len| u16::try_from(len).expect("a step has fewer than 2^16 messages");
         // Reading all entries first overlaps their cache misses.
@@ -304,7 +304,11 @@ impl Space<'_> {
         source: &Source,
         moves: &mut Moves,
     ) {
-        let (nodes, environment, envelopes) = self.parts(vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = self.parts(vector);
         let id = NodeId(place as u64);
         let Adversary { crashes, cut, .. } = self.environments.get(environment).adversary;
         let node = nodes[place];

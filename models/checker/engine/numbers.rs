@@ -7,6 +7,14 @@ use serde::{Deserialize, Serialize};
 /// order.
 pub(super) type StateVector = [u32];
 
+/// The three sections of a [`StateVector`].
+#[derive(Clone, Copy)]
+pub(super) struct VectorParts<'a> {
+    pub(super) nodes: &'a [u32],
+    pub(super) environment: u32,
+    pub(super) envelopes: &'a [u32],
+}
+
 /// The sum of the fingerprints of the parts of a state.
 pub(super) type Fingerprint = u128;
 

@@ -52,7 +52,7 @@ impl Obsolescence {
                 let pair = row
                     .get(*envelope as usize / 32)
                     .map_or(0, |word| word >> (envelope % 32 * 2));
-                known = known & pair;
+                known &= pair;
                 set = set * 2 + (pair & 1);
             }
             // `known` is zero if any answer is missing from the row, so `set` may be incomplete.

@@ -12,7 +12,7 @@ use quorate_machine::NodeId;
 
 use super::interner::Interner;
 use super::memo::WordMap;
-use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, mix, short};
+use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, VectorParts, mix, short};
 use crate::reductions::permutation::Permutation;
 
 /// The maximum size of a group, which suffices for three symmetric nodes or two symmetric pairs.
@@ -126,12 +126,9 @@ impl Orbits {
     }
 
     /// The key of a state.
-    pub(super) fn key(
-        &self,
-        (nodes, environment, envelopes): (&[u32], u32, &[u32]),
-    ) -> Fingerprint {
-        let mut images = self.images(nodes, envelopes);
-        images += &self.images[ENVIRONMENT][environment as usize];
+    pub(super) fn key(&self, parts: VectorParts<'_>) -> Fingerprint {
+        let mut images = self.images(parts.nodes, parts.envelopes);
+        images += &self.images[ENVIRONMENT][parts.environment as usize];
         images.key()
     }
 }

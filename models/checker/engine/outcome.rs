@@ -275,8 +275,8 @@ impl fmt::Display for Verdict {
 
 /// An upper bound on the probability that two of `unique` states share a fingerprint, or two of
 /// their `parts` a 64-bit hash.
+#[expect(clippy::cast_precision_loss, reason = "a bound for people")]
 pub fn collision(unique: usize, parts: usize) -> f64 {
-    #[expect(clippy::cast_precision_loss, reason = "a bound for people")]
     let unique = unique as f64;
     let parts = parts as f64;
     unique * unique / 2_f64.powi(BITS + 1) + parts * parts / 2_f64.powi(65)

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::checkpoint::Kept;
 use super::message::{Message, Packet, Status};
 use super::network::{Connector, Event, Hosts, Link, NetworkError};
+use crate::error::SearchError;
 
 /// The connections to the other processes, for one search at a time. They end when the last clone
 /// is dropped. They are not authenticated: use a trusted network.
@@ -29,7 +30,7 @@ struct Router {
     inboxes: Vec<Sender<(usize, Message)>>,
     /// The last status of each other process.
     statuses: Vec<Status>,
-    failure: Option<String>,
+    failure: Option<SearchError>,
 }
 
 /// Everything that the processes of a search must agree on, and what each could resume from.
@@ -81,7 +82,7 @@ impl Processes {
     }
 
     /// Directs all further events to the workers of a new search.
-    pub(super) fn attach(&self, inboxes: &[Sender<(usize, Message)>]) -> Result<(), String> {
+    pub(super) fn attach(&self, inboxes: &[Sender<(usize, Message)>]) -> Result<(), SearchError> {
         let mut router = lock(&self.router);
         router.inboxes = inboxes.to_vec();
         router.statuses = vec![Status::default(); self.hosts.addresses().len()];
@@ -99,14 +100,11 @@ impl Processes {
     }
 
     /// Decodes the greetings of all processes, and makes sure that they agree.
-    pub(super) fn agree(&self, shares: &[Vec<u8>]) -> Result<Vec<Greeting>, String> {
-        let differs = |process: usize, what: &str| {
-            format!(
-                "{} has another {what} than {}: start one program everywhere, with the same \
-                 arguments except --process",
-                self.hosts.name(process),
-                self.hosts.name(self.hosts.process()),
-            )
+    pub(super) fn agree(&self, shares: &[Vec<u8>]) -> Result<Vec<Greeting>, SearchError> {
+        let differs = |process: usize, setting| SearchError::ProcessDiffers {
+            other: self.hosts.name(process),
+            own: self.hosts.name(self.hosts.process()),
+            setting,
         };
         let decode = |(process, share): (usize, &Vec<u8>)| {
             postcard::from_bytes(share).map_err(|_| differs(process, "build"))
@@ -122,8 +120,8 @@ impl Processes {
                 (theirs.world == ours.world, "world"),
                 (theirs.options == ours.options, "set of options"),
             ];
-            if let Some((_, what)) = comparisons.iter().find(|(is_same, _)| !is_same) {
-                return Err(differs(process, what));
+            if let Some(&(_, setting)) = comparisons.iter().find(|(is_same, _)| !is_same) {
+                return Err(differs(process, setting));
             }
         }
         Ok(all)
@@ -139,14 +137,14 @@ impl Router {
                     self.statuses[packet.from / threads] = packet.status;
                     drop(self.inboxes[packet.to % threads].send((packet.from, packet.message)));
                 }
-                Ok(_) | Err(_) => self.fail("another process has sent a damaged message".into()),
+                Ok(_) | Err(_) => self.fail(SearchError::DamagedMessage),
             },
             Event::Gathered(shares) => self.broadcast(&Message::Gathered(shares)),
-            Event::Lost(error) => self.fail(error.to_string()),
+            Event::Lost(error) => self.fail(error.into()),
         }
     }
 
-    fn fail(&mut self, reason: String) {
+    fn fail(&mut self, reason: SearchError) {
         self.broadcast(&Message::Failed(reason.clone()));
         self.failure = Some(reason);
     }

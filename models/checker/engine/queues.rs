@@ -70,7 +70,7 @@ impl Space<'_> {
     /// True if a queue is longer than the search follows without a declared capacity.
     pub(super) fn overflows(&self, vector: &StateVector) -> bool {
         self.interner.world.queue_boundary().is_some_and(|longest| {
-            let mut envelopes = self.parts(vector).2.iter();
+            let mut envelopes = self.parts(vector).envelopes.iter();
             envelopes.any(|envelope| longest <= self.envelopes.get(*envelope).position)
         })
     }

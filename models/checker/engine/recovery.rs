@@ -19,13 +19,14 @@ use smallvec::{SmallVec, smallvec};
 use super::interner::{Barrier, NodeStatus};
 use super::memo::{Cache, pair, scale};
 use super::numbers::{
-    ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, low, mix, places, select, short,
+    ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, VectorParts, low, mix, places,
+    select, short,
 };
 use super::space::{Space, each_part};
 use super::symmetry::Symmetry;
 use crate::world::AnyWorld;
 use crate::world::property::{Condition, Plan, Probe, Property, Steadiness, Within};
-use crate::world::recovery::{Attempts, DELIVERIES_MAX, Watched, breaks_link};
+use crate::world::recovery::{Attempt, Attempts, DELIVERIES_MAX, Watched, breaks_link};
 use crate::world::state::{Client, Parts};
 
 /// The space of recoveries, which leave the bounds of the world.
@@ -124,7 +125,7 @@ impl<'w> Recovering<'w> {
         let searched = start.searched;
         let vector = start.vector;
         let mut inbox = std::mem::take(&mut self.inbox);
-        let envelopes = searched.parts(vector).2;
+        let envelopes = searched.parts(vector).envelopes;
         let count = select(
             &mut inbox,
             envelopes,
@@ -243,14 +244,25 @@ struct Schedule<'w> {
     history: History,
     /// The messages in flight, in the order of sending.
     in_flight: Vec<u32>,
-    /// The timers that are set: nanoseconds until each is due, its node, and its number.
-    due: Vec<(u64, u32, u32)>,
+    /// The timers that are set, in no particular order.
+    due: Vec<DueTimer>,
     failed: bool,
     /// The bit set of the nodes that are permanently down. `sees_down` is true once a goal has read
     /// more than the running nodes.
     down: u64,
     sees_down: bool,
     attempts: Attempts,
+}
+
+/// A timer that is set during a recovery.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct DueTimer {
+    /// The nanoseconds until the timer fires.
+    left: u64,
+    /// The index of the node that has set the timer.
+    place: u32,
+    /// The interned number of the timer.
+    timer: u32,
 }
 
 const WAITING: History = History::Probe { is_served: false };
@@ -349,7 +361,11 @@ impl<'w> Recoveries<'w> {
     ) -> Option<u64> {
         let searched = start.searched;
         let plan = &self.property.plan;
-        let (nodes, environment, envelopes) = searched.parts(start.vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = searched.parts(start.vector);
         if searched.has_failed(environment) {
             return None;
         }
@@ -451,10 +467,10 @@ impl<'w> Recoveries<'w> {
             let timers = schedule
                 .due
                 .iter()
-                .map(|(left, place, timer)| mix(mix(0, *left), pair(*place, *timer)));
+                .map(|due| mix(mix(0, due.left), pair(due.place, due.timer)));
             let mut hash = mix(state, timers.fold(0, u64::wrapping_add));
-            for (client, next, node) in &refused {
-                hash = mix(mix(hash, pair(short(*client), *next)), node.0);
+            for Attempt { client, call, node } in &refused {
+                hash = mix(mix(hash, pair(short(*client), *call)), node.0);
             }
             self.reached.prefetch(state);
             if let Some(rest) = self.known.get(hash) {
@@ -567,7 +583,9 @@ fn restart(space: &mut Space<'_>, node: u32) -> Option<u32> {
 impl Schedule<'_> {
     /// Takes the nodes and the history of a state.
     fn reset(&mut self, space: &mut Space<'_>, start: &StateVector) {
-        let (nodes, environment, _) = space.parts(start);
+        let VectorParts {
+            nodes, environment, ..
+        } = space.parts(start);
         nodes.clone_into(&mut self.nodes);
         self.down = 0;
         self.history = if self.plan.has_history {
@@ -605,11 +623,11 @@ impl Schedule<'_> {
         self.attempts = Attempts::default();
         for place in 0..self.nodes.len() {
             for timer in space.timers(self.nodes[place]) {
-                self.due.push((
-                    space.interner.delay(place, timer.number),
-                    short(place),
-                    timer.number,
-                ));
+                self.due.push(DueTimer {
+                    left: space.interner.delay(place, timer.number),
+                    place: short(place),
+                    timer: timer.number,
+                });
             }
             if !stay_down.contains(NodeId(place as u64))
                 && let Some(step) = restart(space, self.nodes[place])
@@ -728,14 +746,17 @@ impl Schedule<'_> {
             if let Some(at) = self
                 .due
                 .iter()
-                .position(|(_, node, other)| (*node as usize, other) == (place, timer))
+                .position(|due| due.place as usize == place && due.timer == *timer)
             {
                 self.due.swap_remove(at);
             }
         }
         for timer in set {
-            self.due
-                .push((space.interner.delay(place, *timer), short(place), *timer));
+            self.due.push(DueTimer {
+                left: space.interner.delay(place, *timer),
+                place: short(place),
+                timer: *timer,
+            });
         }
     }
 
@@ -795,22 +816,18 @@ impl Schedule<'_> {
     /// Fires the timer that is due first, and returns the nanoseconds until then. Ties go to the
     /// first node and timer.
     fn fire(&mut self, space: &mut Space<'_>) -> Option<u64> {
-        let (waited, place) = self
-            .due
-            .iter()
-            .map(|(left, place, _)| (*left, *place))
-            .min()?;
+        let (waited, place) = self.due.iter().map(|due| (due.left, due.place)).min()?;
         let mut timers = (0..).zip(space.timers(self.nodes[place as usize]));
         let (at, index) = timers.find_map(|(at, timer)| {
-            Some((
-                at,
-                self.due
-                    .iter()
-                    .position(|due| *due == (waited, place, timer.number))?,
-            ))
+            let wanted = DueTimer {
+                left: waited,
+                place,
+                timer: timer.number,
+            };
+            Some((at, self.due.iter().position(|due| *due == wanted)?))
         })?;
         self.due.swap_remove(index);
-        self.due.iter_mut().for_each(|(left, ..)| *left -= waited);
+        self.due.iter_mut().for_each(|due| due.left -= waited);
         if self.plan.has_calls {
             self.attempts.on_timer(self.callers(space));
         }

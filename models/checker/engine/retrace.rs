@@ -16,6 +16,7 @@ use super::numbers::{Fingerprint, StateVector, low};
 use super::outcome::{Progress, Watch};
 use super::search::Search;
 use super::successors::Successors;
+use crate::error::SearchError;
 
 impl Search<'_> {
     /// A shortest trace to a state that decides a property, if there is one: indices of actions
@@ -25,7 +26,7 @@ impl Search<'_> {
         &mut self,
         property: usize,
         steps: Option<usize>,
-    ) -> Result<Option<Vec<usize>>, String> {
+    ) -> Result<Option<Vec<usize>>, SearchError> {
         let is_whole = self.tally.waiting == self.level.states();
         if !(self.expanded.is_some() && is_whole && steps == Some(self.tally.depth)) {
             self.restart()?;
@@ -79,7 +80,7 @@ impl Search<'_> {
         &mut self,
         property: usize,
         watch: &mut Watch<'_>,
-    ) -> Result<Option<Vec<usize>>, String> {
+    ) -> Result<Option<Vec<usize>>, SearchError> {
         let started = Instant::now();
         self.expanded = Some(Vec::new());
         self.evaluator.ask(1 << property);
@@ -196,7 +197,7 @@ impl Search<'_> {
         &mut self,
         level: &Level,
         state: &StateVector,
-    ) -> Result<Option<Vec<u32>>, String> {
+    ) -> Result<Option<Vec<u32>>, SearchError> {
         let key = self.key(state);
         let count = self.space.node_count;
         let classes: Vec<u64> = state[..count]
@@ -224,7 +225,7 @@ impl Search<'_> {
         level: &Level,
         cheap: impl Fn(&Self, &StateVector) -> bool,
         mut costly: impl FnMut(&mut Self, &StateVector) -> bool,
-    ) -> Result<Option<Vec<u32>>, String> {
+    ) -> Result<Option<Vec<u32>>, SearchError> {
         let mut least: Option<(u64, Vec<u32>)> = None;
         for chunk in level.chunks() {
             for vector in chunk?.vectors() {

@@ -19,6 +19,7 @@ use super::subsumer::Subsumer;
 use super::successors::Successors;
 use super::symmetry::Symmetry;
 use super::table::Table;
+use crate::error::SearchError;
 use crate::rules::inspector::Inspector;
 use crate::world::AnyWorld;
 
@@ -330,7 +331,7 @@ impl<'w> Search<'w> {
 
     /// Counts the waiting states. With subsumption, all of them are in the backlog afterwards:
     /// also those of a round that was halted, and those that came from a checkpoint.
-    pub(super) fn count_waiting(&mut self) -> Result<(), String> {
+    pub(super) fn count_waiting(&mut self) -> Result<(), SearchError> {
         if self.subsumer.is_some() {
             for level in [&mut self.level, &mut self.next] {
                 level.seal();
@@ -360,7 +361,7 @@ impl<'w> Search<'w> {
     }
 
     /// Searches one level, without other workers.
-    pub(super) fn advance(&mut self) -> Result<(), String> {
+    pub(super) fn advance(&mut self) -> Result<(), SearchError> {
         self.tally.depth += 1;
         while let Some(chunk) = self.level.take(0)? {
             self.expand(&chunk);
@@ -370,14 +371,14 @@ impl<'w> Search<'w> {
     }
 
     /// Ends a level, without other workers.
-    pub(super) fn end_level_alone(&mut self) -> Result<(), String> {
+    pub(super) fn end_level_alone(&mut self) -> Result<(), SearchError> {
         self.count_waiting()?;
         self.next_level(self.tally.least_rank);
         Ok(())
     }
 
     /// Starts again from the initial state in single steps, for a trace: no property is evaluated.
-    pub(super) fn restart(&mut self) -> Result<(), String> {
+    pub(super) fn restart(&mut self) -> Result<(), SearchError> {
         self.space.take_single_steps();
         self.evaluator.ask(0);
         self.table = Arc::default();

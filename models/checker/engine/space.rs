@@ -23,8 +23,8 @@ use super::interner::{
 };
 use super::memo::{Memo, WordMap};
 use super::numbers::{
-    ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, hash_all, low,
-    mix, short, widen,
+    ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, VectorParts,
+    hash_all, low, mix, short, widen,
 };
 use super::obsolescence::Obsolescence;
 use super::orbits::Orbits;
@@ -36,7 +36,7 @@ use crate::world::state::{Adversary, Client, Parts, nobody_waits};
 use crate::world::value::fingerprint;
 
 /// A state vector and its fingerprint.
-pub(super) type Printed = (Vec<u32>, Fingerprint);
+pub(super) type Fingerprinted = (Vec<u32>, Fingerprint);
 
 /// The parts of a state vector, each with its kind.
 pub(super) fn each_part(
@@ -402,13 +402,13 @@ impl<'w> Space<'w> {
     }
 
     /// The initial state and its fingerprint.
-    pub(super) fn initial(&mut self) -> Printed {
+    pub(super) fn initial(&mut self) -> Fingerprinted {
         let parts = self.interner.initial();
         self.register(Origin::Initial);
         self.vector(parts)
     }
 
-    fn vector(&self, parts: StateNumbers) -> Printed {
+    fn vector(&self, parts: StateNumbers) -> Fingerprinted {
         let StateNumbers {
             nodes: mut vector,
             environment,
@@ -423,7 +423,7 @@ impl<'w> Space<'w> {
 
     /// Replays a path of action indices. Returns the actions offered at its end, each with its
     /// successor state, or with `None` if the action changes nothing.
-    pub(super) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<Printed>)> {
+    pub(super) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<Fingerprinted>)> {
         let offers = self.interner.offers(path).into_iter();
         self.register(Origin::Initial);
         offers
@@ -434,7 +434,11 @@ impl<'w> Space<'w> {
     /// The fingerprint of a state.
     #[inline]
     pub(super) fn fingerprint(&self, vector: &StateVector) -> Fingerprint {
-        let (nodes, environment, envelopes) = self.parts(vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = self.parts(vector);
         let nodes = nodes.iter().map(|node| self.nodes.fingerprint(*node));
         let envelopes = envelopes
             .iter()
@@ -445,10 +449,14 @@ impl<'w> Space<'w> {
         )
     }
 
-    /// The nodes, the environment and the messages of a state.
-    pub(super) fn parts<'r>(&self, vector: &'r StateVector) -> (&'r [u32], u32, &'r [u32]) {
+    /// Splits a state into its nodes, its environment and its messages.
+    pub(super) fn parts<'r>(&self, vector: &'r StateVector) -> VectorParts<'r> {
         let (nodes, rest) = vector.split_at(self.node_count);
-        (nodes, rest[0], &rest[1..])
+        VectorParts {
+            nodes,
+            environment: rest[0],
+            envelopes: &rest[1..],
+        }
     }
 
     /// The [rank](super::backlog) of a state, as far as it is known: it may still rise.
@@ -506,7 +514,11 @@ impl<'w> Space<'w> {
 
     /// A state as the properties see it.
     pub(super) fn view(&self, vector: &StateVector) -> Parts<'_> {
-        let (nodes, environment, envelopes) = self.parts(vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = self.parts(vector);
         let interner = &self.interner;
         let mut envelopes = SmallVec::<[u32; 32]>::from_slice(envelopes);
         interner.sort(&mut envelopes);
@@ -875,7 +887,7 @@ impl<'w> Space<'w> {
     ) -> u32 {
         let known = self.forgeries_by_view.get(&view).copied();
         known.filter(|_| !self.is_exact).unwrap_or_else(|| {
-            let mut received = self.parts(vector).2.to_vec();
+            let mut received = self.parts(vector).envelopes.to_vec();
             received.retain(|envelope| self.receiver(*envelope) == byzantine);
             self.interner.sort(&mut received);
             let forgeries = self.forgeries(byzantine, &received);
@@ -928,7 +940,13 @@ pub(super) struct Reach {
     pub(super) nodes: Box<[u32]>,
     /// The list of the fused steps on messages, timers and restarts.
     pub(super) steps: u32,
-    /// Invisible steps that lead further away: indices of the node before and after, and the step.
-    /// Sorted by the index of the node after the step.
-    pub(super) edges: Box<[(u32, u32, u32)]>,
+    /// The invisible steps that lead further from the first node, sorted by `to`.
+    pub(super) edges: Box<[InvisibleStep]>,
+}
+
+/// An invisible step between two states of a [`Reach`].
+pub(super) struct InvisibleStep {
+    /// The index in [`Reach::nodes`] of the node after the step.
+    pub(super) to: u32,
+    pub(super) step: u32,
 }

@@ -12,6 +12,7 @@ use super::outcome::{
 use super::search::Search;
 use super::space::Space;
 use super::workers::{self, Workers};
+use crate::error::SearchError;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::property::Kind;
@@ -26,7 +27,7 @@ pub(super) fn run(
     options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
-) -> Result<Outcome, String> {
+) -> Result<Outcome, SearchError> {
     let started = Instant::now();
     workers.threads_for(options)?;
     let mut stages = Stages {
@@ -51,7 +52,7 @@ struct Stages<'a, 'b> {
 }
 
 impl Stages<'_, '_> {
-    fn choose(&mut self) -> Result<Outcome, String> {
+    fn choose(&mut self) -> Result<Outcome, SearchError> {
         let obstacle = self.known_obstacle();
         if obstacle.is_some() || self.options.subsumption == Subsumption::Never {
             return self.all_states_because(obstacle);
@@ -107,7 +108,7 @@ impl Stages<'_, '_> {
             .or_else(|| Obstacle::of_network(world))
     }
 
-    fn all_states_because(&mut self, obstacle: Option<Obstacle>) -> Result<Outcome, String> {
+    fn all_states_because(&mut self, obstacle: Option<Obstacle>) -> Result<Outcome, SearchError> {
         let mut outcome = breadth_first(self.world, self.options, self.workers, self.watch)?;
         outcome.obstacle = obstacle.or(outcome.obstacle);
         Ok(outcome)
@@ -115,7 +116,7 @@ impl Stages<'_, '_> {
 
     /// Searches breadth first up to about `states_max` states. Such a search is quick, so it needs
     /// no checkpoint.
-    fn first_states(&mut self, states_max: usize, stop: Stop) -> Result<Outcome, String> {
+    fn first_states(&mut self, states_max: usize, stop: Stop) -> Result<Outcome, SearchError> {
         let options = Options {
             stop,
             states_max: Some(states_max.min(self.options.states_max.unwrap_or(usize::MAX))),
@@ -133,7 +134,7 @@ impl Stages<'_, '_> {
         breadth_first(self.world, options, &workers, &mut watch)
     }
 
-    fn by_subsumption(&mut self) -> Result<Outcome, String> {
+    fn by_subsumption(&mut self) -> Result<Outcome, SearchError> {
         let started = Instant::now();
         let (tally, search) = workers::run(self.world, self.options, self.workers, self.watch)?;
         Ok(tally.outcome(self.world.properties(), started.elapsed(), search.bytes()))
@@ -141,7 +142,7 @@ impl Stages<'_, '_> {
 
     /// Adds a trace to the outcome of a search by subsumption that found the property at an index
     /// violated. The trace is a shortest one if a breadth-first search finds a violation soon.
-    fn add_trace(&mut self, mut outcome: Outcome, property: usize) -> Result<Outcome, String> {
+    fn add_trace(&mut self, mut outcome: Outcome, property: usize) -> Result<Outcome, SearchError> {
         let world = self.world;
         let first = self.first_states(TRACE_STATES_MAX, Stop::AtUnexpectedViolation)?;
         if self.is_settled(&first) {
@@ -204,7 +205,7 @@ fn breadth_first(
     mut options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
-) -> Result<Outcome, String> {
+) -> Result<Outcome, SearchError> {
     options.subsumption = Subsumption::Never;
     let started = Instant::now();
     let properties = world.properties();

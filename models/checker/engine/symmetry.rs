@@ -19,7 +19,7 @@ use smallvec::SmallVec;
 
 use super::memo::WordMap;
 use super::numbers::{
-    self, ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, StateVector, low, widen,
+    self, ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, StateVector, VectorParts, low, widen,
 };
 use super::orbits::{IMAGES, Orbits};
 use super::space::{Space, each_part};
@@ -57,11 +57,19 @@ pub(super) struct Symmetry {
     numbers: HashMap<Box<[u8]>, u32, FixedState>,
     permutations: Vec<Permuted>,
     /// The numbers of images of parts, for whole state vectors.
-    image_numbers: HashMap<(u32, usize, u32), u32, FixedState>,
+    image_numbers: HashMap<PermutedPart, u32, FixedState>,
     // Buffers that are reused between states.
     sums: Vec<u64>,
     order: Vec<usize>,
     places: Vec<u8>,
+}
+
+/// A part of a state, and the index of a permutation to apply to it.
+#[derive(PartialEq, Eq, Hash)]
+struct PermutedPart {
+    permutation: u32,
+    kind: usize,
+    part: u32,
 }
 
 /// A permutation, and the fingerprints of the images of parts. Zero stands for one that is not
@@ -292,7 +300,11 @@ impl Symmetry {
         if (0..KINDS).any(|kind| self.signatures[0][kind].len() < space.count(kind)) {
             self.sign_new_parts(space);
         }
-        let (nodes, environment, envelopes) = space.parts(vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = space.parts(vector);
         for (signatures, sums) in self
             .signatures
             .iter()
@@ -430,7 +442,11 @@ impl Symmetry {
         if permutation == IDENTITY {
             return fingerprint;
         }
-        let (nodes, environment, envelopes) = space.parts(vector);
+        let VectorParts {
+            nodes,
+            environment,
+            envelopes,
+        } = space.parts(vector);
         (self.image_of(space, permutation, NODE, nodes))
             .wrapping_add(self.image_of(space, permutation, ENVIRONMENT, &[environment]))
             .wrapping_add(self.image_of(space, permutation, ENVELOPE, envelopes))
@@ -501,7 +517,11 @@ impl Symmetry {
         let mut image = vec![0; vector.len()];
         for (at, (kind, part)) in each_part(node_count, vector).enumerate() {
             let number = (self.image_numbers)
-                .entry((permutation, kind, part))
+                .entry(PermutedPart {
+                    permutation,
+                    kind,
+                    part,
+                })
                 .or_insert_with(|| space.image(kind, part, &images.permutation));
             let to = if at < node_count {
                 let id = images.permutation.node(NodeId(at as u64));

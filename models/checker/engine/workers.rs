@@ -34,7 +34,7 @@ use super::partition::Partition;
 use super::processes::{Greeting, Processes};
 use super::search::Search;
 use super::table::{Key, Table, fingerprints_of};
-use crate::error::CheckError;
+use crate::error::{CheckError, SearchError};
 use crate::rules::guard::{guarded, raise};
 use crate::rules::watchdog::resident_megabytes;
 use crate::world::AnyWorld;
@@ -54,9 +54,6 @@ const MEMORY_PAUSE: Duration = Duration::from_secs(1);
 /// The least time between two checkpoints of a search by subsumption.
 const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
 
-const STOPPED: &str = "another worker has stopped with an error";
-const UNASKED: &str = "another process answers what was not asked";
-
 /// The workers of a search.
 #[derive(Clone, Debug, Default)]
 pub struct Workers {
@@ -75,9 +72,9 @@ pub struct Workers {
 
 impl Workers {
     /// Returns the number of threads to use, or an error if the options are incompatible.
-    pub(super) fn threads_for(&self, options: Options) -> Result<usize, String> {
+    pub(super) fn threads_for(&self, options: Options) -> Result<usize, SearchError> {
         if options.exact && (self.processes.is_some() || self.checkpoint.is_some()) {
-            return Err("an exact search has neither several processes nor checkpoints".into());
+            return Err(SearchError::ExactUnsupported);
         }
         Ok(if options.exact {
             1
@@ -164,7 +161,7 @@ impl Team {
         search: &mut Search<'_>,
         inbox: Receiver<(usize, Message)>,
         watch: &mut Watch<'_>,
-    ) -> Result<Tally, String> {
+    ) -> Result<Tally, SearchError> {
         let peers = (0..self.len()).map(|_| Peer::default()).collect();
         search.partition = self.processes.as_ref().map(|all| {
             let logs_keys = self.checkpoint.is_some() && self.antichains.is_none();
@@ -184,7 +181,7 @@ impl Team {
             checkpoint_due: Instant::now() + CHECKPOINT_PAUSE,
         };
         let result = catch_unwind(AssertUnwindSafe(|| worker.run(watch))).unwrap_or_else(|panic| {
-            self.broadcast(me, &Message::Failed(STOPPED.into()));
+            self.broadcast(me, &Message::Failed(SearchError::WorkerStopped));
             resume_unwind(panic)
         });
         // A search for a trace may follow, which this worker makes alone.
@@ -205,7 +202,7 @@ impl Team {
         });
         if let Err(error) = done {
             self.raised.get_or_init(|| error);
-            self.broadcast(me, &Message::Failed(STOPPED.into()));
+            self.broadcast(me, &Message::Failed(SearchError::WorkerStopped));
         }
     }
 }
@@ -218,7 +215,7 @@ pub(super) fn run<'w>(
     options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
-) -> Result<(Tally, Search<'w>), String> {
+) -> Result<(Tally, Search<'w>), SearchError> {
     let threads = workers.threads_for(options)?;
     let hosts = workers.processes.as_ref().map(Processes::hosts);
     let (inboxes, mut receivers): (Vec<_>, Vec<_>) = (0..threads).map(|_| channel()).unzip();
@@ -259,10 +256,8 @@ pub(super) fn run<'w>(
             let help = move || team.help(me, world, inbox);
             let started = std::thread::Builder::new().spawn_scoped(scope, help);
             if let Err(error) = started {
-                team.broadcast(
-                    me,
-                    &Message::Failed(format!("cannot start a thread: {error}; use fewer workers")),
-                );
+                let reason = error.to_string();
+                team.broadcast(me, &Message::Failed(SearchError::Thread { reason }));
             }
         }
         team.work(team.first, &mut search, inbox, watch)
@@ -303,7 +298,7 @@ struct Worker<'a, 'w> {
 }
 
 impl Worker<'_, '_> {
-    fn run(&mut self, watch: &mut Watch<'_>) -> Result<Tally, String> {
+    fn run(&mut self, watch: &mut Watch<'_>) -> Result<Tally, SearchError> {
         let team = self.team;
         let options = &team.options;
         let mut all = self.begin()?;
@@ -351,7 +346,7 @@ impl Worker<'_, '_> {
     }
 
     /// Makes the initial state the first level, or else the last level of the checkpoint.
-    fn begin(&mut self) -> Result<Tally, String> {
+    fn begin(&mut self) -> Result<Tally, SearchError> {
         let team = self.team;
         let checkpoint = (team.checkpoint.as_ref()).filter(|_| self.me == team.first);
         let kept = checkpoint.map(Checkpoint::kept).transpose()?;
@@ -373,7 +368,7 @@ impl Worker<'_, '_> {
     }
 
     /// Makes sure that all processes begin the same search, and returns what each has kept.
-    fn greet(&mut self, kept: Kept) -> Result<Vec<Kept>, String> {
+    fn greet(&mut self, kept: Kept) -> Result<Vec<Kept>, SearchError> {
         let team = self.team;
         let Some(processes) = &team.processes else {
             return Ok(vec![kept]);
@@ -399,7 +394,7 @@ impl Worker<'_, '_> {
         Ok(greetings.iter().map(|greeting| greeting.kept).collect())
     }
 
-    fn save(&mut self) -> Result<(), String> {
+    fn save(&mut self) -> Result<(), SearchError> {
         let team = self.team;
         let Some(checkpoint) = &team.checkpoint else {
             return Ok(());
@@ -423,7 +418,7 @@ impl Worker<'_, '_> {
     }
 
     /// Expands the states of this level, and then those that the others can spare.
-    fn expand(&mut self, halts: &mut dyn FnMut() -> bool) -> Result<(), String> {
+    fn expand(&mut self, halts: &mut dyn FnMut() -> bool) -> Result<(), SearchError> {
         let me = self.me;
         let count = self.peers.len();
         let team = self.team;
@@ -460,7 +455,7 @@ impl Worker<'_, '_> {
     }
 
     /// Sends the full batches to other processes; if the level `ends`, all batches.
-    fn send_batches(&mut self, ends: bool) -> Result<(), String> {
+    fn send_batches(&mut self, ends: bool) -> Result<(), SearchError> {
         let Some(partition) = &mut self.search.partition else {
             return Ok(());
         };
@@ -501,7 +496,7 @@ impl Worker<'_, '_> {
     }
 
     /// Waits until all workers have ended the level, and returns their joint tally.
-    fn end_level(&mut self) -> Result<Tally, String> {
+    fn end_level(&mut self) -> Result<Tally, SearchError> {
         self.send_batches(true)?;
         if self.team.processes.is_some() && self.team.antichains.is_some() {
             // Other processes may still offer states, which must be counted as waiting.
@@ -518,13 +513,13 @@ impl Worker<'_, '_> {
 
     /// Joins the tallies of all workers. A full tally has the coverage and the counts of the
     /// antichains.
-    fn gather(&mut self, is_full: bool) -> Result<Tally, String> {
+    fn gather(&mut self, is_full: bool) -> Result<Tally, SearchError> {
         let here = self.gather_here(is_full)?;
         self.gather_processes(here)
     }
 
     /// Joins the tallies of the workers of this process.
-    fn gather_here(&mut self, is_full: bool) -> Result<Tally, String> {
+    fn gather_here(&mut self, is_full: bool) -> Result<Tally, SearchError> {
         let mut own = self.search.tally.clone();
         own.sizes = own.sizes.max(self.search.space.sizes());
         if is_full {
@@ -549,7 +544,7 @@ impl Worker<'_, '_> {
     }
 
     /// Joins the tally of this process with those of the others.
-    fn gather_processes(&mut self, here: Tally) -> Result<Tally, String> {
+    fn gather_processes(&mut self, here: Tally) -> Result<Tally, SearchError> {
         let Some(processes) = &self.team.processes else {
             return Ok(here);
         };
@@ -558,19 +553,21 @@ impl Worker<'_, '_> {
         }
         let mut all = Tally::new(here.decided.len());
         for share in self.shares()? {
-            all = all.join_process(postcard::from_bytes(&share).map_err(|_| UNASKED)?);
+            all = all.join_process(
+                postcard::from_bytes(&share).map_err(|_| SearchError::UnexpectedMessage)?,
+            );
         }
         Ok(all)
     }
 
     /// Waits for the shares of all processes.
-    fn shares(&mut self) -> Result<Vec<Vec<u8>>, String> {
+    fn shares(&mut self) -> Result<Vec<Vec<u8>>, SearchError> {
         self.wait_for(|this| !this.gathered.is_empty())?;
         Ok(self.gathered.pop_front().unwrap_or_default())
     }
 
     /// Serves the other workers until a condition holds. The thread sleeps between messages.
-    fn wait_for(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), String> {
+    fn wait_for(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), SearchError> {
         while !is_done(self) {
             let (from, message) = self.inbox.recv().expect("the team has a sender");
             self.receive(from, message)?;
@@ -579,7 +576,12 @@ impl Worker<'_, '_> {
     }
 
     /// Keeps the new states among those that another process offers. Only those are translated.
-    fn take_offer(&mut self, from: usize, keys: &[Key], parcel: &Parcel) -> Result<(), String> {
+    fn take_offer(
+        &mut self,
+        from: usize,
+        keys: &[Key],
+        parcel: &Parcel,
+    ) -> Result<(), SearchError> {
         let search = &mut *self.search;
         let decoder = &mut self.peers[from].decoder;
         decoder.learn(&mut search.space, parcel)?;
@@ -587,7 +589,7 @@ impl Worker<'_, '_> {
         let vectors: Vec<_> = parcel.states.vectors().collect();
         for new in search.table.insert(&keys).chunks(EVALUATED_TOGETHER) {
             for at in new {
-                let theirs = vectors.get(*at).ok_or(UNASKED)?;
+                let theirs = vectors.get(*at).ok_or(SearchError::UnexpectedMessage)?;
                 search.batch.push(&[], keys[*at]);
                 decoder.translate(search.space.node_count, theirs, &mut search.batch.numbers)?;
             }
@@ -596,27 +598,43 @@ impl Worker<'_, '_> {
         Ok(())
     }
 
-    fn receive(&mut self, from: usize, message: Message) -> Result<(), String> {
+    fn receive(&mut self, from: usize, message: Message) -> Result<(), SearchError> {
         let search = &mut *self.search;
         let peer = &mut self.peers[from];
         match message {
             Message::Query(keys) => {
-                let partition = search.partition.as_mut().ok_or(UNASKED)?;
+                let partition = search
+                    .partition
+                    .as_mut()
+                    .ok_or(SearchError::UnexpectedMessage)?;
                 let new = partition.insert(&search.table, &fingerprints_of(&keys));
                 self.team.send(self.me, from, Message::New(new));
             }
             Message::New(new) => {
-                let partition = search.partition.as_mut().ok_or(UNASKED)?;
+                let partition = search
+                    .partition
+                    .as_mut()
+                    .ok_or(SearchError::UnexpectedMessage)?;
                 let process = from / self.team.inboxes.len();
-                partition.note_answer(process, &new).ok_or(UNASKED)?;
-                peer.open = peer.open.checked_sub(1).ok_or(UNASKED)?;
+                partition
+                    .note_answer(process, &new)
+                    .ok_or(SearchError::UnexpectedMessage)?;
+                peer.open = peer
+                    .open
+                    .checked_sub(1)
+                    .ok_or(SearchError::UnexpectedMessage)?;
                 self.keep_answered();
             }
             Message::Offer(keys, parcel) => {
                 self.take_offer(from, &keys, &parcel)?;
                 self.team.send(self.me, from, Message::Taken);
             }
-            Message::Taken => peer.open = peer.open.checked_sub(1).ok_or(UNASKED)?,
+            Message::Taken => {
+                peer.open = peer
+                    .open
+                    .checked_sub(1)
+                    .ok_or(SearchError::UnexpectedMessage)?
+            }
             Message::Idle => {
                 let chunks = search.level.chunks().len();
                 let spare = if search.tally.is_halted {

@@ -69,10 +69,10 @@ pub type States = HashSet<WorldState, FixedState>;
 /// # Errors
 ///
 /// Stops at the first error that `each` returns, and returns that error.
-pub fn visit(
+pub fn visit<E>(
     world: &AnyWorld,
-    mut each: impl FnMut(&WorldState, &[(Action, WorldState)]) -> Result<(), String>,
-) -> Result<States, String> {
+    mut each: impl FnMut(&WorldState, &[(Action, WorldState)]) -> Result<(), E>,
+) -> Result<States, E> {
     let mut seen = States::from_iter([world.initial()]);
     let mut waiting = vec![world.initial()];
     while let Some(last) = waiting.pop() {

@@ -44,7 +44,7 @@ impl Permutation {
 
     fn failure(&self, failure: &Failure) -> Shared<Failure> {
         // The message of a panic is left as it is: node ids cannot be located in free text.
-        Failure::new(self.node(failure.node), failure.bug.clone())
+        Failure::new(self.node(failure.node), failure.kind.clone())
     }
 }
 

@@ -10,11 +10,13 @@
 //! world with every message kept, and so suits only small worlds.
 //! [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
 
+use std::convert::Infallible;
+
 use crate::error::ObligationError;
 use crate::oracles::brute_force::{States, visit};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::state::WorldState;
+use crate::world::state::{AnyNode, WorldState};
 use crate::world::value::Shared;
 
 /// The number of cases in which each proof obligation was checked.
@@ -54,11 +56,7 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
                 continue;
             };
             let is_inert = relevant(reduced, &next) == relevant(reduced, last);
-            if last
-                .node(envelope.to)
-                .is_some_and(crate::world::node::AnyNode::is_up)
-                && !is_inert
-            {
+            if last.node(envelope.to).is_some_and(AnyNode::is_up) && !is_inert {
                 return Err(format!(
                     "{envelope:?} was called obsolete, and changed {last:?}"
                 ));
@@ -77,7 +75,7 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     })?;
     done.states = seen.len();
     let expected: States = seen.iter().map(|state| relevant(reduced, state)).collect();
-    let found = visit(reduced, |_, _| Ok(()))?;
+    let Ok(found) = visit::<Infallible>(reduced, |_, _| Ok(()));
     done.reduced = found.len();
     if expected == found {
         Ok(done)

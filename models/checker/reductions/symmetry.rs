@@ -21,8 +21,7 @@ use crate::reductions::images::{Images, class, swaps};
 pub use crate::reductions::permutation::Permutation;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::property::Kind;
-use crate::world::property::Property;
+use crate::world::property::{Kind, Property};
 use crate::world::state::WorldState;
 
 /// The number of cases in which each proof obligation was checked.
@@ -60,7 +59,7 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     let mut images = Images::all(world, &swaps);
     let mut done = Discharged::default();
     begins_alike(world, &mut images)?;
-    let seen = visit(world, |state, successors| {
+    let seen = visit::<String>(world, |state, successors| {
         for image in &mut images {
             commutes(image, state, successors, &mut done)?;
         }

@@ -3,7 +3,8 @@
 
 use quorate_machine::NodeId;
 
-use crate::report::trace::{Steps, sentence_in, wrap};
+use crate::report::narration::sentence_in;
+use crate::report::trace::{Steps, wrap};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 

@@ -14,6 +14,7 @@ use crate::engine::ignore_progress;
 use crate::error::CheckError;
 use crate::oracles::random_walk::Walked;
 use crate::report::counterexample::{Counterexample, Named};
+use crate::report::trace::Source;
 use crate::world::network::Network;
 
 /// The output of quorate's checker with `--format json`.
@@ -154,13 +155,7 @@ impl WalkReport {
             steps: found.steps,
             unreached: unreached.map(|(property, _)| *property).collect(),
             counterexample: found.violated.as_ref().and_then(|(property, path)| {
-                Counterexample::new(
-                    protocol,
-                    &world,
-                    property,
-                    path,
-                    crate::report::trace::Source::Walk,
-                )
+                Counterexample::new(protocol, &world, property, path, Source::Walk)
             }),
             world: world.name,
         }

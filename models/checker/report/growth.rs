@@ -26,7 +26,7 @@ const TEXT_BYTES_MAX: usize = 1 << 22;
 /// messages.
 type Sizes = BTreeMap<String, u128>;
 
-/// Lists the fields of nodes that seem to grow without bound, such as `disk.term`. If there are
+/// Lists the fields of nodes that seem to grow without bound, such as `durable.term`. If there are
 /// none, lists the kinds of messages whose number grows. The list is empty if a few random walks
 /// find neither, which does not prove that the world is finite.
 pub fn growing_fields(world: &AnyWorld) -> Vec<String> {
@@ -83,13 +83,17 @@ fn walk(world: &AnyWorld, seed: u64) -> Option<Sizes> {
 fn sizes(state: &WorldState) -> Sizes {
     let mut sizes = Sizes::new();
     for line in format!("{:?}", state.clone().without_messages()).lines() {
-        // A line looks like `n0 disk    Durable { term: 1 }`. Lines after a node's first have no
-        // id.
+        // A line looks like `n0 disk    Stored { term: 1 }`. Only the first line of each node
+        // begins with an id.
         let rest = line
             .split_once(' ')
             .map_or("", |(_, rest)| rest.trim_start());
-        if let Some((part @ ("disk" | "memory" | "timers"), text)) = rest.split_once(' ') {
-            measure(part, text, &mut sizes);
+        // The report names the parts as the user's handlers do: `node.durable`, `node.volatile`.
+        match rest.split_once(' ') {
+            Some(("disk", text)) => measure("durable", text, &mut sizes),
+            Some(("memory", text)) => measure("volatile", text, &mut sizes),
+            Some(("timers", text)) => measure("timers", text, &mut sizes),
+            _ => {}
         }
     }
     for sent in state.network.iter() {

@@ -5,13 +5,13 @@ use quorate_machine::NodeId;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::node::Effect;
-use crate::world::state::{Failure, FailureKind, WorldState};
-use crate::world::value::AnyValue;
+use crate::world::state::{AnyEnvelope, Failure, FailureKind, WorldState};
+use crate::world::value::Shared;
 use crate::world::variant::as_correct;
 
 /// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
 /// a call with its arguments.
-pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
+pub(crate) fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
     if let Action::Call { client, node } = action
         && let Some(at) = last.environment.clients.get(*client)
         && let Some(call) = world.call(*client, *at)
@@ -23,7 +23,7 @@ pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> Stri
 
 /// The visible effects of a step: the events, and the messages sent for the first time. On a
 /// network that does not repeat, every message that is sent or lost.
-pub fn consequences(
+pub(crate) fn consequences(
     world: &AnyWorld,
     last: &WorldState,
     action: &Action,
@@ -36,12 +36,12 @@ pub fn consequences(
     if !world.faults.network.has_queues() {
         let new = next.network.iter();
         let new = new.filter(|sent| last.network.binary_search(sent).is_err());
-        lines.extend(sends(new.map(|sent| (sent.from, sent.to, &sent.message))));
+        lines.extend(sends(new));
     } else if let Some((_, effect)) = world.effect(last, action) {
         // The order and the number of messages matter here, so only a broadcast shares a line.
         let sent = &effect.sent;
         for run in sent.chunk_by(|one, next| one.message == next.message && one.to < next.to) {
-            lines.extend(sends(run.iter().map(|it| (it.from, it.to, &it.message))));
+            lines.extend(sends(run));
         }
     } else {
         for lost in last.network.iter().filter(|it| !next.network.contains(it)) {
@@ -53,8 +53,8 @@ pub fn consequences(
     lines
 }
 
-pub(crate) fn failure(Failure { node, bug }: &Failure) -> String {
-    match bug {
+pub(crate) fn failure(Failure { node, kind }: &Failure) -> String {
+    match kind {
         FailureKind::Panic(words) => format!("{node} panics: {words}"),
         FailureKind::Invariant => format!("{node} violates its local invariant"),
     }
@@ -62,18 +62,26 @@ pub(crate) fn failure(Failure { node, bug }: &Failure) -> String {
 
 /// Describes messages, one line for each. A message that a node sends to several receivers takes
 /// one line.
-fn sends<'a>(sent: impl Iterator<Item = (NodeId, NodeId, &'a AnyValue)>) -> Vec<String> {
-    let mut groups: Vec<(NodeId, &AnyValue, Vec<NodeId>)> = Vec::new();
-    for (from, to, message) in sent {
+fn sends<'a>(sent: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>) -> Vec<String> {
+    // The first envelope of each distinct sender and message, with the receivers of all.
+    let mut groups: Vec<(&AnyEnvelope, Vec<NodeId>)> = Vec::new();
+    for envelope in sent {
         let mut known = groups.iter_mut();
-        match known.find(|group| group.0 == from && group.1 == message) {
-            Some((.., receivers)) => receivers.push(to),
-            None => groups.push((from, message, vec![to])),
+        match known
+            .find(|(first, _)| first.from == envelope.from && first.message == envelope.message)
+        {
+            Some((_, receivers)) => receivers.push(envelope.to),
+            None => groups.push((envelope, vec![envelope.to])),
         }
     }
-    let lines = groups.into_iter().map(|(from, message, to)| {
+    let lines = groups.into_iter().map(|(first, to)| {
         let to: Vec<String> = to.iter().map(ToString::to_string).collect();
-        format!("{from} sends {}: {message:?}", to.join(", "))
+        format!(
+            "{} sends {}: {:?}",
+            first.from,
+            to.join(", "),
+            first.message
+        )
     });
     lines.collect()
 }
@@ -104,9 +112,7 @@ pub(crate) fn deviation(world: &AnyWorld, last: &WorldState, action: &Action) ->
 fn output_clauses(node: NodeId, effect: &Effect) -> Vec<String> {
     let events = effect.events.iter();
     let events = events.map(|event| format!("{node} emits {event:?}"));
-    let sent = effect.sent.iter();
-    let sent = sends(sent.map(|sent| (sent.from, sent.to, &sent.message)));
-    events.chain(sent).collect()
+    events.chain(sends(&effect.sent)).collect()
 }
 
 /// Describes the messages, the events and the failure of a step of `node`, in one clause.

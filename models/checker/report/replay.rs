@@ -6,11 +6,12 @@
 use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::report::trace;
+use crate::report::narration::sentence_in;
 use crate::world::action::Action;
 pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
 use crate::world::node::Effect;
 use crate::world::state::AnyEnvelope;
+use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, Disk};
 
 /// One step of a script.
@@ -135,7 +136,7 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
         });
         lines.push(Line {
             step,
-            sentence: trace::sentence_in(world, &last, &action),
+            sentence: sentence_in(world, &last, &action),
             instruction,
             expected: effect.and_then(|(node, effect)| expected(node, count, &effect)),
             writes,
@@ -168,11 +169,7 @@ fn expected(node: NodeId, count: usize, effect: &Effect) -> Option<(Outcome, Vec
     let [_, state] = effect.after.encode().filter(|_| effect.failure.is_none())?;
     let (own, sent): (Vec<_>, Vec<_>) = (effect.sent.iter()).partition(|sent| sent.to == node);
     let outcome = Outcome {
-        emitted: effect
-            .events
-            .iter()
-            .map(crate::world::value::AnyValue::encode)
-            .collect(),
+        emitted: effect.events.iter().map(AnyValue::encode).collect(),
         own: own.iter().map(|sent| sent.message.encode()).collect(),
         state,
     };

@@ -5,8 +5,7 @@ use std::sync::OnceLock;
 
 use similar::{Algorithm, ChangeTag, capture_diff_slices};
 
-use crate::report::narration::deviation;
-pub use crate::report::narration::{consequences, sentence_in};
+use crate::report::narration::{consequences, deviation, sentence_in};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::property::{Kind, Property, Within};
@@ -74,7 +73,8 @@ pub fn replay(world: &AnyWorld, path: &[Action]) -> Vec<(WorldState, Option<Acti
 
 /// Encodes a path as in the URLs of stateright's Explorer: the index of each action among the
 /// possible actions, separated by slashes.
-pub fn link(world: &AnyWorld, path: &[Action]) -> String {
+#[cfg(feature = "cli")]
+pub(crate) fn link(world: &AnyWorld, path: &[Action]) -> String {
     let mut link = "0".to_owned();
     for (state, action) in replay(world, path) {
         let actions = world.actions(&state);
@@ -89,10 +89,11 @@ pub fn link(world: &AnyWorld, path: &[Action]) -> String {
 }
 
 /// A diff of the `Debug` texts of two states: the lines removed and added, marked `-` and `+`.
-pub fn difference(last: &WorldState, next: &WorldState) -> String {
+pub(crate) fn difference(last: &WorldState, next: &WorldState) -> String {
     let old = format!("{last:?}");
     let new = format!("{next:?}");
-    let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
+    let old: Vec<&str> = old.lines().collect();
+    let new: Vec<&str> = new.lines().collect();
     let mut text = String::new();
     for operation in capture_diff_slices(Algorithm::Myers, &old, &new) {
         for change in operation.iter_changes(&old, &new) {

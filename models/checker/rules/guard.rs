@@ -4,12 +4,11 @@
 //! state and return no `Result`. So [`raise`] unwinds the stack with the error as its payload, and
 //! [`guarded`] catches it and returns it as an `Err`.
 
-use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Mutex, Once, PoisonError};
 
-use crate::error::CheckError;
+use crate::error::{CheckError, panic_message};
 
 /// The stack size, 2 GiB, of a thread that runs handlers. Only the pages that are used take memory.
 ///
@@ -43,7 +42,7 @@ pub(crate) fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, Che
             Ok(error) => *error,
             Err(payload) => CheckError::Panicked {
                 location: LOCATION.take(),
-                message: message_of(&*payload),
+                message: panic_message(&*payload),
             },
         })
     };
@@ -62,7 +61,7 @@ pub(crate) fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, Che
 pub(crate) fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, String> {
     catch(attempt).map_err(|payload| match payload.downcast() {
         Ok(error) => raise(*error),
-        Err(payload) => message_of(&*payload),
+        Err(payload) => panic_message(&*payload),
     })
 }
 
@@ -86,12 +85,6 @@ fn install_hook() {
             }
         }));
     });
-}
-
-fn message_of(payload: &(dyn Any + Send)) -> String {
-    let message = payload.downcast_ref::<String>().map(String::as_str);
-    let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
-    message.unwrap_or("a panic without a message").to_owned()
 }
 
 impl CheckError {

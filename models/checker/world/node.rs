@@ -314,7 +314,7 @@ impl AnyNode {
 
     /// The encodings of the disk and of the whole state. The second is empty if the node is down.
     /// Returns `None` for a Byzantine node.
-    pub fn encode(&self) -> Option<[Vec<u8>; 2]> {
+    pub(crate) fn encode(&self) -> Option<[Vec<u8>; 2]> {
         self.0.encode()
     }
 }
@@ -390,8 +390,8 @@ impl Debug for AnyNode {
 pub struct Failure {
     /// The node.
     pub node: NodeId,
-    /// The bug.
-    pub bug: FailureKind,
+    /// Whether the node panicked or violated its invariant.
+    pub kind: FailureKind,
 }
 
 /// A kind of failure that every world detects, whatever properties its author has added.
@@ -404,8 +404,8 @@ pub enum FailureKind {
 }
 
 impl Failure {
-    pub(crate) fn new(node: NodeId, bug: FailureKind) -> Shared<Self> {
-        Shared::new(Self { node, bug })
+    pub(crate) fn new(node: NodeId, kind: FailureKind) -> Shared<Self> {
+        Shared::new(Self { node, kind })
     }
 }
 

@@ -206,10 +206,20 @@ pub(crate) fn delay(world: &AnyWorld, id: NodeId, timer: &AnyValue) -> Duration 
     range.start + width * place / nodes.saturating_add(1)
 }
 
-/// The calls attempted during a recovery, each as the client's index, the position in its script,
-/// and the node that was called.
+/// One attempt of a client to have a call served.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Attempt {
+    /// The index of the client.
+    pub(crate) client: usize,
+    /// The index of the call in the client's script.
+    pub(crate) call: u32,
+    /// The node that was called.
+    pub(crate) node: NodeId,
+}
+
+/// The calls attempted during a recovery.
 #[derive(Default)]
-pub(crate) struct Attempts(smallvec::SmallVec<[(usize, u32, NodeId); 8]>);
+pub(crate) struct Attempts(smallvec::SmallVec<[Attempt; 8]>);
 
 impl Attempts {
     /// Chooses a contact that has not refused the next call of a client.
@@ -219,22 +229,27 @@ impl Attempts {
         at: Client,
         contacts: NodeSet,
     ) -> Option<NodeId> {
+        let attempt = |node| Attempt {
+            client,
+            call: at.next,
+            node,
+        };
         let fresh = || {
             contacts
                 .iter()
-                .filter(|node| !self.0.contains(&(client, at.next, *node)))
+                .filter(|node| !self.0.contains(&attempt(*node)))
         };
         let node = fresh().nth((client + at.next as usize).checked_rem(fresh().count())?)?;
-        self.0.push((client, at.next, node));
+        self.0.push(attempt(node));
         Some(node)
     }
 
     /// The refused attempts at each client's current call.
-    pub(crate) fn refused(&self, clients: &[Client]) -> Vec<(usize, u32, NodeId)> {
-        let is_refused = |(client, next, node): &(usize, u32, NodeId)| {
+    pub(crate) fn refused(&self, clients: &[Client]) -> Vec<Attempt> {
+        let is_refused = |Attempt { client, call, node }: &Attempt| {
             clients
                 .get(*client)
-                .is_some_and(|at| at.next == *next && at.waiting != Some(*node))
+                .is_some_and(|at| at.next == *call && at.waiting != Some(*node))
         };
         self.0.iter().copied().filter(is_refused).collect()
     }
@@ -243,14 +258,27 @@ impl Attempts {
     /// contacts again.
     pub(crate) fn on_timer(&mut self, clients: &[Client]) {
         let refused = self.refused(clients).into_iter();
-        let waiting = (0..)
-            .zip(clients)
-            .filter_map(|(client, at)| Some((client, at.next, at.waiting?)));
+        let waiting = (0..).zip(clients).filter_map(|(client, at)| {
+            Some(Attempt {
+                client,
+                call: at.next,
+                node: at.waiting?,
+            })
+        });
         self.0 = refused
-            .filter(|(client, ..)| clients[*client].waiting.is_some())
+            .filter(|attempt| clients[attempt.client].waiting.is_some())
             .chain(waiting)
             .collect();
     }
+}
+
+/// A timer that is set during a recovery. Timers fire in the order of this type.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct DueTimer {
+    /// The time since the start of the recovery at which the timer fires.
+    when: Duration,
+    node: NodeId,
+    timer: AnyValue,
 }
 
 /// A recovery in progress. The network of `state` is empty: the messages are queued in `in_flight`
@@ -263,7 +291,7 @@ struct Schedule<'a> {
     now: Duration,
     /// The number of timers that have fired on the way to the present goal.
     fired: u32,
-    due: Vec<(Duration, NodeId, AnyValue)>,
+    due: Vec<DueTimer>,
     in_flight: VecDeque<Shared<AnyEnvelope>>,
     /// The new call that must be served after the goal is reached. `None` until that phase begins.
     probe: Option<&'a Probe>,
@@ -444,7 +472,7 @@ impl<'a> Schedule<'a> {
         Watched::Steady
     }
 
-    fn refused(&self) -> Vec<(usize, u32, NodeId)> {
+    fn refused(&self) -> Vec<Attempt> {
         let clients = &self.state.environment.clients;
         self.attempts
             .refused(if self.plan.has_calls { clients } else { &[] })
@@ -458,10 +486,13 @@ impl<'a> Schedule<'a> {
 
     fn set(&mut self, id: NodeId, timers: &[AnyValue]) {
         for timer in timers {
-            self.due
-                .retain(|(_, node, other)| *node != id || other != timer);
+            self.due.retain(|due| due.node != id || due.timer != *timer);
             let delay = delay(self.world, id, timer);
-            self.due.push((self.now + delay, id, timer.clone()));
+            self.due.push(DueTimer {
+                when: self.now + delay,
+                node: id,
+                timer: timer.clone(),
+            });
         }
     }
 
@@ -524,7 +555,7 @@ impl<'a> Schedule<'a> {
     /// The hash of everything that decides what happens next, when no message is in flight.
     fn fingerprint(&self) -> u64 {
         let due = self.due.iter();
-        let due = due.map(|(when, node, timer)| (when.saturating_sub(self.now), node, timer));
+        let due = due.map(|due| (due.when.saturating_sub(self.now), due.node, &due.timer));
         fingerprint(&(&self.state, due.collect::<Vec<_>>(), self.refused()))
     }
 
@@ -543,7 +574,7 @@ impl<'a> Schedule<'a> {
         }
         let failure = self.state.environment.failure.clone();
         self.note(|| match failure {
-            Some(failure) => format!("{} fails: {:?}.", failure.node, failure.bug),
+            Some(failure) => format!("{} fails: {:?}.", failure.node, failure.kind),
             None => "Messages cause each other without end.".to_owned(),
         });
 
@@ -570,15 +601,15 @@ impl<'a> Schedule<'a> {
     fn fire(&mut self) -> bool {
         let state = &self.state;
         // Forget the timers that have been cancelled since they were set.
-        self.due.retain(|(_, id, timer)| {
-            let node = state.node(*id);
-            node.is_some_and(|node| node.timers().binary_search(timer).is_ok())
+        self.due.retain(|due| {
+            let node = state.node(due.node);
+            node.is_some_and(|node| node.timers().binary_search(&due.timer).is_ok())
         });
         let first = (0..self.due.len()).min_by(|a, b| self.due[*a].cmp(&self.due[*b]));
         let Some(first) = first else {
             return false;
         };
-        let (when, node, timer) = self.due.remove(first);
+        let DueTimer { when, node, timer } = self.due.remove(first);
         self.now = when;
         self.fired += 1;
         self.attempts.on_timer(&self.state.environment.clients);

@@ -171,7 +171,7 @@ impl fmt::Debug for WorldState {
             None => writeln!(f)?,
         }
         if let Some(failure) = failure {
-            writeln!(f, "failure: {} {:?}", failure.node, failure.bug)?;
+            writeln!(f, "failure: {} {:?}", failure.node, failure.kind)?;
         }
         writeln!(f, "ghost: {ghost:?}")?;
         writeln!(f, "sent:")?;

@@ -163,7 +163,7 @@ impl AnyValue {
     }
 
     /// The encoding of the value on the wire.
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         self.encoding().expect(ENCODABLE)
     }
 

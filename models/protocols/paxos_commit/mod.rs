@@ -495,7 +495,7 @@ fn obligations() -> Vec<Obligation> {
                         .collect()
                 })
             })
-            .map_err(|error| error.to_string())
+            .map_err(Into::into)
         }),
     ]
 }

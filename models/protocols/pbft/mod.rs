@@ -675,7 +675,7 @@ fn obsolete_in_one_view<W: Into<AnyWorld>>(
         if 0 < done.inert && 0 < done.stays {
             return Ok(());
         }
-        Err(format!("nothing was proven: {done:?}"))
+        Err(format!("nothing was proven: {done:?}").into())
     })
 }
 
@@ -734,10 +734,9 @@ fn obligations() -> Vec<Obligation> {
         fused("fused before a Byzantine primary", three(1, 2)),
         fused("fused with a checkpoint", three(0, 1).checkpoints(1)),
         fused("fused with a crash", crash()),
-        Obligation::new(
-            "fused steps hide no seeded bug",
-            violations::are_found_fused,
-        ),
+        Obligation::new("fused steps hide no seeded bug", || {
+            Ok(violations::are_found_fused()?)
+        }),
     ];
     list.extend(violations::obligations());
     list

@@ -580,7 +580,7 @@ fn obligations() -> Vec<Obligation> {
                     disks.map(|(_, disk)| Stage::of(&disk.branches)).collect()
                 })
             })
-            .map_err(|error| error.to_string())
+            .map_err(Into::into)
         }),
     ]
 }
