@@ -1,5 +1,5 @@
-//! Checks: a world or a seeded bug, what is expected of it, and everything that can be asked about
-//! it.
+//! A [`Check`] pairs a world or a seeded bug with its expected result. A [`Suite`] holds the checks
+//! of one protocol.
 
 mod audit;
 mod second_opinion;
@@ -47,9 +47,9 @@ pub enum Expected {
     Holds(Size),
     /// A property is violated.
     Violates {
-        /// The property.
+        /// The name of the violated property.
         property: &'static str,
-        /// The least number of steps, if it is pinned.
+        /// The length of a shortest counterexample, if that length is pinned.
         steps: Option<usize>,
     },
 }
@@ -101,7 +101,7 @@ impl fmt::Display for Size {
     }
 }
 
-/// The runs that a check is part of.
+/// Whether a check runs by default, or only on request because it is large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Depth {
@@ -128,7 +128,7 @@ pub struct Check {
     make: Box<dyn Fn() -> AnyWorld + Send + Sync>,
     /// The expected result.
     pub expected: Expected,
-    /// The size.
+    /// Whether the check runs by default, or only with `--deep`.
     pub depth: Depth,
     /// True if every `cargo test` compares the counts with those of brute force.
     pub is_cross_checked: bool,
@@ -155,17 +155,19 @@ pub struct Report {
     pub cores: Option<usize>,
     /// Distinct states. With subsumption, only the maximal states are counted.
     pub unique: usize,
-    /// Transitions, and the initial state. With subsumption, the number varies from run to run.
+    /// The number of transitions, plus one for the initial state. With subsumption, the number
+    /// varies from run to run.
     pub generated: usize,
     /// The reason why a world of over 100,000 states was not searched by subsumption.
     pub no_subsumption: Option<String>,
     /// The number of levels of the breadth-first search. With subsumption, the number of rounds.
     pub depth: usize,
-    /// Transitions across the boundary, not followed.
+    /// The number of transitions that lead outside the world's boundary, and were not followed.
     pub cut_off: usize,
     /// The time of the search, in seconds.
     pub seconds: f64,
-    /// An upper bound on the probability that two states were taken for one.
+    /// An upper bound on the probability that a hash collision made two different states count as
+    /// one.
     pub collision: f64,
     /// The number of times that each kind of action changed something.
     pub coverage: Vec<TransitionCount>,
@@ -176,8 +178,8 @@ pub struct Report {
     pub verdict: String,
     /// The property that was violated, or the `sometimes` property that was never reached.
     pub refuted: Option<&'static str>,
-    /// Every property that the search found violated, the one of the counterexample first. The list
-    /// is complete only if the search keeps going after a violation (`--keep-going`).
+    /// Every property that the search found violated, beginning with the counterexample's property.
+    /// The list is complete only if the search keeps going after a violation (`--keep-going`).
     pub violated: Vec<&'static str>,
     /// Every `sometimes` property that is false in all states. Empty if states were left out.
     pub unreached: Vec<&'static str>,
@@ -194,19 +196,20 @@ pub struct Report {
 /// The settings of a search.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The options of each engine; when it stops is up to the expected result.
+    /// The options of the search. `stop` is ignored: the expected result and `keeps_going` decide
+    /// when the search stops.
     pub options: Options,
-    /// The workers that search together. Each check has a folder of its own in that of the
-    /// checkpoints.
+    /// The workers that search together. Each check gets its own subfolder of the checkpoint
+    /// folder.
     pub workers: Workers,
-    /// Search on after a violation.
+    /// True if the search continues after a violation, to find every violated property.
     pub keeps_going: bool,
 }
 
 impl Settings {
-    /// The settings for each of so many worlds with pinned counts. They share a budget for the
-    /// tests that are made on samples, so such a world is tested further when it is checked alone.
-    /// A world whose counts are not pinned always has the whole budget.
+    /// The settings for one check in a run of `checks` worlds with pinned counts. Those worlds
+    /// share one budget of [sampled steps](Options::samples), so a world is tested more thoroughly
+    /// when it is checked alone. A world whose counts are not pinned always has the whole budget.
     pub fn one_of(checks: usize) -> Self {
         Self {
             options: Options {
@@ -227,8 +230,8 @@ impl Default for Settings {
 }
 
 impl Check {
-    /// Expects every property to hold, in so many states and transitions. Every state is visited,
-    /// however many there are.
+    /// Expects every property to hold, in exactly `unique` states and `generated` transitions.
+    /// Every state is visited, however many there are.
     pub fn holds<W: Into<AnyWorld> + 'static>(
         unique: usize,
         generated: usize,
@@ -240,9 +243,9 @@ impl Check {
         )
     }
 
-    /// Expects every property to hold in a [search by subsumption](crate::subsumption), which finds
-    /// so many cores and maximal states. `check` prints both for a large world that is not pinned
-    /// yet.
+    /// Expects every property to hold in a [search by subsumption](crate::subsumption), which must
+    /// find exactly `cores` cores and `maximal` maximal states. The command `check` prints both
+    /// numbers for a large world that is not pinned yet.
     pub fn holds_by_subsumption<W: Into<AnyWorld> + 'static>(
         cores: usize,
         maximal: usize,
@@ -252,9 +255,9 @@ impl Check {
         Self::new(Expected::Holds(size), Box::new(make))
     }
 
-    /// Expects `property` to be violated, by a shortest trace of so many steps. Pass `None` for
-    /// `steps` as long as their number is not known: `check` prints it. With `None`, a large world
-    /// is searched by subsumption, which may find a bug that is too deep for a shortest trace.
+    /// Expects `property` to be violated, by a shortest trace of exactly `steps` steps. Pass `None`
+    /// while that number is unknown; the command `check` prints it. With `None`, a large world is
+    /// searched by subsumption, which may find a bug that is too deep for a shortest trace.
     pub fn violates<W: Into<AnyWorld> + 'static>(
         property: &'static str,
         steps: impl Into<Option<usize>>,
@@ -264,14 +267,16 @@ impl Check {
         Self::new(Expected::Violates { property, steps }, Box::new(make))
     }
 
-    /// Expects every property to hold, in any number of states: for a world that is being written.
+    /// Expects every property to hold, in any number of states. Use this while a world is being
+    /// written.
     pub fn unpinned<W: Into<AnyWorld> + 'static>(
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::new(Expected::Unpinned, Box::new(make))
     }
 
-    /// The same check, too large for every test run.
+    /// Marks the check as too large for an ordinary run. The command line then runs it only with
+    /// `--deep` or by name.
     #[must_use]
     pub fn deep(self) -> Self {
         Self {
@@ -280,7 +285,8 @@ impl Check {
         }
     }
 
-    /// The same check, whose counts are compared with those of brute force: for small worlds.
+    /// Asks for the pinned counts to be [compared](Check::cross_check) with those of a brute-force
+    /// search. This suits only small worlds.
     #[must_use]
     pub fn cross_checked(self) -> Self {
         Self {
@@ -289,7 +295,8 @@ impl Check {
         }
     }
 
-    /// Compiled once for each type of world, not for each check.
+    /// Takes a boxed closure, so that this function is compiled once for each type of world instead
+    /// of once for each check.
     fn new<W: Into<AnyWorld> + 'static>(
         expected: Expected,
         make: Box<dyn Fn() -> W + Send + Sync>,
@@ -307,7 +314,8 @@ impl Check {
         }
     }
 
-    /// The world. Of a seeded bug, with the violated property alone.
+    /// Builds the world. The world of a seeded bug keeps only the property that the bug must
+    /// violate.
     pub fn world(&self) -> AnyWorld {
         let world = (self.make)();
         match self.expected {
@@ -326,6 +334,7 @@ impl Check {
         self.world().summary
     }
 
+    /// Adapts the options of a search to the expected result.
     fn options(&self, options: Options) -> Options {
         let subsumption = match (options.subsumption, self.expected) {
             // A pinned count can only be compared with the search that it comes from.
@@ -352,7 +361,8 @@ impl Check {
         self.depth == Depth::Default || !matches!(self.expected, Expected::Holds { .. })
     }
 
-    /// The violated property of a world, and a shortest path to the violation.
+    /// Searches `world`. Returns the violated property and a path to the violation, if there is
+    /// one.
     pub(crate) fn violation(&self, world: &AnyWorld) -> Option<(&'static str, Vec<Action>)> {
         let options = self.options(Settings::default().options);
         counterexample(world, &search(world, options, &mut ignore_progress))
@@ -377,8 +387,8 @@ impl Check {
         Ok(report)
     }
 
-    /// Searches a valid form of this check's world, which may have other counts than the pinned
-    /// ones.
+    /// Searches `world`, which is this check's validated world, possibly without some reductions.
+    /// `has_pinned_counts` is false if that changes the counts, which are then not compared.
     fn search(
         &self,
         protocol: &str,
@@ -399,7 +409,8 @@ impl Check {
             folder.push(format!("{protocol}.{}", world.name()).replace(['/', '\\'], "-"));
         }
         let outcome = search_with(world, options, &workers, watch)?;
-        // A counterexample is replayed without any reduction, so only "holds" rests on them.
+        // A counterexample is replayed without any reduction, so the reductions need an audit only
+        // if the verdict is that the properties hold.
         let budget = audit::Budget {
             dropped: options.samples * 4,
             symmetric: options.samples.div_ceil(25),
@@ -509,8 +520,8 @@ impl Check {
         }
     }
 
-    /// The difference from the expected result: the verdict, the counts where they are comparable,
-    /// or the steps.
+    /// Describes how the result differs from the expected one: in its verdict, its counts (if they
+    /// are comparable), or the length of its trace. Returns `None` if the result is as expected.
     fn mismatch(
         &self,
         verdict: &Verdict,
@@ -559,7 +570,8 @@ impl Check {
         }
     }
 
-    /// The reason why an exhausted world shows less than it seems to, if there is one.
+    /// Describes why an EXHAUSTED verdict may be vacuous, such as a kind of action that never
+    /// changed a state. Returns `None` if there is no such sign.
     fn vacuity(&self, world: &AnyWorld, outcome: &Outcome) -> Option<String> {
         if outcome.verdict != Verdict::Exhausted {
             return None;
@@ -596,7 +608,8 @@ impl Check {
         (found, trace)
     }
 
-    /// Counts the states with and without each reduction, up to a budget for each count.
+    /// Counts the states with and without each reduction, giving up each count at about
+    /// `states_max` states.
     pub fn reductions(&self, states_max: usize) -> Reductions {
         // Properties cost time and change no count.
         let world = || (self.make)().only(&[]);
@@ -604,7 +617,8 @@ impl Check {
         let drops = world().drops_obsolete();
         let all = |world: AnyWorld| Count::of(&world, Subsumption::Never, states_max);
         let maximal = |world: AnyWorld| Count::of(&world, Subsumption::Always, states_max);
-        // A declaration is measured in the search that the world is checked by.
+        // The gain of a declared reduction is measured with the kind of search that checks this
+        // world.
         let subsumes = matches!(self.expected, Expected::Holds(Size::Subsumed(_)));
         let count = |world| if subsumes { maximal(world) } else { all(world) };
         let is_monotone = Obstacle::of_network(&world()).is_none();
@@ -644,7 +658,8 @@ impl Check {
         Ok(())
     }
 
-    /// The counterexample, for processes that replay it.
+    /// Finds a counterexample, and converts it to a script that `quorate-simulator` replays in real
+    /// processes. Returns `None` if the world has no counterexample.
     ///
     /// # Errors
     ///
@@ -663,7 +678,7 @@ pub enum RecountError {
     /// The check is a seeded bug, is unpinned, or pins a search by subsumption.
     #[error("only a world whose states are pinned can be counted again")]
     NotPinned,
-    /// Brute force has other counts.
+    /// The brute-force search finds different counts.
     #[error("brute force finds {found:?}, not {pinned:?}")]
     Differs {
         /// The counts that the check expects.
@@ -710,8 +725,8 @@ fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
     }
 }
 
-/// The kinds of actions that never changed anything in an exhausted world, or did though it was
-/// declared that they never do.
+/// Describes the kinds of actions that never changed a state of an exhausted world, and those that
+/// did although [`World::never`](crate::world::World::never) declares that they never do.
 fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
     let wrong = outcome
         .coverage
@@ -731,24 +746,25 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct Reductions {
-    /// The world.
+    /// The name of the world.
     pub world: String,
     /// True if the world is checked by subsumption. Then `without_symmetry`, `with_obsolete` and
     /// `with_neither` count maximal states, and otherwise all states.
     pub subsumes: bool,
     /// All states, with the declared reductions.
     pub reduced: Count,
-    /// The maximal states, with the declared reductions; none with fused steps, a boundary, or a
-    /// network that rules out subsumption.
+    /// The maximal states, with the declared reductions. Absent if the world has fused steps, a
+    /// boundary, or a network that rules out subsumption.
     pub maximal: Option<Count>,
-    /// With every permutation; none if no nodes are declared symmetric.
+    /// The count without the symmetry reduction. Absent if no nodes are declared symmetric.
     pub without_symmetry: Option<Count>,
-    /// With every message kept; none if none is dropped.
+    /// The count with obsolete messages kept. Absent if the world drops no messages.
     pub with_obsolete: Option<Count>,
-    /// With neither reduction; none if there are not both.
+    /// The count without symmetry and with obsolete messages kept. Absent unless the world declares
+    /// both reductions.
     pub with_neither: Option<Count>,
-    /// With the declared reductions and fused steps; none if the world has a boundary, or a network
-    /// that does not repeat.
+    /// All states, with the declared reductions and with fused steps. Absent if the world has a
+    /// boundary, or a network that does not repeat.
     pub fused: Option<Count>,
 }
 
@@ -757,9 +773,9 @@ pub struct Reductions {
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub enum Count {
-    /// Exactly so many states.
+    /// The search finished with this number of states.
     Exactly(usize),
-    /// More than so many states: the budget was used up.
+    /// The search was given up at this number of states.
     MoreThan(usize),
 }
 
@@ -780,7 +796,8 @@ impl Count {
     }
 }
 
-/// The obligations of a reduction in a small world, or another claim that is no search.
+/// A named claim that a function proves, instead of a search for violations. Most are the proof
+/// obligations of a reduction, checked in a small world.
 pub struct Obligation {
     /// The name, unique within a protocol.
     pub name: &'static str,
@@ -820,9 +837,10 @@ impl Obligation {
         Self { name, discharge }
     }
 
-    /// [`obsolete::obligations`]. The [audit](Check::audit), which large worlds rest on, must come
-    /// to the same verdict. It is stricter in one case: a Byzantine node must not lose a forgery by
-    /// a dropped message, even one that has no effect.
+    /// Proves by [`obsolete::obligations`] that dropping obsolete messages is sound in this world.
+    /// The [audit](Check::audit), which large worlds rest on, must come to the same verdict. The
+    /// audit is stricter in one case: dropping a message must not cost a Byzantine node a forgery,
+    /// even a forgery that has no effect.
     pub fn obsolete<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
@@ -841,7 +859,7 @@ impl Obligation {
         })
     }
 
-    /// [`symmetry::obligations`].
+    /// Proves by [`symmetry::obligations`] that the symmetry reduction is sound in this world.
     pub fn symmetric<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
@@ -852,7 +870,7 @@ impl Obligation {
         })
     }
 
-    /// [`fusion::obligations`].
+    /// Proves by [`fusion::obligations`] that fusing invisible steps is sound in this world.
     pub fn fused<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
@@ -863,8 +881,8 @@ impl Obligation {
         })
     }
 
-    /// The same for a reduction that is wrong on purpose: it must be refuted, or the obligations
-    /// prove nothing.
+    /// Inverts the obligation, so that it passes only if the original one is refuted. Use this with
+    /// a reduction that is wrong on purpose, to show that the proof can fail.
     #[must_use]
     pub fn refuted(self) -> Self {
         let Self { name, discharge } = self;
@@ -890,7 +908,8 @@ fn proven(is_proven: bool, done: &dyn fmt::Debug) -> Result<(), ObligationError>
     is_proven.then_some(()).ok_or_else(vacuous)
 }
 
-/// A protocol is checked only on kinder networks than the one that it would be served on.
+/// The error that a protocol is checked only on networks with stronger guarantees than the
+/// runtime's network has.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{protocol} is checked on {checked}, but the runtime loses, repeats and reorders messages: \
@@ -906,7 +925,7 @@ pub struct KinderNetwork {
 /// The checks of one protocol: the worlds in which its properties hold, and the seeded bugs and
 /// weakened worlds that violate them.
 pub struct Suite {
-    /// The name.
+    /// The name by which commands refer to the protocol.
     pub name: &'static str,
     /// A description in a sentence.
     pub summary: &'static str,
@@ -942,7 +961,7 @@ impl Suite {
     ///
     /// # Errors
     ///
-    /// If the protocol has worlds, and all of them have kinder networks.
+    /// If the protocol has worlds, and all of them assume a network with stronger guarantees.
     pub fn require_runtime_network(&self) -> Result<(), KinderNetwork> {
         let mut networks = self.worlds.iter().map(|it| it.world().chosen_network());
         match networks.next() {

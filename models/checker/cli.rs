@@ -1,4 +1,4 @@
-//! The command line of a registry of protocols: [`main`] is all of `main`.
+//! The command line for a registry of protocols. A program's `main` only has to call [`main`].
 
 mod progress;
 
@@ -42,7 +42,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// List the protocols; with a protocol, its worlds and its seeded bugs.
+    /// List the protocols, or the worlds and seeded bugs of one protocol.
     List {
         /// The protocol.
         protocol: Option<String>,
@@ -52,27 +52,28 @@ enum Command {
     },
     /// Search each world exhaustively, and compare the result with the expected one.
     Check(CheckArguments),
-    /// Print a counterexample, a shortest one unless it says otherwise; for a world that holds, a
-    /// run in which all calls return.
+    /// Print a counterexample, which is a shortest one unless the output says otherwise. For a
+    /// world whose properties hold, print a run in which all calls return.
     Trace {
         /// The protocol.
         protocol: String,
         /// The world or the seeded bug.
         world: String,
-        /// Print the trace to this property: an example of a `sometimes`, a violation of any other.
+        /// Print a trace that violates this property or, for a `sometimes` property, that reaches
+        /// it.
         #[arg(long, value_name = "NAME")]
         property: Option<String>,
         /// The output format.
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Writes a static site with a page for each trace, which steps forwards and back.
+    /// Write a static site on which you can step through each trace.
     Atlas {
-        /// The folder: a new or empty one, or that of an earlier atlas.
+        /// The output folder. Must be new, be empty, or hold an earlier atlas.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
-    /// Prints the JSON Schema of --format json.
+    /// Print the JSON Schema of the output of --format json.
     Schema,
     /// Open stateright's Explorer, at the counterexample if there is one.
     Explore {
@@ -84,7 +85,7 @@ enum Command {
         /// The seeded bug.
         #[arg(long)]
         bug: Option<String>,
-        /// The address to listen at.
+        /// The address to listen on.
         #[arg(long, default_value = "127.0.0.1:3000")]
         address: SocketAddr,
     },
@@ -98,7 +99,7 @@ enum Command {
         /// The seeded bug.
         #[arg(long)]
         bug: Option<String>,
-        /// The seed: two runs with one seed are the same.
+        /// The random seed. Runs with the same seed take the same walks.
         #[arg(long, default_value_t = 1)]
         seed: u64,
         /// The number of walks.
@@ -116,7 +117,7 @@ enum Command {
     Reductions {
         /// The protocols [default: all]
         protocols: Vec<String>,
-        /// Give a count up at this many states.
+        /// Stop each count at this many states.
         #[arg(long, default_value_t = 2_000_000)]
         states: usize,
         /// The output format.
@@ -130,7 +131,8 @@ enum Command {
         /// Check this world only.
         #[arg(long, requires = "protocols")]
         world: Option<String>,
-        /// Go on with random walks after this many states, which take some 700 bytes each.
+        /// Switch from breadth-first search to random walks after this many states. Each state
+        /// takes about 700 bytes.
         #[arg(long, default_value_t = 200_000)]
         #[arg(value_parser = RangedU64ValueParser::<usize>::from(100..))]
         states: usize,
@@ -148,39 +150,39 @@ struct CheckArguments {
     /// Check the deep worlds too, which take minutes each.
     #[arg(long)]
     deep: bool,
-    /// Search on after a violation, and name every property that is violated.
+    /// Continue the search after a violation, and name every property that is violated.
     #[arg(long)]
     keep_going: bool,
     /// Visit every state of a large world. By default a state is skipped if its messages are a
     /// subset of those of an otherwise equal state.
     #[arg(long)]
     no_subsumption: bool,
-    /// Keep whole states instead of their fingerprints, so that no two are ever taken for one. One
-    /// thread searches each world.
+    /// Keep whole states instead of their fingerprints, which rules out hash collisions. One thread
+    /// searches each world.
     #[arg(long)]
     exact: bool,
-    /// The threads: they take a small world each, and a large one together [default: one for each
-    /// core]
+    /// The number of threads. Small worlds get a thread each, and a large world gets all threads
+    /// [default: one for each core]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     workers: Option<u16>,
     /// Save the progress in this folder. After Ctrl-C or a crash, the same command resumes from
     /// there.
     #[arg(long, value_name = "DIR", conflicts_with = "exact")]
     checkpoint: Option<PathBuf>,
-    /// A file that lists the processes that search together, one host:port a line. Start all with
-    /// the same arguments but --process. Needs --workers, and the cargo feature `cluster`. Nothing
-    /// is authenticated: use it on a trusted network.
+    /// A file that lists the processes that search together, one host:port per line. Start all
+    /// processes with the same arguments, except --process. Needs --workers, and the cargo feature
+    /// `cluster`. Nothing is authenticated: use it on a trusted network.
     #[arg(long, requires_all = ["process", "workers"], conflicts_with = "exact")]
     hosts: Option<PathBuf>,
-    /// The place of this process in the list; the first is 0.
+    /// The index of this process in the --hosts file, counted from 0.
     #[arg(long, requires = "hosts")]
     process: Option<usize>,
-    /// Stop after coming upon about this many states, including those that subsumption skips. The
+    /// Stop after finding about this many states, including those that subsumption skips. The
     /// verdict is then BOUNDED.
     #[arg(long)]
     states: Option<usize>,
-    /// Megabytes for states that wait to be expanded; the others wait in TMPDIR. Visited states
-    /// stay in memory [default: 256]
+    /// Megabytes of memory for states that wait to be expanded. Further states spill to files in
+    /// TMPDIR. Visited states stay in memory [default: 256]
     #[arg(long)]
     memory: Option<usize>,
     /// The search engine.
@@ -199,7 +201,7 @@ struct CheckArguments {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// For people.
+    /// Text for people to read.
     Text,
     /// One JSON value, as the command `schema` describes it.
     Json,
@@ -212,7 +214,7 @@ pub fn main(registry: &[Suite]) -> ExitCode {
     execute(registry, &parser(registry).get_matches())
 }
 
-/// The command that runs this program.
+/// The shell command that started this program, as traces and help texts print it.
 pub fn program() -> &'static str {
     let path = std::env::args_os().next().unwrap_or_default();
     set_program(&quoted(&path.to_string_lossy()))
@@ -250,8 +252,8 @@ pub type Atlas = fn(&[Suite], &Path) -> Result<(), ExportError>;
 
 /// Runs a command as [`execute`] does, with another way to write the atlas.
 pub fn execute_with(registry: &[Suite], matches: &ArgMatches, atlas: Atlas) -> ExitCode {
-    // `cargo model list | head` is no mistake: end quietly when nobody reads on, where Rust would
-    // panic.
+    // Rust ignores SIGPIPE, so `println!` would panic in `cargo model list | head`. End quietly
+    // instead when the reader closes the pipe.
     let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
     let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     let check_all = || Command::Check(CheckArguments::parse_from([program()]));
@@ -263,14 +265,14 @@ pub fn execute_with(registry: &[Suite], matches: &ArgMatches, atlas: Atlas) -> E
         })
 }
 
-/// The command line of a world: all of `main`.
+/// Gives a world a command line, so that a program's `main` can be `world.main()`.
 pub trait Main: Into<AnyWorld> {
     /// Runs the command line on this world.
     fn main(self) -> ExitCode {
         self.main_with([])
     }
 
-    /// The same with further worlds and seeded bugs.
+    /// Runs the command line on this world and on further worlds and seeded bugs.
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
         main(&[Suite::new(self.into(), others)])
     }
@@ -366,7 +368,8 @@ fn run(registry: &[Suite], command: Command, atlas: Atlas) -> Result<ExitCode, S
     }
 }
 
-/// Commands, checkpoints and records know a check by its name alone.
+/// Rejects two checks with one name, since commands, checkpoints and records identify a check by
+/// its name alone.
 fn require_distinct_names(protocol: &Suite) -> Result<(), String> {
     let mut names = BTreeSet::new();
     let mut all = protocol.checks().map(Check::name);
@@ -442,7 +445,7 @@ impl From<UnknownName> for String {
 ///
 /// If there is none. The error lists the most similar names.
 pub fn find<'a>(registry: &'a [Suite], name: &str) -> Result<&'a Suite, UnknownName> {
-    // Underscores and hyphens are the same here.
+    // A user may type a hyphen for an underscore, or the reverse.
     let plain = |name: &str| name.replace('-', "_");
     let names = registry.iter().map(|protocol| protocol.name.to_owned());
     (registry
@@ -505,7 +508,8 @@ fn list(registry: &[Suite], protocol: Option<&str>) -> Result<ExitCode, String> 
 
 static NETWORK: OnceLock<&'static dyn Connector> = OnceLock::new();
 
-/// Gives `check --hosts` its network. `quorate_cluster::install` calls this; the first call counts.
+/// Sets the network that `check --hosts` uses. `quorate_cluster::install` calls this. Only the
+/// first call has an effect.
 #[doc(hidden)]
 pub fn set_network(network: &'static dyn Connector) {
     NETWORK.get_or_init(|| network);
@@ -620,8 +624,8 @@ fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, Str
     let recorder = record
         .map(|file| Recorder::open(file, settings.workers.threads))
         .transpose()?;
-    // One of several processes must not end a search on its own, since the others would go on to
-    // the next search without it. Ctrl-C simply ends it, and the others then report the loss.
+    // One of several processes must not end a search on its own, since the others would start the
+    // next search without it. Ctrl-C simply kills the process, and the others then report the loss.
     let stopped = match arguments.hosts {
         Some(_) => Arc::default(),
         None => stop_on_interrupt()?,
@@ -629,8 +633,8 @@ fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, Str
     let is_text = arguments.format == Format::Text;
     let mut totals = Totals::default();
     let mut reports = Vec::new();
-    // Threads that share a world each compute its steps, so that pays only where they would be
-    // idle, or memory is short.
+    // Threads that search one world together each compute its steps again. Sharing a world
+    // therefore pays only if the threads would otherwise be idle, or if memory is short.
     let states = |(_, check): &Job<'_>| match check.expected {
         Expected::Holds(size) => size.states(),
         Expected::Unpinned | Expected::Violates { .. } => 0,
@@ -678,7 +682,7 @@ fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, Str
     )))
 }
 
-/// Prints the protocol and the kind of a check, as far as they differ from the `last` ones.
+/// Prints the headings for a check's protocol and kind, unless they equal the `last` headings.
 fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&str, &str)) {
     let title = match expected {
         Expected::Violates { .. } => "Seeded bugs: each must be caught",
@@ -716,7 +720,7 @@ fn jobs<'a>(registry: &'a [Suite], arguments: &CheckArguments) -> Result<Vec<Job
     Ok(jobs)
 }
 
-/// Runs checks side by side, and hands on their reports in order.
+/// Runs checks in parallel, and passes their reports to `take` in the order of `jobs`.
 fn run_all(
     jobs: &[Job<'_>],
     engine: Engine,
@@ -745,6 +749,7 @@ fn run_all(
         for sender in vec![sender; lanes] {
             scope.spawn(move || std::iter::from_fn(run_next).all(|done| sender.send(done).is_ok()));
         }
+        // A report that arrives before those of earlier jobs waits here for its turn.
         let mut early = BTreeMap::new();
         let mut next = 0;
         for (at, report) in finished {
@@ -824,6 +829,7 @@ fn run_one(
         unless(stopped)
     };
     std::thread::scope(|scope| {
+        // The sender is dropped when the search returns, which wakes the thread below at once.
         let (_searching, ended) = channel::<()>();
         scope.spawn(move || {
             let is_long = ended.recv_timeout(LONG) == Err(RecvTimeoutError::Timeout);
@@ -839,7 +845,8 @@ fn run_one(
     })
 }
 
-/// The time after which a search says why it may not end.
+/// If the search of an unpinned world takes longer than this, the user is warned of fields that
+/// grow without bound.
 const LONG: Duration = Duration::from_secs(3);
 
 fn warn_of_growth(world: &AnyWorld, bar: &ProgressBar) {
@@ -865,10 +872,12 @@ fn unless(stopped: &AtomicBool) -> ControlFlow<()> {
     }
 }
 
-/// Becomes true when the user presses Ctrl-C: the search then ends with what it has. The second
-/// time ends the process.
+/// Returns a flag that becomes true when the user presses Ctrl-C. The search then stops and reports
+/// its partial result. A second Ctrl-C ends the process.
 fn stop_on_interrupt() -> Result<Arc<AtomicBool>, String> {
     let stopped = Arc::new(AtomicBool::new(false));
+    // The order matters: the shutdown handler must read the flag before the other handler sets it,
+    // or the first Ctrl-C would already end the process.
     let listens = flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&stopped))
         .and_then(|_| flag::register(SIGINT, Arc::clone(&stopped)));
     listens.map_err(|error| format!("cannot listen for Ctrl-C: {error}"))?;
@@ -1043,7 +1052,8 @@ fn audit(protocols: &[&Suite], only: Option<&str>, states_max: usize) -> Result<
     Ok(code)
 }
 
-/// A count as a multiple of another, or a question mark if that one was given up.
+/// Formats `count` as a multiple of `base`, or as a question mark if the count of `base` was given
+/// up.
 fn factor(count: Option<Count>, base: Count) -> String {
     let (sign, count, reduced) = match (count, base) {
         (None, _) => return String::new(),
@@ -1084,8 +1094,8 @@ fn trace(
     Ok(ExitCode::SUCCESS)
 }
 
-/// The check of this name, or the first world. With one protocol, the check may be named in its
-/// place.
+/// Finds the check called `name` in `protocol`, or the protocol's first check if `name` is `None`.
+/// If the registry has only one protocol, `protocol` may be the name of a check instead.
 ///
 /// # Errors
 ///

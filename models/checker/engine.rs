@@ -118,8 +118,8 @@ pub fn search(world: &AnyWorld, options: Options, watch: &mut Watch<'_>) -> Outc
 /// # Errors
 ///
 /// If the protocol breaks a [`Rule`](crate::error::Rule), or a property panics; if states on disk
-/// cannot be read back; if a checkpoint cannot be written, is damaged, or is of another search; if
-/// other processes are lost, or do not check the same world with the same build.
+/// cannot be read back; if a checkpoint cannot be written, is damaged, or belongs to another
+/// search; if other processes are lost, or do not check the same world with the same build.
 pub fn search_with(
     world: &AnyWorld,
     options: Options,
@@ -153,7 +153,8 @@ pub fn example(world: &AnyWorld, property: &str) -> Option<Vec<Action>> {
     Some(actions(world, &path?))
 }
 
-/// The number of states, and the content hash of each distinct environment.
+/// Searches a world exactly. Returns the number of states, and the content hash of each distinct
+/// environment.
 pub(crate) fn environments(world: &AnyWorld) -> (usize, HashSet<u128>) {
     let exactly = Options {
         exact: true,

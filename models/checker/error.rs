@@ -176,7 +176,8 @@ impl From<CheckError> for String {
 /// The reason why a proof obligation of a reduction was not discharged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ObligationError {
-    /// The reduction is unsound in this world. The text has the state or the counts that show it.
+    /// The reduction is unsound in this world. The text describes the state or the counts that show
+    /// the mistake.
     #[error("{0}")]
     Refuted(String),
     /// The reduction never applied, or two ways to prove the obligation disagree.
@@ -207,7 +208,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// The change that mends a protocol or a world which breaks this rule.
+    /// Advice on how to fix a protocol or a world that breaks this rule.
     pub fn advice(self) -> &'static str {
         match self {
             Self::Deterministic => {
@@ -246,7 +247,7 @@ impl Rule {
         }
     }
 
-    /// The error of breaking this rule.
+    /// Creates the error that reports this rule as broken.
     pub(crate) fn broken(self, evidence: String) -> CheckError {
         CheckError::Broken {
             rule: self,

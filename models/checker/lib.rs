@@ -9,7 +9,8 @@
 //! - BOUNDED: no violation was found, but the search was cut short.
 //! - REFUTED: a property is violated, and a [`trace`] shows how.
 //!
-//! This counter is linearizable until its node may crash, because it keeps its count in memory:
+//! This counter is linearizable until its node may crash, because it keeps its count in volatile
+//! state:
 //!
 //! ```
 //! use quorate_checker::engine::{Options, Verdict, ignore_progress, search};

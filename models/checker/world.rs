@@ -309,7 +309,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.summary = summary.into())
     }
 
-    /// The same world under another name.
+    /// Renames the world.
     #[must_use]
     pub fn named(self, name: &str) -> Self {
         self.with(|world| world.name = name.into())
@@ -431,7 +431,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
-    /// Removes the budget of crashes, so that [`World::crashes`] can give a smaller one.
+    /// Removes the budget of crashes, so that [`World::crashes`] can set a smaller budget.
     #[must_use]
     pub fn without_crashes(self) -> Self {
         self.with(|world| world.faults.crashes = 0)
@@ -482,7 +482,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
-    /// These nodes are Byzantine, and may send any of these messages to any node at any time.
+    /// Makes `nodes` Byzantine. They may send any of `messages` to any correct node at any time.
     ///
     /// In a protocol without signatures, this is all that a Byzantine node can do, provided that
     /// `messages` lists every possible message. If the forged messages depend on what the node has
@@ -548,8 +548,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// in the [coverage](crate::engine::TransitionCount). Any other kind that never happens is
     /// reported as a mismatch.
     ///
-    /// A [search by subsumption](crate::subsumption) may overlook that a step of this kind sends a
-    /// message which another step sends, too.
+    /// A [search by subsumption](crate::subsumption) may overlook a step of this kind if the step
+    /// only sends messages that other steps also send.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -620,6 +620,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// them in this world. For a small world, [`crate::obsolete::obligations`] checks them in every
     /// state of the world without the reduction. Properties and boundaries see only the messages
     /// that are kept.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Message = u64, Durable = u64>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // A node stores its term, which only rises, and ignores messages with an older term.
+    /// world.drop_obsolete(
+    ///     |_, _sender| true,
+    ///     |sent, receiver| receiver.durable().is_some_and(|term| sent.message < term),
+    /// )
+    /// # }
+    /// ```
     #[must_use]
     pub fn drop_obsolete(
         self,
@@ -805,8 +816,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         )
     }
 
-    /// From every reachable state, once all faults end, a fair schedule reaches `goal` `within` a
-    /// number of timers or a time: see [`crate::world::recovery`].
+    /// Adds a progress property: from every reachable state, once all faults end, a fair schedule
+    /// must reach `goal`. The bound `within` is a time, or a number of timers that fire. See
+    /// [`crate::world::recovery`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -833,6 +845,19 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// As [`World::recovers`], with options: further failures, and a new call that must be served.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The running nodes decide even if any one of the three nodes stays down.
+    /// world.recovers_with(
+    ///     "the others decide",
+    ///     Duration::from_secs(5),
+    ///     |state| state.running().all(|(_, node)| node.durable.is_some()),
+    ///     |recovery| recovery.despite(1, NodeSet::first(3)),
+    /// )
+    /// # }
+    /// ```
     #[must_use]
     pub fn recovers_with(
         self,
@@ -850,17 +875,18 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             .with(|world| world.set_plan(recovery.plan, recovery.probes))
     }
 
-    /// From every reachable state, a fair schedule reaches `goal` `within` the bound although one
-    /// of these `cuts` begins there and never heals. Each cut is tried, whatever the budget of
-    /// faults. All nodes run, the messages on their way are lost, and the scripts of the clients
-    /// stop. [Ordered links](Network::Ordered) lose only the messages that the cut blocks.
+    /// Adds a progress property: from every reachable state, a fair schedule must reach `goal`
+    /// within the bound, although one of `cuts` begins in that state and never heals. Each cut is
+    /// tried, whatever the budget of faults. All nodes run, the messages in flight are lost, and
+    /// the scripts of the clients stop. [Ordered links](Network::Ordered) lose only the messages
+    /// that the cut blocks.
     ///
     /// The goal and the options get the cut, so that they can ask for progress where it is
     /// possible, such as at the nodes that are [well connected](Cut::well_connected). Use
     /// [`Recovery::then_serves`] to ask that a call is served there, and [`Recovery::then_keeps`]
     /// to ask that leaders do not change without end.
     ///
-    /// Each cut costs a recovery from every distinct list of node states, so ask this of small
+    /// Each cut costs a recovery from every distinct list of node states, so use this only in small
     /// worlds. [`World::serves_despite`] is a shorthand for protocols of calls and replies.
     #[must_use]
     pub fn tolerates_cuts(
@@ -888,14 +914,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Runs recoveries with these machines, one for each node, instead of the world's own. Use this
-    /// if a bound is part of the machines' configuration, which a recovery cannot lift by itself.
+    /// if a bound is a setting of the machines, which a recovery cannot lift by itself.
     #[must_use]
     pub fn recovery_machines(self, machines: Vec<M>) -> Self {
         self.with(|world| world.recovery_machines = Some(erase(machines)))
     }
 
-    /// As [`World::recovers`], for a goal of the clients: much cheaper, since the recovery depends
-    /// neither on the ghost nor on the remaining faults.
+    /// As [`World::recovers`], for a goal that reads only the clients. This is much cheaper to
+    /// check, since the recovery depends neither on the ghost nor on the remaining faults.
     #[must_use]
     pub fn recovers_for_clients(
         self,
@@ -972,12 +998,9 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// the term is below 3. Unlike [`World::within`], this bound leaves the verdict EXHAUSTED. The
     /// bound is lifted in recoveries.
     ///
-    /// ```
-    /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Durable = u64>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// // The disk holds the term, which each election timeout raises.
-    /// world.timers_fire_if(|state, _timer| state.durable < 3)
-    /// # }
+    /// ``` # use quorate_checker::prelude::*; # fn example<P: Protocol<Durable = u64>>(world:
+    /// WorldOf<P>) -> WorldOf<P> { // The durable state is the term, which each election timeout
+    /// raises. world.timers_fire_if(|state, _timer| state.durable < 3) # }
     /// ```
     #[must_use]
     pub fn timers_fire_if(
@@ -988,7 +1011,8 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
             .with(|world| world.bounds_timers = true)
     }
 
-    /// Seeds a bug into every node. Traces mark the step at which it first matters.
+    /// Seeds a bug into every node. Traces mark the first step at which a node deviates from the
+    /// correct machine.
     ///
     /// [`World::drop_obsolete`] hides a bug that reacts to obsolete messages. Use
     /// [`AnyWorld::with_obsolete`] to keep those messages.
@@ -1076,7 +1100,8 @@ impl AnyWorld {
         self
     }
 
-    /// Notes a mistake unless a second call of a builder `method` keeps the faults of the first.
+    /// Notes a mistake unless a second call of a builder `method` keeps the faults of the first
+    /// call.
     fn require_kept(&mut self, is_kept: bool, method: &str) {
         if !is_kept {
             self.mistakes.push(format!(
@@ -1175,7 +1200,7 @@ impl AnyWorld {
         }
     }
 
-    /// The world in which recoveries run: the same without bounds.
+    /// The world in which recoveries run: a copy of this world with its bounds lifted.
     pub(crate) fn recovering(&self) -> &Self {
         self.recovering.get_or_init(|| {
             let machines = self.recovery_machines.as_ref().unwrap_or(&self.machines);
@@ -1241,16 +1266,16 @@ impl AnyWorld {
         self
     }
 
-    /// The same world with [invisible steps fused](World::fuse_invisible_steps), and with
-    /// [only the properties](World::only_observed) that allow this.
+    /// Switches on the [fusion of invisible steps](World::fuse_invisible_steps), and keeps [only
+    /// the properties](World::only_observed) that allow fusion.
     #[must_use]
     pub fn fused(mut self) -> Self {
         self.steps = Steps::Fused;
         self.only_observed()
     }
 
-    /// Computes every step anew, so that no result rests on a content hash. Slow: for brute-force
-    /// checks.
+    /// Computes every step anew, so that no result rests on a content hash. This is slow, and meant
+    /// for brute-force checks.
     #[must_use]
     pub(crate) fn without_memo(mut self) -> Self {
         self.memo = Memo::disabled();
@@ -1315,7 +1340,7 @@ impl AnyWorld {
         self.obsolete.is_some()
     }
 
-    /// True if some states are not entered: see [`World::within`].
+    /// True if the world has a boundary: see [`World::within`].
     pub fn is_bounded(&self) -> bool {
         self.boundary.is_some()
     }

@@ -84,8 +84,8 @@ fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
     Some(value)
 }
 
-/// An operation on the current version of a collection, a copy of it, or another version to go on
-/// with.
+/// A step of a test: an operation on the current version of a collection, a copy of that version,
+/// or a switch to another version.
 #[derive(Clone, Debug)]
 enum Move<Op> {
     Change(Op),

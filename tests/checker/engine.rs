@@ -255,7 +255,7 @@ fn states_that_wait_on_disk_are_expanded() {
     assert!(20_000 <= outcome.unique && 0 < outcome.waiting && outcome.waiting < outcome.unique);
 }
 
-/// Searches with checkpoints, and stops at about so many states.
+/// Searches with checkpoints, and stops after about `states` states.
 fn resume(
     world: &AnyWorld,
     folder: &Path,

@@ -314,7 +314,7 @@ fn a_decoded_history_is_canonical_and_possible() {
 
 // Random histories of clients that make one call at a time and may abandon it.
 
-/// A step of a client: it makes a call, or its last call returns, or it abandons that.
+/// A step of a client: it makes a call, or its last call returns, or it abandons that call.
 #[derive(Clone, Debug)]
 struct Turn<C, R> {
     client: usize,
@@ -337,8 +337,8 @@ fn turns<C: Debug, R: Debug>(
     proptest::collection::vec(turn, 0..=length)
 }
 
-/// The events of these turns, each with the number of a thread. A client that abandons a call goes
-/// on as another thread.
+/// The events of these turns, each with the number of a thread. A client that abandons a call
+/// continues as another thread.
 fn played<C: Clone, R: Clone>(
     turns: &[Turn<C, R>],
     operations: u32,

@@ -109,8 +109,8 @@ fn random_world(seed: u64, crashes: u32, cuts: u32) -> RandomWorld {
         .eventually("nothing", |_| false)
 }
 
-/// The weak fairness constraint that an action satisfies. Nothing if the adversary need never take
-/// it.
+/// The weak fairness constraint that an action satisfies. Returns `None` if the adversary need
+/// never take it.
 fn constraint(action: &Action) -> Option<String> {
     match action {
         Action::Call { client, .. } => Some(format!("call of {client}")),
@@ -130,8 +130,8 @@ fn constraint(action: &Action) -> Option<String> {
 /// state.
 type Edges = Vec<(Option<String>, usize)>;
 
-/// All states of a world, compared by full equality, and the transitions from each. Nothing if
-/// there are more than 3,000.
+/// All states of a world, compared by full equality, and the transitions from each. Returns `None`
+/// if there are more than 3,000.
 fn graph(world: &RandomWorld) -> Option<(Vec<WorldState>, Vec<Edges>)> {
     let mut states = vec![world.initial()];
     let mut numbers = HashMap::from([(states[0].clone(), 0)]);
@@ -317,7 +317,7 @@ impl Machine for Walker {
     type Timer = ();
     type Event = u64;
     type Durable = ();
-    /// The own side, and the last known side of the other.
+    /// This walker's side, and the last known side of the other walker.
     type Volatile = (Side, Side);
 
     fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> (Side, Side) {

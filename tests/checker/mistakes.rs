@@ -59,8 +59,8 @@ impl Sample for u8 {
     }
 }
 
-/// A protocol that is correct if its types are. A call stores a number on the disk `D`, and sends
-/// it to the others as `M`, which keep it in their memory `V`.
+/// A protocol that is correct if its types are. A call stores a number in the durable state `D`,
+/// and sends it as the message `M` to the other nodes, which keep it in their volatile state `V`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 struct Copier<D, M, V>(PhantomData<(D, M, V)>);

@@ -8,7 +8,7 @@ use quorate_checker::prelude::*;
 use quorate_checker::world::{AnyWorld, Disk};
 
 state! {
-    /// A node asks n0, every 100 ms, which is ready 2 s after its start.
+    /// A node sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.
     #[derive(Copy)]
     enum Echo {
         Correct,

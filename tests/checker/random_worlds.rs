@@ -300,7 +300,7 @@ impl Plan {
     }
 
     /// The world with all that subsumption allows: no condition reads the messages but that of
-    /// `always_one_value`, and the forger may be as fickle as it likes.
+    /// `always_one_value`, and the forger need not be monotone.
     pub(crate) fn monotone(&self) -> World<RandomMachine, Digest> {
         let world = self.bare(self.messages_max.is_multiple_of(2));
         let world = if self.messages_max == 5 {

@@ -68,7 +68,7 @@ proptest! {
     }
 }
 
-/// Random conditions are seldom sound and of effect at once, so both verdicts are counted.
+/// Random conditions are seldom both sound and effective, so both verdicts are counted.
 #[test]
 fn the_audit_refutes_what_brute_force_refutes() {
     let mut runner = TestRunner::deterministic();
@@ -253,7 +253,7 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
         world.begins_after(&["n2 receives from n0"])
     };
     assert!(audit(1, in_prefix).unwrap_err().contains("has an effect"));
-    // The first states have no such message: only a walk comes upon one.
+    // The first states have no such message: only a walk finds one.
     let late = || {
         let is_late =
             |sent: &Envelope<'_, Message>, _: &_| matches!(sent.message, Message::Accepted);

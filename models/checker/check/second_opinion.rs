@@ -36,8 +36,9 @@ impl Check {
         (!world.is_fused()).then(|| generated.saturating_mul(world.permutations()))
     }
 
-    /// Has stateright verify every `always` and `sometimes` property, on one thread. The report has
-    /// a mismatch unless stateright's verdict and counts equal the engine's, and are as expected.
+    /// Uses stateright to verify every `always` and `sometimes` property, on one thread. The report
+    /// has a mismatch unless stateright's verdict and counts equal the engine's, and are as
+    /// expected.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Shows on standard error how far a search or a random walk is.
+//! Shows the progress of a search or of random walks on standard error.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn style(template: &str) -> ProgressStyle {
     style.progress_chars("=> ")
 }
 
-/// A bar for so many walks, which is erased when it is dropped.
+/// A bar that counts up to `walks`, and is erased when it is dropped.
 pub(super) fn of_walks(world: &str, walks: usize) -> ProgressBar {
     ProgressBar::new(walks as u64)
         .with_style(style(
@@ -31,7 +31,7 @@ pub(super) fn of_walks(world: &str, walks: usize) -> ProgressBar {
         .with_finish(ProgressFinish::AndClear)
 }
 
-/// The progress of one search: a bar on a terminal, and elsewhere lines that come ever more rarely.
+/// The progress of one search: a bar on a terminal, and otherwise plain lines at growing intervals.
 pub(super) struct Display<'a> {
     /// The one bar of the command, so that whoever prints can suspend it.
     bar: &'a ProgressBar,
@@ -48,7 +48,7 @@ impl<'a> Display<'a> {
     pub(super) fn new(bar: &'a ProgressBar, world: String, expected: Expected) -> Self {
         let total = match expected {
             Expected::Holds(Size::States { unique, .. }) => Some(unique),
-            // A search by subsumption comes upon more states than it keeps.
+            // A search by subsumption finds more states than it keeps.
             Expected::Holds(Size::Subsumed(_)) | Expected::Unpinned | Expected::Violates { .. } => {
                 None
             }
@@ -64,7 +64,7 @@ impl<'a> Display<'a> {
 
     pub(super) fn update(&mut self, progress: &Progress) {
         let now = progress.elapsed;
-        // The time begins anew when one search of a world follows another.
+        // A check may run several searches, and each counts its elapsed time from zero.
         if self.last.replace(now).is_none_or(|last| now < last) {
             self.due = if self.bar.is_hidden() {
                 FIRST_LINE
@@ -105,7 +105,8 @@ impl<'a> Display<'a> {
     }
 }
 
-/// The bar that the searches of one command take turns to use. It shows nothing until one does.
+/// The bar that the searches of one command take turns to use. The bar shows nothing until a search
+/// updates it.
 pub(super) fn shared_bar() -> ProgressBar {
     let bar = ProgressBar::no_length().with_finish(ProgressFinish::AndClear);
     bar.with_style(style(""))

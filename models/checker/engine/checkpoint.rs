@@ -70,10 +70,10 @@ pub(super) struct Kept {
     prepared: Option<Stamp>,
 }
 
-/// The counts of the files of one process.
+/// The numbers of entries in the files of one process. Loading checks them, to detect lost states.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Share {
-    /// The keys, or with subsumption the maximal states.
+    /// The number of keys, or with subsumption the number of maximal states.
     visited: usize,
     cores: usize,
     waiting: usize,
@@ -210,7 +210,8 @@ impl Checkpoint {
             if (committed.as_ref()).is_some_and(|it| it.identity != self.identity) {
                 return Err(io::Error::other("it is of another world or another build"));
             }
-            // A kill may have torn this file. No process has committed its level then.
+            // A kill may have left this file half written. In that case no process has committed
+            // its level, so the file can be ignored.
             let prepared = self.manifest(PREPARED).unwrap_or_default();
             Ok(Kept {
                 committed: committed.map(|it| it.stamp),
@@ -260,7 +261,7 @@ impl Checkpoint {
         if is_finished {
             return Ok(());
         }
-        // The antichains are counted anew.
+        // The counts of the antichains are computed again from the loaded antichains.
         search.tally.subsumed = None;
         let mut visited = 0;
         for (level, worker) in files(&manifest.workers) {

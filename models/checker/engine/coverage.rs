@@ -28,7 +28,7 @@ impl fmt::Display for TransitionCount {
     }
 }
 
-/// The joint coverage of two engines.
+/// Adds up the coverage of two workers.
 pub(super) fn join(one: Vec<TransitionCount>, other: Vec<TransitionCount>) -> Vec<TransitionCount> {
     let mut times = BTreeMap::new();
     for TransitionCount { kind, times: more } in one.into_iter().chain(other) {

@@ -29,11 +29,13 @@ struct Graph {
     /// The end of each state's edges in `edges`.
     ends: Vec<usize>,
     edges: Vec<(ActionId, u32)>,
+    /// For each state, whether the goal is false there.
     misses: Vec<bool>,
 }
 
 /// Stands for every state outside the boundary.
 const OUTSIDE: u32 = u32::MAX;
+/// Marks a state that Tarjan's algorithm has not visited yet.
 const UNSEEN: u32 = u32::MAX;
 
 /// A lasso that violates a property: indices of actions among those offered, along the path and
@@ -267,8 +269,8 @@ impl Graph {
         steps
     }
 
-    /// The order in which a cycle serves actions. Messages and timers go by their first edge, since
-    /// their numbers depend on the order in which the engine computed steps.
+    /// The order in which a cycle takes postponed actions. Messages and timers are ordered by their
+    /// first edge, since their numbers depend on the order in which the engine computed steps.
     fn rank(&self, action: ActionId) -> (ActionId, Option<usize>) {
         let kind = match action {
             ActionId::Deliver(_) => ActionId::Deliver(0),

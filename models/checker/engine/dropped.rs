@@ -1,11 +1,11 @@
 //! The obligations of dropping obsolete messages, checked in the world that drops them.
 //!
-//! With every message kept a world has too many states, unless it is very small. But all that the
-//! obligations ask of a state is whether each message that *may have been dropped on the way to it*
-//! is still obsolete, and changes nothing. So each state of the reduced world gets the union of
-//! those messages over all paths, as in a data-flow analysis, and is expanded again when its set
-//! grows. By induction on paths, the world that keeps all messages then reaches the same states,
-//! apart from the dropped messages.
+//! With every message kept, all but the smallest worlds have too many states. But in each state the
+//! obligations ask only whether each message that *may have been dropped on the way to it* is still
+//! obsolete, and changes nothing. So each state of the reduced world gets the union of those
+//! messages over all paths, as in a data-flow analysis, and is expanded again when its set grows.
+//! By induction on paths, the world that keeps all messages then reaches the same states, apart
+//! from the dropped messages.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -72,6 +72,7 @@ impl Reached {
             self.dropped.push(Messages::default());
             self.is_waiting.push(false);
         }
+        // A new state must be expanded even if no message was dropped before it.
         let grew = self.dropped[at].merge(dropped) || at == count;
         if grew && !std::mem::replace(&mut self.is_waiting[at], true) {
             self.waiting.push_back(at);
@@ -153,7 +154,7 @@ impl Space<'_> {
     }
 
     /// Expands a state and checks it. Returns its successors, and the index and the step of each
-    /// within the boundary.
+    /// successor that is within the boundary.
     fn advance(
         &mut self,
         vector: &StateVector,

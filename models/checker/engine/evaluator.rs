@@ -1,9 +1,9 @@
 //! Evaluation of the properties in each visited state.
 //!
 //! Most states differ from some other only in their messages, and most properties never look at
-//! those. So a property is evaluated once for each *core*, the nodes and the environment, until it
-//! first asks for the messages, and in every state from then on. Sets of properties have a bit for
-//! the index of each.
+//! those. So a property is evaluated once for each *core*: the nodes and the environment. Once the
+//! property has read the messages, it is evaluated in every state. Sets of properties are bit sets,
+//! indexed by the position of the property in the world.
 
 use super::interned::Interned;
 use super::memo::Cache;
@@ -33,7 +33,8 @@ pub(super) struct Evaluator<'w> {
     /// The properties whose conditions have read the messages of a state. `always_one_value`
     /// is not among them: more messages have more pairs, so a maximal state shows every violation.
     pub(super) read_messages: u64,
-    /// Evaluated cores, each with the permutation that sorts it, or [`NONE`] if its nodes tie.
+    /// Evaluated cores, each with the permutation that sorts it, or [`NONE`] if the signatures of
+    /// two nodes tie.
     cores: Cache<u32, 5>,
     /// Evaluated cores and lists of nodes, up to symmetry.
     classes: Cache,
@@ -62,7 +63,7 @@ impl<'w> Evaluator<'w> {
         };
         for (place, property) in world.properties().iter().enumerate() {
             match (property.kind, &property.condition) {
-                // Checked on runs, in `cycles.rs`.
+                // `eventually` is about runs, not single states, so `cycles.rs` checks it.
                 (Kind::Eventually, _) => {}
                 (Kind::Recovers { within }, _) => {
                     for case in property.recoveries() {
@@ -250,7 +251,8 @@ impl<'w> Evaluator<'w> {
     }
 }
 
-/// The sets of pairs of keys and values that states had.
+/// The sets of key-value pairs seen so far, for an `always_one_value` property. The property is
+/// evaluated once for each distinct set.
 struct PairSets<'w> {
     pairs: &'w Pairs,
     numbers: Interned<[AnyValue; 2]>,

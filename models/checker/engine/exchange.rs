@@ -1,4 +1,4 @@
-//! Exchange of states between engines.
+//! Exchange of states between workers, each of which is an engine of its own.
 //!
 //! Each engine numbers nodes, messages and environments on its own. A state is sent as a vector of
 //! the sender's numbers. Before the first use of a number, the sender defines it by its origin: the

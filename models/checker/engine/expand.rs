@@ -75,7 +75,8 @@ impl Space<'_> {
         }
     }
 
-    /// Marks the messages of a state as seen, and sums its fingerprint and those of its views.
+    /// Marks the messages of a state as seen, and computes the fingerprints of the state and of
+    /// each node's view.
     #[inline(never)]
     fn read(&mut self, vector: &StateVector, source: &mut Source) {
         let VectorParts {
@@ -121,7 +122,8 @@ impl Space<'_> {
             let entry = &entries[envelope as usize];
             let mut is_obsolete =
                 |end| (self.obsolete).get(&self.interner, vector[usize::from(end)], envelope);
-            // No message of a state is obsolete at both ends.
+            // A message that is obsolete at both ends has been dropped, so at least one end keeps
+            // this one. If both do, it has no keeper.
             let place = if is_obsolete(entry.from) || entry.from == entry.to {
                 entry.to
             } else {

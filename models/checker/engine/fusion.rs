@@ -10,7 +10,8 @@
 //! distributed protocols", DSN 2011), who need a second version of each protocol; here the steps
 //! are found automatically.
 //!
-//! Nothing is deferred while the network may still be cut, since a cut could come in between.
+//! Nothing is deferred while the network may still be cut, since a cut could block a deferred
+//! message.
 
 use super::interner::{NodeStatus, Steps};
 use super::memo::WordMap;
@@ -182,7 +183,8 @@ impl Space<'_> {
         })
     }
 
-    /// The step of `other` on the input that `node` takes, if it is possible.
+    /// The step of `other` on the same input that `node` takes, if `other` can take that input. A
+    /// timer is given by its index at a node, so its index is translated.
     fn step_like(&mut self, node: u32, input: Input, other: u32) -> Option<u32> {
         let statuses = (&self.nodes.get(node).status, &self.nodes.get(other).status);
         let input = match (input, statuses) {

@@ -33,7 +33,7 @@ impl<T> Interned<T> {
         self.numbers.find(fingerprint, same).copied()
     }
 
-    /// Numbers a new value.
+    /// Adds a value that is not interned yet, and returns its number.
     pub(crate) fn add(&mut self, fingerprint: u64, value: T) -> u32 {
         let number = u32::try_from(self.values.len()).expect("fewer than 2^32 distinct values");
         self.values.push(value);

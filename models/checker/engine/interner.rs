@@ -39,14 +39,17 @@ fn placed(fingerprint: u64, place: u64) -> u64 {
     hash ^ hash >> 32
 }
 
+/// The indices that [`placed`] gets for messages and for environments. No node has either index.
 const ENVELOPES: u64 = 1 << 8;
 const ENVIRONMENTS: u64 = 1 << 9;
 
+/// The state of a node, with the node's index. The engine calls that index the node's *place*.
 struct Placed {
     place: usize,
     content: AnyNode,
 }
 
+/// A message, with the indices of its sender and its receiver.
 struct Sent {
     content: Shared<AnyEnvelope>,
     from: usize,
@@ -468,7 +471,7 @@ impl<'w> Interner<'w> {
         next.into_boxed_slice()
     }
 
-    /// The environment after a crash that no budget counts.
+    /// The environment after a crash in a recovery, which is not charged to the budget of crashes.
     pub(super) fn after_failure(&mut self, environment: u32, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
         self.world.observe_crash(&mut next, NodeId(place as u64));
@@ -580,7 +583,8 @@ impl<'w> Interner<'w> {
         }
     }
 
-    /// An environment for conditions that look at its clients alone.
+    /// An environment with these clients and the initial ghost, for conditions that read only the
+    /// clients.
     pub(super) fn without_history(&self, clients: &[Client]) -> Environment {
         Environment {
             clients: clients.into(),

@@ -162,7 +162,7 @@ impl Level {
         }
     }
 
-    /// The chunks in order, or the errors of the disk.
+    /// The chunks in order. A chunk that cannot be read back from disk yields an error.
     pub fn chunks(&self) -> impl ExactSizeIterator<Item = Result<Chunk, SearchError>> {
         self.chunks.iter().map(|packed| self.read(packed))
     }

@@ -38,7 +38,8 @@ pub(super) fn scale(hash: u64, len: usize) -> usize {
     low((u128::from(hash) * len as u128) >> 64) as usize
 }
 
-/// The second numbers of some pairs, and their values, in one cache line. It fills from the front.
+/// One cache line of a [`Memo`]: the second numbers of up to eight pairs, and their values. A line
+/// fills from the front.
 #[derive(Clone, Copy)]
 #[repr(align(64))]
 struct Line([u32; 8], [u32; 8]);
@@ -74,7 +75,7 @@ impl Memo {
         value
     }
 
-    /// Adds an entry to a row, which grows until its line has room.
+    /// Adds an entry to a row, and grows the row until the entry's line has room.
     fn put(row: &mut Box<[Line]>, b: u32, value: u32) {
         if let Some(Line(keys, values)) = row.get_mut(Self::home(row, b))
             && let Some(at) = keys.iter().position(|key| *key == EMPTY)
@@ -127,6 +128,7 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
     #[inline]
     pub(super) fn get(&self, hash: u64) -> Option<V> {
         let Bucket(keys, values) = &self.buckets[scale(hash, self.buckets.len())];
+        // Zero marks an empty slot, so the hash 0 is stored as 1.
         let key = hash.max(1);
         let found = |found, at| select_unpredictable(keys[at] == key, at, found);
         let at = (1..WAYS).fold(0, found);

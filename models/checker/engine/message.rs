@@ -23,7 +23,7 @@ pub(super) enum Message {
     States(Vec<Parcel>),
     /// The counts of a worker of this process, at a barrier.
     Tally(Tally),
-    /// The shares of all processes, at a barrier.
+    /// The encoded contribution of each process to a barrier.
     Gathered(Vec<Vec<u8>>),
     /// The search cannot continue. This message stays within a process: other processes are told by
     /// [`Link::abort`](super::network::Link::abort).

@@ -37,8 +37,8 @@ pub enum HostsError {
 }
 
 impl Hosts {
-    /// Process number `process` of those that listen at the addresses in `list`: one `host:port` a
-    /// line. Empty lines and comments after `#` are skipped.
+    /// Parses `list`, which has one `host:port` per line. `process` is the index of this process in
+    /// the list. Empty lines and comments after `#` are skipped.
     ///
     /// # Errors
     ///
@@ -85,7 +85,7 @@ impl Hosts {
     }
 }
 
-/// A way to connect processes.
+/// A transport that connects the processes of a search.
 pub trait Connector: Sync {
     /// Connects to all other processes. From then on, `deliver` is called with each event in order.
     ///
@@ -106,7 +106,7 @@ pub trait Link: Send + Sync {
     /// Contributes to the next [`Event::Gathered`] of all processes.
     fn gather(&self, share: Vec<u8>);
 
-    /// Tells the other processes why this one cannot go on.
+    /// Tells the other processes why this one cannot continue.
     fn abort(&self, reason: String);
 }
 
@@ -116,9 +116,9 @@ pub enum Event {
     /// Another process has sent these bytes.
     Message(Vec<u8>),
     /// Every process has called [`Link::gather`], and all that it sent before has been delivered.
-    /// These are the shares, by process.
+    /// The event holds the share that each process passed, in the order of the processes.
     Gathered(Vec<Vec<u8>>),
-    /// The processes cannot go on together. This is the last event.
+    /// The processes cannot continue together. This is the last event.
     Lost(NetworkError),
 }
 

@@ -18,6 +18,7 @@ pub(super) struct VectorParts<'a> {
 /// The sum of the fingerprints of the parts of a state.
 pub(super) type Fingerprint = u128;
 
+/// The multiplier of the engine's hashes: 2⁶⁴ divided by the golden ratio, which is odd.
 pub(super) const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[expect(clippy::cast_possible_truncation, reason = "the lower half")]
@@ -68,6 +69,7 @@ pub(super) fn select<'b>(
 pub(super) fn bits(mut set: u64) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         let at = set.trailing_zeros() as usize;
+        // Clears the lowest set bit, or ends the iteration if no bit is left.
         set &= set.checked_sub(1)?;
         Some(at)
     })
@@ -91,17 +93,18 @@ pub(super) fn hash_all(seed: u64, numbers: &[u32]) -> u64 {
         .fold(mix(0, seed), mix)
 }
 
+/// Converts a count or an index to 32 bits. Panics if it does not fit.
 pub(super) fn short(count: usize) -> u32 {
     u32::try_from(count).expect("fewer than 2^32 parts")
 }
 
-/// Kinds of parts.
+/// The kinds of parts of a state, as indices into arrays of length `KINDS`.
 pub(super) const NODE: usize = 0;
 pub(super) const ENVELOPE: usize = 1;
 pub(super) const ENVIRONMENT: usize = 2;
 pub(super) const KINDS: usize = 3;
 
-/// Stands for no number.
+/// Marks an absent number, like `None`, without the space that an `Option` takes.
 pub(super) const NONE: u32 = u32::MAX;
 
 /// An input of a node.
@@ -120,6 +123,7 @@ pub(super) enum Input {
 }
 
 impl Input {
+    /// Packs the input into one number for memo tables. The upper two bits tell the kind of input.
     pub(super) fn key(self) -> u32 {
         match self {
             Self::Message(envelope) => envelope,

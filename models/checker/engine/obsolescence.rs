@@ -1,4 +1,4 @@
-//! The memo of which nodes consider which messages obsolete.
+//! A memo table that records which node states consider which messages obsolete.
 
 use super::interner::Interner;
 use super::memo::Memo;
@@ -13,6 +13,7 @@ const WIDTH_MAX: usize = 256;
 pub(super) struct Obsolescence {
     words: Vec<u64>,
     width: usize,
+    /// The answers for messages whose numbers are too large for a row.
     rest: Memo,
 }
 

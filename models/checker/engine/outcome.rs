@@ -27,18 +27,19 @@ pub enum Stop {
     AtUnexpectedViolation,
 }
 
-/// The choice of a [search by subsumption](crate::reductions::subsumption). No world with an
-/// [`Obstacle`] gets one.
+/// The choice of a [search by subsumption](crate::reductions::subsumption). A world with an
+/// [`Obstacle`] is never searched that way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Subsumption {
     /// Visit every state.
     #[default]
     Never,
-    /// Visit every state if there are at most [`SMALL`], and otherwise subsume.
+    /// Visit every state if there are at most [`SMALL`], and otherwise search by subsumption.
     IfLarge,
-    /// Subsume, however small the world is.
+    /// Search by subsumption, however small the world is.
     Always,
-    /// Subsume wrongly, for tests of the [oracle](crate::reductions::subsumption::compare).
+    /// Search by subsumption with a seeded bug, for tests of the
+    /// [oracle](crate::reductions::subsumption::compare).
     WithBug(SubsumptionBug),
 }
 
@@ -53,11 +54,11 @@ pub(super) const PERMUTATIONS_MAX: usize = 720;
 pub enum SubsumptionBug {
     /// The first state of a core subsumes all later ones, whatever their messages.
     IgnoresMessages,
-    /// The environment is no part of the core.
+    /// The environment is left out of the core.
     IgnoresEnvironment,
-    /// The messages to Byzantine nodes are no part of the core.
+    /// The messages to Byzantine nodes are left out of the core.
     TrustsForgers,
-    /// A property that reads the messages is no obstacle.
+    /// A property that reads the messages does not count as an obstacle.
     TrustsProperties,
     /// Of the permutations that lead to a canonical core, only one is applied to the messages.
     TriesOnePermutation,
@@ -124,8 +125,8 @@ pub struct Subsumed {
     /// The distinct cores: the nodes and the environment of a state, and the messages to Byzantine
     /// nodes.
     pub cores: usize,
-    /// The maximal states: those whose messages are no subset of another state's with the same
-    /// core.
+    /// The maximal states: those for which no other state has the same core and a superset of the
+    /// messages.
     pub maximal: usize,
 }
 
@@ -138,18 +139,19 @@ pub struct Options {
     pub subsumption: Subsumption,
     /// Keep whole state vectors instead of fingerprints, so that no two states are confused.
     pub exact: bool,
-    /// Stop after coming upon about this number of states, maximal or not. If some were not
-    /// expanded, the world is BOUNDED.
+    /// Stop after finding about this number of states, maximal or not. If some were not expanded,
+    /// the world is BOUNDED.
     pub states_max: Option<usize>,
-    /// Bytes of memory for states that wait to be expanded; 256 MB by default. The others wait in
-    /// temporary files. The set of visited states stays in memory.
+    /// Bytes of memory for states that wait to be expanded; 256 MB by default. Further states spill
+    /// to temporary files. The set of visited states stays in memory.
     pub memory: Option<usize>,
     /// Report the violated property and the number of steps, but no trace.
     pub without_trace: bool,
     /// The number of distinct steps, counted from the first, that each worker computes again to
     /// test [determinism](crate::error::Rule::Deterministic) and symmetry. One in 1,024 of the
-    /// later steps is tested whatever this number is. A test costs as much as 20 to 100 steps. From
-    /// 5,000 on, all other steps are computed twice; below that, a share of them.
+    /// later steps is tested whatever this number is. A test costs as much as 20 to 100 steps. With
+    /// 5,000 samples or more, all remaining steps are computed twice. With fewer, a proportional
+    /// share of the remaining steps is.
     pub samples: usize,
 }
 
@@ -183,7 +185,7 @@ pub struct Outcome {
     pub subsumed: Option<Subsumed>,
     /// The reason why the world cannot be searched by subsumption, if one is known.
     pub obstacle: Option<Obstacle>,
-    /// The distinct states that the search came upon.
+    /// The distinct states that the search found.
     pub unique: usize,
     /// Transitions within the boundary, plus one for the initial state.
     pub generated: usize,
@@ -282,7 +284,7 @@ pub fn collision(unique: usize, parts: usize) -> f64 {
     unique * unique / 2_f64.powi(BITS + 1) + parts * parts / 2_f64.powi(65)
 }
 
-/// The counts of one worker, or of all. [`Outcome`] explains them.
+/// The counts of one worker, or the sums over all workers. [`Outcome`] explains the fields.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Tally {
     pub(super) unique: usize,
@@ -363,8 +365,9 @@ impl Tally {
         if self.boundary_read_messages {
             return Some(Obstacle::Boundary);
         }
-        // An example of a `sometimes` is a real state, whichever states were skipped. Only the
-        // lack of an example, after a whole search, proves nothing.
+        // An example of a `sometimes` property is a real state, whichever states were skipped. Such
+        // a property is an obstacle only if the search ends without an example, because a skipped
+        // state may have been one.
         let is_obstacle = |at: &usize| {
             properties[*at].kind != Kind::Sometimes
                 || self.waiting == 0 && self.decided[*at].is_none()

@@ -1,4 +1,4 @@
-//! The division of the states among processes, and the batches that cross between them.
+//! The division of the states among processes, and the batches that the processes send each other.
 //!
 //! In a breadth-first search each *key* has an owner. The worker that finds a state keeps it, and
 //! asks the owner whether the key is new. So only nine bytes cross the network, and the state
@@ -22,7 +22,7 @@ const BATCH_MAX: usize = 4096;
 /// because they would otherwise take too much memory.
 const BATCH_MIN: usize = 256;
 
-/// One worker's view of the division.
+/// One worker's knowledge of which process owns what, with its batches for the other processes.
 pub(super) struct Partition {
     /// The index of this process among all `count` processes.
     pub(super) process: usize,
@@ -105,7 +105,7 @@ impl Partition {
         new
     }
 
-    /// Makes candidates of the states with these keys, except those that this process owns and
+    /// Adds the states with these keys to the candidates, except those that this process owns and
     /// has visited. `build` appends the state at an index.
     pub(super) fn propose(
         &mut self,

@@ -1,8 +1,8 @@
 //! Several processes, on one machine or on many, that search together.
 //!
 //! They connect once, and then make the same searches in the same order. Each search begins with a
-//! [`Greeting`] from every process, so a process that is out of step is noticed before any state
-//! is exchanged.
+//! [`Greeting`] from every process, so a process that is about to run a different search is noticed
+//! before any state is exchanged.
 
 use std::fmt;
 use std::sync::mpsc::Sender;
@@ -149,7 +149,8 @@ impl Router {
         self.failure = Some(reason);
     }
 
-    /// Tells all workers. They may have finished their search already.
+    /// Sends a message to all workers. A send fails if its worker has already finished, which is
+    /// ignored.
     fn broadcast(&self, message: &Message) {
         for inbox in &self.inboxes {
             drop(inbox.send((0, message.clone())));

@@ -1,7 +1,8 @@
 //! The successors of a state on a network with queues. [`crate::world::network`] is the definition.
 //!
-//! What a step adds to such a network depends on the lengths of the queues, which are no part of a
-//! node's view. So the moves are made anew for each state, from steps that are computed only once.
+//! The messages that a step adds to such a network depend on the lengths of the queues, which are
+//! not part of a node's view. So the moves are built again for each state, from steps that are
+//! computed only once.
 
 use smallvec::SmallVec;
 

@@ -29,7 +29,8 @@ use crate::world::property::{Condition, Plan, Probe, Property, Steadiness, Withi
 use crate::world::recovery::{Attempt, Attempts, DELIVERIES_MAX, Watched, breaks_link};
 use crate::world::state::{Client, Parts};
 
-/// The space of recoveries, which leave the bounds of the world.
+/// The state space in which recoveries run. It is separate from the searched space, because
+/// recoveries exceed the bounds of the world.
 pub(super) struct Recovering<'w> {
     space: Space<'w>,
     /// The numbers of the parts of the searched space, by permutation and kind, or [`NONE`].
@@ -174,7 +175,8 @@ impl<'w> Recovering<'w> {
     }
 }
 
-/// The steps that the messages of a start cause at one node, unless they have no effect.
+/// The steps that the messages in flight cause at one node when a recovery starts. Deliveries
+/// without an effect are left out.
 #[derive(Clone, Copy, Default)]
 struct Arrivals {
     /// The fingerprint of the searched node, the messages to it and the permutation.
@@ -221,7 +223,7 @@ enum History {
     Clients(u32),
     /// An environment without further faults.
     Environment(u32),
-    /// Nothing but the answer to the new call.
+    /// Only whether the recovery's new call has been served.
     Probe { is_served: bool },
 }
 
@@ -427,7 +429,8 @@ impl<'w> Recoveries<'w> {
         let Recovering { space, start, .. } = recovering;
         let failures = self.failures;
         self.schedule.reset(space, start);
-        // Few of the recoveries without some nodes are new, and their cache misses overlap.
+        // Most recoveries with failed nodes are already cached. Prefetching their entries now
+        // overlaps the cache misses.
         let hashes = failures
             .iter()
             .map(|it| self.schedule.hash_without(space, *it));
@@ -448,6 +451,8 @@ impl<'w> Recoveries<'w> {
             })
     }
 
+    /// Returns true if the case with this hash is known to succeed, or if `is_good` returns true.
+    /// Only successes are cached.
     fn remembering(&mut self, hash: u64, is_good: impl FnOnce(&mut Self) -> bool) -> bool {
         self.is_good(hash) || is_good(self).then(|| self.good.insert(hash, ())).is_some()
     }
@@ -581,7 +586,7 @@ fn restart(space: &mut Space<'_>, node: u32) -> Option<u32> {
 }
 
 impl Schedule<'_> {
-    /// Takes the nodes and the history of a state.
+    /// Starts a new recovery from the nodes and the history of `start`.
     fn reset(&mut self, space: &mut Space<'_>, start: &StateVector) {
         let VectorParts {
             nodes, environment, ..
@@ -661,7 +666,8 @@ impl Schedule<'_> {
         self.look(space, |parts| goal.holds(parts))
     }
 
-    /// Shows the nodes and the history to a function of the world.
+    /// Evaluates a user's `function` on the nodes and the history, and notes whether it may have
+    /// read nodes that are down.
     fn look<T>(&mut self, space: &Space<'_>, function: impl FnOnce(&Parts<'_>) -> T) -> T {
         let interner = &space.interner;
         let environment = match self.history {

@@ -20,8 +20,8 @@ use crate::error::SearchError;
 
 impl Search<'_> {
     /// A shortest trace to a state that decides a property, if there is one: indices of actions
-    /// among those offered. `steps` is its length, if known. Searches again unless the levels were
-    /// kept, and the last one is the right one.
+    /// among those offered. `steps` is its length, if known. The search is repeated, unless its
+    /// levels were kept and it stopped at the level of that state.
     pub(super) fn trace(
         &mut self,
         property: usize,

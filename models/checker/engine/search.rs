@@ -106,7 +106,7 @@ impl<'w> Search<'w> {
         }
     }
 
-    /// Makes the initial state the batch.
+    /// Puts the initial state into the batch.
     pub(super) fn begin(&mut self) {
         let (vector, fingerprint) = self.space.initial();
         self.tally.generated = 1;
@@ -115,8 +115,8 @@ impl<'w> Search<'w> {
         self.cut_off();
     }
 
-    /// Makes the successors of these states the batch. If this search can tell their keys without
-    /// building the states, it looks the keys up at once, so the batch stays empty.
+    /// Puts the successors of these states into the batch. If this search can compute their keys
+    /// without building the states, it looks the keys up at once, so the batch stays empty.
     pub(super) fn expand(&mut self, chunk: &Chunk) {
         let sources: Vec<_> = chunk.vectors().collect();
         if self.subsumer.is_some() {
@@ -347,7 +347,8 @@ impl<'w> Search<'w> {
         Ok(())
     }
 
-    /// Makes the next level the current one. With subsumption, that is the states of this `rank`.
+    /// Makes the next level the current one. With subsumption, the next level consists of the
+    /// waiting states of this `rank`.
     pub(super) fn next_level(&mut self, rank: Option<u32>) {
         self.level = std::mem::replace(&mut self.next, Level::new(self.room));
         if let Some(rank) = rank {
@@ -377,7 +378,8 @@ impl<'w> Search<'w> {
         Ok(())
     }
 
-    /// Starts again from the initial state in single steps, for a trace: no property is evaluated.
+    /// Restarts the search from the initial state, to find a trace. Steps are not fused, expanded
+    /// levels are kept, and no property is evaluated.
     pub(super) fn restart(&mut self) -> Result<(), SearchError> {
         self.space.take_single_steps();
         self.evaluator.ask(0);

@@ -53,7 +53,7 @@ pub(super) fn each_part(
     })
 }
 
-/// Marks a step that changes nothing: neither the node, nor messages, nor events.
+/// Marks a step that leaves its node unchanged, and sends and emits nothing.
 const STUTTERS: u32 = 1 << 31;
 
 /// Marks a stuttering step that sets no timer either.
@@ -183,7 +183,7 @@ impl<T> Entries<T> {
     }
 }
 
-/// A world, as far as it was explored.
+/// The parts and the steps of a world that one worker has found so far.
 pub(super) struct Space<'w> {
     pub(super) interner: Interner<'w>,
     pub(super) rules: Rules,
@@ -644,7 +644,7 @@ impl<'w> Space<'w> {
             observation,
         } = effects;
         if after != before {
-            // Each step is added once, so ranks stay finite even where a node goes in circles.
+            // Each step is added once, so ranks stay finite even if a node's steps form a cycle.
             let rank = self.ranks[before as usize] + 1;
             self.ranks[after as usize] = rank.max(self.ranks[after as usize]);
         }
@@ -828,7 +828,7 @@ impl<'w> Space<'w> {
         self.after_action.insert(environment, action, after)
     }
 
-    /// The environment after a crash that no budget counts.
+    /// The environment after a crash in a recovery, which is not charged to the budget of crashes.
     pub(super) fn after_failure(&mut self, environment: u32, place: usize) -> u32 {
         let after = self.interner.after_failure(environment, place);
         self.register(Origin::Initial);
@@ -936,7 +936,7 @@ pub(super) struct Fusion {
 
 /// The states that a node reaches by invisible steps, given its inbox.
 pub(super) struct Reach {
-    /// The node as it is, followed by those it may become, nearest first.
+    /// The node's current state, followed by the states that it can reach, nearest first.
     pub(super) nodes: Box<[u32]>,
     /// The list of the fused steps on messages, timers and restarts.
     pub(super) steps: u32,

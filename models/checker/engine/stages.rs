@@ -52,6 +52,8 @@ struct Stages<'a, 'b> {
 }
 
 impl Stages<'_, '_> {
+    /// Chooses the searches to run. With [`Subsumption::IfLarge`], a limited search of all states
+    /// comes first. If a search by subsumption then meets an obstacle, all states are searched.
     fn choose(&mut self) -> Result<Outcome, SearchError> {
         let obstacle = self.known_obstacle();
         if obstacle.is_some() || self.options.subsumption == Subsumption::Never {
@@ -180,8 +182,8 @@ fn with_violations_of(breadth_first: Outcome, mut outcome: Outcome) -> Outcome {
     outcome
 }
 
-/// The `later` outcome, unless that search was stopped before it met a violation that the `earlier`
-/// one has found. A violation without a trace is worth more than no verdict.
+/// The `later` outcome, unless that search was stopped before it found a violation, and the
+/// `earlier` search did find one. A violation without a trace is worth more than no verdict.
 fn unless_refutation_is_lost(later: Outcome, earlier: Outcome) -> Outcome {
     if violated(&earlier).is_some() && violated(&later).is_none() {
         earlier

@@ -1,5 +1,5 @@
-//! The part that one worker has in a [search by subsumption](crate::reductions::subsumption): it
-//! turns states into canonical cores and sets of messages for the shared [`Antichains`].
+//! One worker's role in a [search by subsumption](crate::reductions::subsumption): it turns states
+//! into canonical cores and sets of messages for the shared [`Antichains`].
 
 use std::sync::Arc;
 
@@ -70,8 +70,8 @@ impl Subsumer {
         standings
     }
 
-    /// Removes the states that were subsumed while they waited. Expanding one would only cost
-    /// time, so it does no harm that a few are missed, as after a checkpoint.
+    /// Removes the states that were subsumed while they waited. Expanding one would only cost time,
+    /// so it is harmless if a few are missed, as happens after resuming from a checkpoint.
     pub(super) fn retain_maximal(
         &mut self,
         space: &Space<'_>,

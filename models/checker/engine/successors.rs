@@ -10,6 +10,7 @@ use super::orbits::{Images, Orbits};
 use super::space::Space;
 use super::state_vectors::StateVectors;
 
+/// The number of slots in the cache of recent fingerprints.
 const RECENT: usize = 1 << 14;
 
 /// The difference of a successor from its state.
@@ -123,8 +124,8 @@ impl Successors {
         }
     }
 
-    /// Completes the differences from these states, and finds the keys. Returns the number of
-    /// transitions.
+    /// Completes the differences from these source states, and computes the successors' keys.
+    /// Returns the number of transitions.
     pub(super) fn end(&mut self, space: &mut Space<'_>, sources: &[&StateVector]) -> usize {
         self.add_environments(space, sources);
         self.find_fresh();

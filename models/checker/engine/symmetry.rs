@@ -10,7 +10,7 @@
 //! Weak signatures cost time but never lose a state, since images are compared in the end.
 //!
 //! With few permutations the set of visited states has [other keys](super::orbits), which cost
-//! less. Properties, recoveries and traces always go by the canonical image.
+//! less. Properties, recoveries and traces always use the canonical image.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -100,6 +100,7 @@ impl Symmetry {
             .resize_with(new.members.len().div_ceil(LANES), Default::default);
         new.sums = vec![0; new.signatures.len() * LANES];
         new.places = new.members.iter().map(|place| short(*place)).collect();
+        // `places` holds the identity here, so the identity gets the index `IDENTITY`.
         new.number();
         new
     }
@@ -386,7 +387,8 @@ impl Symmetry {
         })
     }
 
-    /// Visits all orders of the ties in `open`, from the index `at` of the first one on.
+    /// Calls `visit` for every order of the members within each tie in `open`. The first `at`
+    /// members of the first tie are already fixed.
     fn permute(
         &mut self,
         open: &[(usize, usize)],

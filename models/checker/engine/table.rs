@@ -88,7 +88,7 @@ impl Table {
         self.len.load(Relaxed)
     }
 
-    /// Adds fingerprints, and returns the indices of those that were not there.
+    /// Adds fingerprints, and returns the indices of those that are new.
     pub fn insert(&self, fingerprints: &[Fingerprint]) -> Vec<usize> {
         let mut new = Vec::with_capacity(fingerprints.len());
         let mut lines = self.lines();
@@ -108,6 +108,7 @@ impl Table {
                 lines = self.lines();
             }
         }
+        // Grow once more than seven eighths of the slots are in use.
         if lines.width * PARTS * (SLOTS - 1) < self.len.fetch_add(new.len(), Relaxed) + new.len() {
             self.grow(lines);
         }
@@ -163,6 +164,7 @@ impl Lines {
     #[inline]
     fn insert(&self, fingerprint: Fingerprint) -> Option<bool> {
         let (first, mut at) = self.home(fingerprint);
+        // Zero marks an empty slot, so the word 0 is stored as 1.
         let word = low(fingerprint).max(1);
         for _ in 0..self.width {
             for slot in self.slots(first + at) {

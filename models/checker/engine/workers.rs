@@ -42,13 +42,15 @@ use crate::world::AnyWorld;
 /// The maximum number of chunks that a worker hands to an idle worker at a time.
 const CHUNKS_MAX: usize = 128;
 
-/// The queries or offers to one worker that may be unanswered. This bounds the memory of both ends.
+/// The maximum number of unanswered queries or offers to one worker. This bounds the memory of both
+/// ends.
 const OPEN_MAX: usize = 8;
 
 /// The new states that are evaluated together: few enough for their prefetches to stay in cache.
 const EVALUATED_TOGETHER: usize = 256;
 
-/// The time between two readings of the memory of this process, which other processes are told.
+/// The time between two readings of the memory of this process, which is reported to the other
+/// processes.
 const MEMORY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The least time between two checkpoints of a search by subsumption.
@@ -119,7 +121,8 @@ impl Team {
         self.first..self.first + self.inboxes.len()
     }
 
-    /// Sends a message. A receiver that is gone is noticed by [`Message::Failed`].
+    /// Sends a message. A failed send is ignored: a worker that fails announces that by
+    /// [`Message::Failed`].
     fn send(&self, from: usize, to: usize, message: Message) {
         if self.here().contains(&to) {
             drop(self.inboxes[to - self.first].send((from, message)));
@@ -207,7 +210,8 @@ impl Team {
     }
 }
 
-/// Searches a world. Returns the tally of all workers, and the search of the first one here.
+/// Searches a world. Returns the tally of all workers, and the search of this process's first
+/// worker.
 ///
 /// Whatever any worker of this process raises is raised again on the calling thread.
 pub(super) fn run<'w>(
@@ -286,9 +290,9 @@ struct Worker<'a, 'w> {
     inbox: Receiver<(usize, Message)>,
     peers: Vec<Peer>,
     is_asking: bool,
-    /// The shares of all processes at the barriers that this worker has not passed.
+    /// The contributions of all processes to each barrier that this worker has not passed yet.
     gathered: VecDeque<Vec<Vec<u8>>>,
-    /// The number that tells this run from others in checkpoints.
+    /// The random number that identifies this run in checkpoints.
     run: u64,
     /// The states of this worker's tally that [`Team::found`] includes, or that were resumed.
     counted: usize,
@@ -345,7 +349,8 @@ impl Worker<'_, '_> {
         self.gather(true)
     }
 
-    /// Makes the initial state the first level, or else the last level of the checkpoint.
+    /// Sets up the first level to expand: the last level of the checkpoint if there is one, and
+    /// otherwise the initial state.
     fn begin(&mut self) -> Result<Tally, SearchError> {
         let team = self.team;
         let checkpoint = (team.checkpoint.as_ref()).filter(|_| self.me == team.first);
@@ -413,6 +418,8 @@ impl Worker<'_, '_> {
         if self.me == team.first {
             checkpoint.commit(&saved)?;
         }
+        // Pausing for nine times the duration of this checkpoint limits checkpoints to a tenth of
+        // the time.
         self.checkpoint_due = Instant::now() + CHECKPOINT_PAUSE.max(started.elapsed() * 9);
         Ok(())
     }
@@ -502,7 +509,8 @@ impl Worker<'_, '_> {
             // Other processes may still offer states, which must be counted as waiting.
             self.gather(false)?;
         }
-        // The next level must not be given to a worker that is still in this one.
+        // The barrier below keeps states of the next level from reaching a worker that is still in
+        // this level.
         self.search.count_waiting()?;
         let all = self.gather(false)?;
         self.search.next_level(all.least_rank);

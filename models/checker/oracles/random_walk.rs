@@ -22,7 +22,7 @@ use crate::world::value::fingerprint;
 /// The seed, the number and the length of random walks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Walks {
-    /// The seed: two runs with one seed are the same.
+    /// The random seed. Runs with the same seed take the same walks.
     pub seed: u64,
     /// The most walks to take. The search stops earlier if a walk violates a property.
     pub walks: usize,
@@ -35,7 +35,7 @@ pub struct Walks {
 pub struct Walked {
     /// The number of walks.
     pub walks: usize,
-    /// The number of steps in all.
+    /// The total number of steps of all walks.
     pub steps: usize,
     /// For each `sometimes`, whether a walk reached an example.
     pub reached: Vec<(&'static str, bool)>,
@@ -211,6 +211,8 @@ pub(crate) fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec
                 None => start = end,
             }
         }
+        // Removing one step can make an earlier one needless, so single steps are tried until none
+        // can be removed.
         if piece == 1 && path.len() < before {
             continue;
         }

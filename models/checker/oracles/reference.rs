@@ -143,8 +143,8 @@ pub(crate) struct Found {
     pub(crate) has_violation: bool,
 }
 
-/// Searches by stateright's breadth-first search, until a property is violated, `watch` says so,
-/// or about `transitions_max` transitions were taken.
+/// Searches by stateright's breadth-first search, until a property is violated, `watch` stops the
+/// search, or about `transitions_max` transitions were taken.
 pub(crate) fn search(
     world: AnyWorld,
     threads: usize,

@@ -47,7 +47,8 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     visit(world, |state, successors| {
         done.states += 1;
         if reduced.steps == Steps::Fused && state.environment.adversary.cuts > 0 {
-            return Ok(()); // Nothing is deferred here.
+            // While the network may still be cut, the engine defers nothing.
+            return Ok(());
         }
         let invisible = successors.iter().filter(|(step, next)| {
             // A step that emits an event is visible, even if the event leaves the ghost unchanged.

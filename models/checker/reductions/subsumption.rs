@@ -16,7 +16,7 @@
 //!
 //! The search keeps the largest known sets of messages of each core, and skips a state that one of
 //! them subsumes. If a state has steps that only send, such as a heartbeat or a repeated answer,
-//! the search takes all of them at once and goes on from the result alone, which subsumes the
+//! the search takes all of them at once and continues from the result alone, which subsumes the
 //! state.
 //!
 //! # Why it is sound
@@ -54,8 +54,8 @@
 //! - **A recovery in which the messages arrive is checked from fewer states**: from every maximal
 //!   state, and from the others that the search happens to expand. More messages may help a
 //!   recovery as well as harm it, so one that fails only if *some* of the messages arrive can be
-//!   missed. Since this is a loss, a check that is not pinned visits every state of a world that
-//!   has at most [`SMALL`](crate::engine::SMALL).
+//!   missed. Because of this gap, a check that is not pinned visits every state if the world has at
+//!   most [`SMALL`](crate::engine::SMALL) states.
 //! - **The [coverage](crate::engine::TransitionCount) may lack a step that only sends.** Such a
 //!   step counts only in a state that lacks one of its messages, and the search may skip all those
 //!   states. So [`World::never`](crate::world::World::never) is checked exactly only for steps that
@@ -63,10 +63,10 @@
 //!
 //! # Where it is not used
 //!
-//! The engine cannot know whether any other condition that reads the messages is monotone. It notes
-//! when one asks for them, starts again with every state, and names the [`Obstacle`]. That type
-//! lists the other cases, too. A `sometimes` property may read the messages as long as an example
-//! is found.
+//! The engine cannot know whether any other condition that reads the messages is monotone. The
+//! engine notices when such a condition reads the messages, starts a search of every state instead,
+//! and names the [`Obstacle`]. That type lists the other cases, too. A `sometimes` property may
+//! read the messages as long as an example is found.
 //!
 //! [`Obstacle`]: crate::engine::Obstacle
 //!
@@ -194,8 +194,8 @@ fn antichains(world: &AnyWorld, states: Vec<WorldState>) -> Antichains {
     antichains
 }
 
-/// Requires a search by subsumption to have decided the properties that the search of all states
-/// does.
+/// Requires a search by subsumption to have decided the same properties as the search of all
+/// states.
 fn compare_findings(
     world: &AnyWorld,
     outcome: &Outcome,

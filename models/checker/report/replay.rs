@@ -79,7 +79,7 @@ pub struct Line {
 pub struct Script {
     /// For each node, whether it is Byzantine.
     pub byzantine: Vec<bool>,
-    /// The kind of disks.
+    /// Whether disks may lose acknowledged writes.
     pub disk: Disk,
     /// The lines, in order.
     pub lines: Vec<Line>,
@@ -141,7 +141,7 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
             expected: effect.and_then(|(node, effect)| expected(node, count, &effect)),
             writes,
         });
-        // No trace has a step that changes nothing, but a boot may.
+        // Every step of a trace changes the state, but a boot may change nothing.
         last = world.follow(&last, &action).unwrap_or(last);
     }
     Script {

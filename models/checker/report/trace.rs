@@ -219,6 +219,7 @@ pub fn page(
 /// text's claims that no trace is shorter, and that a cycle is fair, are not verified.
 pub fn parse(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action>> {
     let violated = world.properties().iter().find(|p| p.name == property)?;
+    // Lines of the page are wrapped, so texts are compared without their white space.
     let squeeze = |text: &str| text.split_whitespace().collect::<String>();
     let kept = squeeze(text);
     // Two actions may print alike, so there may be several paths to try.

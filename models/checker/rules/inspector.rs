@@ -37,8 +37,8 @@ use crate::world::input::{AnyEnvelope, Cause, NodeInput};
 use crate::world::node::{AnyNode, Detail, Effect};
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
-/// The number of times that a sampled step is computed again. A step that takes one of two results
-/// at random escapes with a chance of one in a million.
+/// The number of times that a sampled step is computed again. A step that picks one of two results
+/// at random goes unnoticed with a chance of one in a million.
 const REPEATS: usize = 20;
 /// The full sampling budget: the number of steps at the start of a search that are all sampled.
 pub(crate) const SAMPLES: usize = 5_000;
@@ -58,7 +58,7 @@ impl Sampler {
         self.seen <= self.first || self.seen.is_multiple_of(STRIDE)
     }
 
-    /// True if the latest item, which was not sampled, gets the cheap test.
+    /// True if the latest item, although not sampled, is to be rechecked.
     fn rechecks_latest(self) -> bool {
         let stride = SAMPLES.checked_div(self.first);
         stride.is_some_and(|stride| self.seen.is_multiple_of(stride.max(1)))

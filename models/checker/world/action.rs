@@ -14,10 +14,11 @@ pub enum Action {
     Call {
         /// The index of the client, in the order in which the scripts were added.
         client: usize,
-        /// The node it calls.
+        /// The node that the client calls.
         node: NodeId,
     },
-    /// A message is delivered. It stays in the default network, so that it can be delivered again.
+    /// A message is delivered. On the default network the message remains in flight, so it can be
+    /// delivered again.
     Deliver(Shared<AnyEnvelope>),
     /// A timer fires.
     Fire {

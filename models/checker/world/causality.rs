@@ -11,10 +11,9 @@
 //!   stores guarantee it (Lloyd et al., SOSP 2011).
 //!
 //! The definitions are those of Bouajjani, Enea, Guerraoui and Hamza, *On Verifying Causal
-//! Consistency*, POPL
-//! 2017. Both problems are NP-complete in general, and polynomial if no two puts write the same
-//!       value to one key: then a history is consistent if and only if it has none of a few
-//!       *bad patterns*. Other histories are refused.
+//! Consistency* (POPL 2017). Both problems are NP-complete in general, and polynomial if no two
+//! puts write the same value to one key: then a history is consistent if and only if it has none of
+//! a few *bad patterns*. Other histories are refused.
 //!
 //! # Complexity
 //!

@@ -94,10 +94,11 @@ impl<M: Machine> Ghost<M> for NoGhost {
 pub struct Violations(Vec<&'static str>);
 
 impl Violations {
-    /// Notes a property as violated if `violated`.
+    /// Records `property` as violated if `violated` is true.
     pub fn note(&mut self, violated: bool, property: &'static str) {
         if violated && !self.of(property) {
             self.0.push(property);
+            // Sorted, so that the order of the violations does not make two states differ.
             self.0.sort_unstable();
         }
     }

@@ -33,6 +33,7 @@ enum Known {
     /// The node stays the same, and sends and emits nothing. At most, it restarts timers that are
     /// already set.
     Idle(Arc<Effect>),
+    /// The node changes, sends, emits or fails.
     Busy(Arc<Effect>),
 }
 

@@ -19,12 +19,12 @@ use crate::world::encoding::{Encoding, JournalFault, encoding, replay_journal, r
 use crate::world::input::{AnyEnvelope, NodeInput};
 use crate::world::value::{AnyValue, Hashed, Shared, fingerprint};
 
-/// A node of a world.
+/// The state of one node of a world.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum NodeState<M: Machine> {
     /// The node runs.
     Up {
-        /// Its state.
+        /// The durable and the volatile state.
         state: State<M>,
         /// The timers that are set, sorted.
         timers: Vec<M::Timer>,
@@ -34,7 +34,7 @@ pub enum NodeState<M: Machine> {
     },
     /// The node has crashed.
     Down {
-        /// The content of its disk.
+        /// The durable state, which survives the crash.
         durable: M::Durable,
         /// Earlier contents of the disk, oldest first, from which the node may restart instead.
         unflushed: Vec<M::Durable>,
@@ -44,7 +44,7 @@ pub enum NodeState<M: Machine> {
 }
 
 impl<M: Machine> NodeState<M> {
-    /// The state of a node that runs.
+    /// The durable and the volatile state, if the node is running.
     pub fn up(&self) -> Option<&State<M>> {
         match self {
             Self::Up { state, .. } => Some(state),
@@ -52,7 +52,7 @@ impl<M: Machine> NodeState<M> {
         }
     }
 
-    /// The content of the disk, whether the node runs or not.
+    /// The durable state, whether the node runs or not. Returns `None` for a Byzantine node.
     pub fn durable(&self) -> Option<&M::Durable> {
         match self {
             Self::Up { state, .. } => Some(&state.durable),
@@ -80,7 +80,7 @@ impl<M: Machine> NodeState<M> {
     }
 }
 
-/// A node of any machine, with its content hash.
+/// A [`NodeState`] with its machine type erased, and with its content hash.
 #[derive(Clone)]
 pub struct AnyNode(Arc<dyn ErasedNode>);
 
@@ -388,7 +388,7 @@ impl Debug for AnyNode {
 /// afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Failure {
-    /// The node.
+    /// The node that failed.
     pub node: NodeId,
     /// Whether the node panicked or violated its invariant.
     pub kind: FailureKind,

@@ -300,7 +300,8 @@ impl Default for Plan {
     }
 }
 
-/// The demand that a goal stays reached, and that a value stays the same: [`Recovery::then_keeps`].
+/// The requirement that a goal stays true, and that a value stays the same:
+/// [`Recovery::then_keeps`].
 #[derive(Clone)]
 pub(crate) struct Steadiness {
     pub(crate) period: Within,
@@ -346,8 +347,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     }
 
     /// Counts the goal as reached only if it then stays true for this `period`, during which the
-    /// `value` does not change. With the term as the value, a cluster fails that elects one leader
-    /// after another, though it has a leader now and then.
+    /// `value` does not change. For example, with the term as the value, the property fails for a
+    /// cluster that keeps electing new leaders, although it has a leader from time to time.
     ///
     /// The period does not count towards the bound of the recovery. It is finite, so choose one
     /// that is several times the longest timeout of the protocol.
@@ -455,7 +456,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     }
 
     /// Crashes and restarts every node first, so that the recovery depends only on the disks. This
-    /// suits worlds that leave out the memory and the timers that are needed only for progress.
+    /// suits worlds that leave out the volatile state and the timers that are needed only for
+    /// progress.
     pub fn from_disks(mut self) -> Self {
         self.plan.restarts = true;
         self.without_messages()

@@ -222,7 +222,8 @@ pub(crate) struct Attempt {
 pub(crate) struct Attempts(smallvec::SmallVec<[Attempt; 8]>);
 
 impl Attempts {
-    /// Chooses a contact that has not refused the next call of a client.
+    /// Chooses a contact at which the client has not yet attempted its next call, and records the
+    /// attempt. Returns `None` if the client has tried all `contacts`.
     pub(crate) fn choose(
         &mut self,
         client: usize,
@@ -239,6 +240,8 @@ impl Attempts {
                 .iter()
                 .filter(|node| !self.0.contains(&attempt(*node)))
         };
+        // The offset spreads clients and successive calls over the contacts. `checked_rem` fails if
+        // no contact is left.
         let node = fresh().nth((client + at.next as usize).checked_rem(fresh().count())?)?;
         self.0.push(attempt(node));
         Some(node)

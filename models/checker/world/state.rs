@@ -46,7 +46,7 @@ pub fn nobody_waits(clients: &[Client]) -> bool {
     clients.iter().all(|client| client.waiting.is_none())
 }
 
-/// The remaining faults, and the cut in force.
+/// The remaining budget of faults, and the current partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Adversary {
     /// Crashes that may still happen.
@@ -304,7 +304,8 @@ impl<'a, M: Machine, G: Ghost<M>> WithoutMessages<'a, M, G> {
         nodes.filter_map(|(id, node)| Some((id, node.typed().up()?)))
     }
 
-    /// The contents of the disks, of nodes that run and of those that do not.
+    /// The durable state of each node, whether the node is running or has crashed. Byzantine nodes
+    /// have none.
     pub fn disks(&self) -> impl Iterator<Item = (NodeId, &'a M::Durable)> + use<'a, M, G> {
         let nodes = (0..).map(NodeId).zip(self.nodes());
         nodes.filter_map(|(id, node)| Some((id, node.durable()?)))

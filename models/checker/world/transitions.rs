@@ -61,7 +61,7 @@ impl AnyWorld {
         (state, prefix)
     }
 
-    /// The state in which all nodes have booted, and nothing else happened.
+    /// The state in which all nodes have booted, and nothing else has happened.
     pub(crate) fn booted(&self) -> WorldState {
         let mut state = self.unbooted();
         for id in (0..self.machines.len() as u64).map(NodeId) {
@@ -272,7 +272,8 @@ impl AnyWorld {
         }
         self.drop_obsolete(&mut next, node);
         if is_idle && next.network == last.network {
-            return None; // Everything sent was obsolete on arrival, or found its queue full.
+            // Every message of the step was obsolete at once, or found its queue full.
+            return None;
         }
         self.observe(&mut next.environment, node, events, failure.as_ref());
         Some(next)
@@ -312,6 +313,7 @@ impl AnyWorld {
             let is_it = call.and_then(|call| self.ghost.call_id(call)) == Some(call_id);
             if client.waiting == Some(node) && is_it {
                 client.waiting = None;
+                // In a recovery, a refused call is retried, so the client stays at that call.
                 client.next += u32::from(!(self.is_recovering && self.ghost.is_refusal(event)));
             }
         }

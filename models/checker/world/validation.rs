@@ -1,7 +1,7 @@
-//! Finds the mistakes in a world that show before any state is searched.
+//! Finds the mistakes in a world that can be detected before any state is searched.
 //!
-//! Most of them would make the world weaker than its author believes, so that a wrong protocol
-//! holds.
+//! Most of these mistakes would make the world weaker than its author believes, so that a wrong
+//! protocol would pass.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use foldhash::quality::{FixedState, FoldHasher};
 
 use crate::world::encoding::{Encoding, encoding, round_trip};
 
-/// The content hash of a value: a pure function of it, equal in every run, thread and build.
+/// The content hash of a value: a pure function of the value, equal in every run, thread and build.
 ///
 /// If the `Hash` of a type is not prefix-free, different values can get the same hash. Every search
 /// can be repeated with full equality ([`crate::brute_force`]) to detect that.

@@ -110,7 +110,7 @@ impl<M: Machine> Variant<M> {
         }
     }
 
-    /// A machine with one bug.
+    /// Wraps the correct machine, and seeds `bug` into it.
     pub fn buggy(machine: M, bug: impl Mutation<M>) -> Self {
         Self::correct(machine).with_bug(bug)
     }
@@ -142,7 +142,7 @@ impl<M: Machine> Variant<M> {
         &self.correct
     }
 
-    /// The changes that apply, the outermost last.
+    /// The mutations in force, the outermost last. Within [`as_correct`], bugs are left out.
     fn active(&self) -> Vec<&dyn Mutation<M>> {
         let is_correct = CORRECT.get();
         let layers = self.layers.iter().filter_map(|layer| match layer {
