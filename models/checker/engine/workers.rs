@@ -641,7 +641,7 @@ impl Worker<'_, '_> {
                 peer.open = peer
                     .open
                     .checked_sub(1)
-                    .ok_or(SearchError::UnexpectedMessage)?
+                    .ok_or(SearchError::UnexpectedMessage)?;
             }
             Message::Idle => {
                 let chunks = search.level.chunks().len();

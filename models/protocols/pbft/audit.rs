@@ -19,7 +19,7 @@ pub(super) struct Audit(pub(super) Variant<Replica>);
 /// True if the failure is the panic of an audit that names this property.
 pub(super) fn violates(failure: Option<&Failure>, property: &str) -> bool {
     failure
-        .is_some_and(|it| matches!(&it.bug, FailureKind::Panic(words) if words.contains(property)))
+        .is_some_and(|it| matches!(&it.kind, FailureKind::Panic(words) if words.contains(property)))
 }
 
 impl Mutation<Replica> for Audit {

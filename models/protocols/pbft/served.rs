@@ -311,7 +311,7 @@ fn with_history_and_audit(mut world: Model) -> Model {
     // rule instead.
     world.except(NO_PANIC).always_observed(NO_PANIC, |seen| {
         seen.failure
-            .is_none_or(|it| !matches!(it.bug, FailureKind::Panic(_)))
+            .is_none_or(|it| !matches!(it.kind, FailureKind::Panic(_)))
     })
 }
 
