@@ -185,6 +185,13 @@ pub enum ObligationError {
     Vacuous(String),
 }
 
+/// For programs whose errors are only ever printed.
+impl From<ObligationError> for String {
+    fn from(error: ObligationError) -> Self {
+        error.to_string()
+    }
+}
+
 /// A rule that a verdict rests on, and that the checker tests while it searches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
