@@ -1,4 +1,4 @@
-//! The search by subsumption against the search of every state. `cargo test subsumption` also
+//! The search by subsumption against the search of every state. `tests/oracles` also
 //! compares the two on the small worlds of the registry.
 
 use std::fs;

@@ -5,9 +5,8 @@
 //!   must be the file in `traces/`. With `BLESS=1` in the environment the file is written instead;
 //!   read it before you commit it.
 //! - The reductions that the worlds use must discharge their obligations, and pass an audit in each
-//!   world. Small worlds are counted again by brute force.
+//!   world.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
-//! - The search by subsumption must agree with the search of every state: see [`subsumption`].
 //! - Each pair of features of served Raft must share a world, and random walks must pass: see
 //!   [`served`].
 //! - A world must recover, also after one more failure, or the book must say why not.
@@ -18,7 +17,6 @@
 mod cuts;
 mod second_opinion;
 mod served;
-mod subsumption;
 mod tables;
 
 use std::collections::BTreeSet;
@@ -52,7 +50,6 @@ fn main() -> ExitCode {
         trials.extend(second_opinion::trials(&registry));
     }
     trials.extend(served::trials());
-    trials.extend(subsumption::trials(&registry));
     for at in 0..registry.len() {
         trials.extend(trials_of(&registry, at));
     }
@@ -105,14 +102,6 @@ fn trials_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
         let name = format!("{}::{}", protocol.name, check.name());
         let shared = Arc::clone(registry);
         trials.push(Trial::test(name, move || run(&shared[at], place)));
-        if check.is_cross_checked {
-            let name = format!("{}::{} counted again", protocol.name, check.name());
-            let shared = Arc::clone(registry);
-            trials.push(Trial::test(name, move || {
-                let check = shared[at].checks().nth(place).ok_or("a check")?;
-                check.cross_check().map_err(Failed::from)
-            }));
-        }
     }
     for (place, obligation) in protocol.obligations.iter().enumerate() {
         let name = format!("{}::obligation: {}", protocol.name, obligation.name);

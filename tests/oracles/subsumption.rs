@@ -1,4 +1,4 @@
-//! `cargo test subsumption`: the search by subsumption against the search of every state.
+//! The search by subsumption against the search of every state.
 //!
 //! - In each small world both must reach the same cores and decide the same properties, and the
 //!   maximal states must be those of the definition.
@@ -15,11 +15,13 @@ use quorate_checker::engine::{
 };
 use quorate_checker::subsumption::compare;
 
-use super::is_set;
+fn is_deep() -> bool {
+    std::env::var_os("DEEP").is_some()
+}
 
 pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     // A bound on the transitions of a world without its symmetry.
-    let transitions_max = if is_set("DEEP") { 3_000_000 } else { 200_000 };
+    let transitions_max = if is_deep() { 3_000_000 } else { 200_000 };
     let mut trials = Vec::new();
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
@@ -52,7 +54,7 @@ fn finds_bug(check: &Check) -> Result<(), Failed> {
     let options = Options {
         subsumption: Subsumption::Always,
         stop: Stop::AtViolation,
-        states_max: Some(if is_set("DEEP") { 20_000_000 } else { 3_000 }),
+        states_max: Some(if is_deep() { 20_000_000 } else { 3_000 }),
         without_trace: true,
         ..Options::default()
     };
@@ -60,7 +62,7 @@ fn finds_bug(check: &Check) -> Result<(), Failed> {
     let outcome = search_with(&check.world(), options, &workers, &mut ignore_progress)?;
     match outcome.verdict {
         Verdict::Refuted { .. } => Ok(()),
-        Verdict::Bounded { waiting: 1.., .. } if !is_set("DEEP") => Ok(()),
+        Verdict::Bounded { waiting: 1.., .. } if !is_deep() => Ok(()),
         Verdict::Exhausted | Verdict::Bounded { .. } => Err("the bug is not found".into()),
     }
 }

@@ -1,0 +1,39 @@
+//! `cargo test --test oracles`: the engine against simpler searches, in the worlds of the registry.
+//!
+//! - Brute force counts the smallest worlds again.
+//! - The search by subsumption must agree with the search of every state: see [`subsumption`].
+//!
+//! These tests are about the engine, not about a protocol, so they are part of `cargo test-tools`.
+//! `DEEP=1` adds larger worlds.
+
+mod subsumption;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use libtest_mimic::{Arguments, Trial};
+
+/// As in `cargo model`: searches make and drop many small values.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    let arguments = Arguments::from_args();
+    let mut registry = quorate_models::registry();
+    registry.push(quorate_models::matrix::protocol());
+    let registry = Arc::new(registry);
+    let mut trials = subsumption::trials(&registry);
+    for (suite_index, suite) in registry.iter().enumerate() {
+        for (check_index, check) in suite.checks().enumerate() {
+            if check.is_cross_checked {
+                let name = format!("brute_force::{}::{}", suite.name, check.name());
+                let registry = Arc::clone(&registry);
+                trials.push(Trial::test(name, move || {
+                    let check = registry[suite_index].checks().nth(check_index);
+                    Ok(check.ok_or("a check")?.cross_check()?)
+                }));
+            }
+        }
+    }
+    libtest_mimic::run(&arguments, trials).exit_code()
+}
