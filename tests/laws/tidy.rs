@@ -81,18 +81,32 @@ fn im_is_imported_by_one_module() {
 }
 
 #[test]
-fn no_library_holds_tests_or_gives_stateright_a_timeout() {
-    // Libraries are built with `test = false`, so a test in one would never run. And stateright
-    // calls a search done when its timeout has ended it.
-    let banned = ["#[test]", ".timeout("];
-    let libraries = ["src", "models"].map(sources).concat().into_iter();
-    for (path, text) in
-        libraries.filter(|(path, _)| !path.starts_with(root().join("models/examples/tests")))
-    {
-        for line in code(&text) {
-            let named = banned.iter().find(|word| line.contains(**word));
-            assert_eq!(named, None, "{}: {line}", path.display());
+fn unit_tests_are_in_crates_that_run_them() {
+    // A crate with unit tests is compiled twice, so the larger crates set `test = false`. A test in
+    // one of those would silently never run.
+    for (path, text) in ["src", "models"].map(sources).concat() {
+        let is_integration_test = path.starts_with(root().join("models/examples/tests"));
+        if is_integration_test || !code(&text).any(|line| line == "#[test]") {
+            continue;
         }
+        let mut manifests = path.ancestors().map(|folder| folder.join("Cargo.toml"));
+        let manifest = manifests.find_map(|it| fs::read_to_string(it).ok());
+        let manifest = manifest.expect("each source belongs to a package");
+        let library = manifest.split("\n\n").find(|it| it.starts_with("[lib]"));
+        assert!(
+            library.is_some_and(|it| !it.lines().any(|line| line.starts_with("test = false"))),
+            "the tests in {} never run: remove `test = false` from the crate's `[lib]`",
+            path.display()
+        );
+    }
+}
+
+#[test]
+fn no_library_gives_stateright_a_timeout() {
+    // stateright calls a search done when its timeout has ended it.
+    for (path, text) in ["src", "models"].map(sources).concat() {
+        let has_timeout = code(&text).any(|line| line.contains(".timeout("));
+        assert!(!has_timeout, "{} sets a timeout", path.display());
     }
 }
 
@@ -231,15 +245,11 @@ const RETIRED: &str =
 
 #[test]
 fn retired_words_stay_out() {
+    let retired: BTreeSet<&str> = RETIRED.split(' ').collect();
     assert_no_line("use the terms of the book's glossary", |lines, at| {
         let line = lines[at].to_lowercase();
         let mut words = line.split(|letter: char| !letter.is_alphabetic());
-        let is_retired = |word: &str| {
-            RETIRED
-                .split(' ')
-                .any(|old| old == word.trim_end_matches('s'))
-        };
-        !line.contains(RETIRED) && words.any(is_retired)
+        words.any(|word| retired.contains(word.trim_end_matches('s'))) && !line.contains(RETIRED)
     });
 }
 
