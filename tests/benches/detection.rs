@@ -174,13 +174,14 @@ fn run_trial(loss: u64, trial: u64, results: &mut Results) -> io::Result<()> {
     let stopped_at = Instant::now();
     let (stop, node) = members.remove(victim);
     stop.store(true, Ordering::Relaxed);
-    let mut probes = join(node)?;
+    results.probes += join(node)?;
     let bound = machine(NodeId(0)).detection_ms_max(MEMBERS - 1);
     thread::sleep(Duration::from_millis(bound));
     let expected = NodeId(trial % MEMBERS);
     for (stop, _) in &members {
         stop.store(true, Ordering::Relaxed);
     }
+    let mut probes = 0;
     for (_, node) in members {
         probes += join(node)?;
     }
@@ -192,7 +193,7 @@ fn run_trial(loss: u64, trial: u64, results: &mut Results) -> io::Result<()> {
     drop(sender);
     let observed: Vec<Observed> = observed.into_iter().collect();
     // Only the probes before the victim stopped should count, but the other members continued to
-    // probe. So the total is scaled to the stable share of the time.
+    // probe. So their total is scaled to the stable share of the time.
     let stable = STABLE.as_millis();
     let whole = stable + u128::from(bound);
     let share = u128::from(probes) * stable / whole;
