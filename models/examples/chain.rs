@@ -25,8 +25,8 @@ impl Protocol for Chain {
         let is_tail = !node.members.contains(NodeId(node.id.0 + 1));
         match call {
             Call::Put(value) if node.id == HEAD => {
-                (node.durable.version, node.durable.value) =
-                    (node.durable.version + 1, Some(value));
+                node.durable.version += 1;
+                node.durable.value = Some(value);
                 node.volatile.insert(node.durable.version, id);
                 self.on_timer(node, ());
             }
@@ -39,7 +39,7 @@ impl Protocol for Chain {
         let next = NodeId(node.id.0 + 1);
         match message {
             Message::Write(written @ Durable { version, .. }) => {
-                node.durable = written.max(node.durable.clone()); // It may be an old one.
+                node.durable = written.max(node.durable.clone()); // The write may be old.
                 if node.members.contains(next) {
                     return node.send(next, Message::Write(node.durable.clone()));
                 }
@@ -56,7 +56,7 @@ impl Protocol for Chain {
     fn on_timer(&self, node: &mut Node<Self>, (): ()) {
         if !node.volatile.is_empty() {
             node.send(NodeId(1), Message::Write(node.durable.clone()));
-            node.set_timer(()); // It may get lost.
+            node.set_timer(()); // Repeat the write, which may get lost.
         }
     }
 }

@@ -157,7 +157,7 @@ impl<L: Library> Io<L> {
     }
 
     /// As [`Io::set_timer`], with a delay that is drawn from a range when progress is checked. Use
-    /// this for election timeouts: with fixed delays, candidates may defeat each other for ever.
+    /// this for election timeouts: with fixed delays, candidates may defeat each other forever.
     pub fn set_random_timer(&mut self, timer: L::Timer, delays: Range<Duration>) {
         self.outputs.push(Output::SetTimer(timer, delays));
     }

@@ -59,7 +59,8 @@ pub fn run(scope: &Scope) -> Result<bool> {
         let share = percent(executed, own.len());
         let unexplained = print_unexecuted(subject, &lines)?;
         is_adequate &= !subject.served || BAR <= share && unexplained == 0;
-        let (name, all) = (&subject.name, own.len());
+        let name = &subject.name;
+        let all = own.len();
         rows.push(format!(
             "{name:<12}{all:>7}{executed:>10}{share:>8.1} %{unexplained:>13}"
         ));
@@ -76,7 +77,8 @@ pub fn run(scope: &Scope) -> Result<bool> {
 }
 
 fn measure(subjects: &[Subject], states_max: Option<usize>) -> Result<Lines> {
-    let (profdata, cov) = (llvm_tool("llvm-profdata")?, llvm_tool("llvm-cov")?);
+    let profdata = llvm_tool("llvm-profdata")?;
+    let cov = llvm_tool("llvm-cov")?;
     let folder = crate::scratch("coverage")?;
     let target = folder.join("target");
     let mut cargo = worlds::build(crate::root(), &target);

@@ -90,7 +90,8 @@ pub fn run(scope: &Scope, sample: &Sample) -> Result<bool> {
     let sources: Vec<&Source> = files.iter().map(|(_, source)| source).collect();
     let built = switched::build(&folder, &sources)?;
     mutants.retain(|mutant| !built.unviable.contains(&mutant.mutation.name));
-    let (drawn, all) = (mutants.len().min(sample.count), mutants.len());
+    let drawn = mutants.len().min(sample.count);
+    let all = mutants.len();
     println!("{drawn} of {all} mutations, by seed {}.", sample.seed);
     mutants.truncate(drawn);
     let worlds = built.program.worlds(&subjects, scope.skip_above)?;

@@ -138,9 +138,11 @@ impl Visitor {
 
     /// Adds the mutation that replaces one token of an expression.
     fn replace(&mut self, expression: &Expr, token: &impl Spanned, new: &str) {
-        let (whole, part) = (expression.span().byte_range(), token.span().byte_range());
+        let whole = expression.span().byte_range();
+        let part = token.span().byte_range();
         let text = &self.source.text;
-        let (before, after) = (&text[whole.start..part.start], &text[part.end..whole.end]);
+        let before = &text[whole.start..part.start];
+        let after = &text[part.end..whole.end];
         // After a cast, as in `a as usize < b`, the compiler would read the start of generics.
         let replacement = match new {
             "<" => format!("({before}){new}{after}"),

@@ -106,7 +106,8 @@ impl Program {
     pub fn check_correct(&self, world: &World) -> Result<Run> {
         let run = self.check(world, None, TIME_MAX)?;
         if run.verdict != Verdict::Holds {
-            let (name, verdict) = (&world.name, &run.verdict);
+            let name = &world.name;
+            let verdict = &run.verdict;
             bail!("{name} does not hold ({verdict:?}): mend what `cargo model check` reports");
         }
         Ok(run)

@@ -156,7 +156,7 @@ fn graph(world: &RandomWorld) -> Option<(Vec<WorldState>, Vec<Edges>)> {
     Some((states, edges))
 }
 
-/// The states of `left` from which a fair run stays in `left` for ever: Emerson and Lei's greatest
+/// The states of `left` from which a fair run stays in `left` forever: Emerson and Lei's greatest
 /// fixed point. A run may end in a state if no constraint is enabled there.
 fn fair_states(edges: &[Edges], mut left: BTreeSet<usize>) -> BTreeSet<usize> {
     let all = edges.iter().flatten();
@@ -195,7 +195,7 @@ fn is_violated(outcome: &Outcome, name: &str) -> bool {
     finding.expect("a property of the world").steps.is_some()
 }
 
-/// The part of a path that repeats for ever: a cycle, or its last state.
+/// The part of a path that repeats forever: a cycle, or its last state.
 fn repeated(steps: &[(WorldState, Option<Action>)]) -> &[(WorldState, Option<Action>)] {
     let ((end, _), before) = steps.split_last().expect("a path has a first state");
     let start = before.iter().position(|(state, _)| state == end);

@@ -147,7 +147,8 @@ pub(super) fn page(protocol: &Suite) -> String {
         | bug | | violates | steps | stateright |\n|---|---|---|---:|---|\n";
     for bug in &protocol.bugs {
         if let Expected::Violates { property, steps } = bug.expected {
-            let (name, summary) = (bug.name(), bug.summary());
+            let name = bug.name();
+            let summary = bug.summary();
             let deep = match bug.depth {
                 Depth::Default => String::new(),
                 Depth::Deep => format!(" ({DEEP})"),
@@ -186,7 +187,8 @@ fn worlds(protocol: &Suite) -> String {
             };
             let mark = if is_verified(check) { "verifies" } else { "" };
             let world = check.world();
-            let (name, summary) = (world.name(), world.summary());
+            let name = world.name();
+            let summary = world.summary();
             let properties = world.properties().len();
             let _ = writeln!(
                 text,

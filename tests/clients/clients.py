@@ -46,7 +46,7 @@ def reply(file):
 
 # S is a script, A a small amount, K a key, V a value, N a number, G a pattern, O options of SET, C a condition,
 # F a mode of flushing, T a time to live, D a date.
-# Times to live are short or long for good, and only dates are compared: the two clocks are read at different moments.
+# Times to live are short or long permanently, and only dates are compared: the two clocks are read at different moments.
 COMMANDS = """GET K, GET K, SET K V, SET K V O, SET K V O O, SET K V O EXAT D, SET K V PXAT D O, SETNX K V, GETSET K V,
     GETDEL K, GETEX K, GETEX K PERSIST, GETEX K EXAT 7000000000, MGET K K K, MSET K V K V, MSET K V K, DEL K K, UNLINK K, EXISTS K K,
     TYPE K, STRLEN K, APPEND K V, INCR K, DECR K, INCRBY K N, DECRBY K N, EXPIREAT K D, PEXPIREAT K D C, EXPIREAT K D C,

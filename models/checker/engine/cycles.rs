@@ -1,7 +1,7 @@
 //! Liveness: infinite, weakly fair runs that never reach a goal.
 //!
 //! A property of the kind [`Kind::Eventually`](crate::world::property::Kind::Eventually) is
-//! violated if, on some *weakly fair* run, the goal is missed for ever from some point on. In a
+//! violated if, on some *weakly fair* run, the goal is missed forever from some point on. In a
 //! finite world such a run ends up in one strongly connected component of the states that miss the
 //! goal. The component is fair if, for each [`ActionId`] that requires fairness, it has a state in
 //! which the action is disabled or a transition that takes it. If a component is not fair, no part
@@ -235,7 +235,7 @@ impl Graph {
         found
     }
 
-    /// True if a weakly fair run may stay in the component for ever.
+    /// True if a weakly fair run may stay in the component forever.
     fn is_fair(&self, component: &[u32]) -> bool {
         let Some(first) = component.first() else {
             return false;

@@ -43,7 +43,7 @@ pub struct Counterexample {
     prefix: Vec<Step>,
     /// The steps that the search found.
     steps: Vec<Step>,
-    /// For `eventually`: the step, counted from 1, from which the steps repeat for ever. Null if
+    /// For `eventually`: the step, counted from 1, from which the steps repeat forever. Null if
     /// the run stops instead.
     cycle: Option<usize>,
     /// For `recovers`: the schedule without faults that does not reach the goal.

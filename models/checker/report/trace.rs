@@ -326,8 +326,8 @@ fn schedule(world: &AnyWorld, end: &WorldState, within: Within, property: &Prope
             .to_owned()
     } else {
         format!(
-            "Down for good from here on: {}. The other nodes run, and every message between them \
-             arrives. Still:",
+            "Permanently down from here on: {}. The other nodes run, and every message between \
+             them arrives. Still:",
             start.failed
         )
     };

@@ -422,7 +422,7 @@ impl<'a> Schedule<'a> {
             if self.log.is_some()
                 && let Some(before) = seen.insert(self.fingerprint(), self.fired)
             {
-                self.note(|| format!("The same again from timer {} on, for ever.", before + 1));
+                self.note(|| format!("The same again from timer {} on, forever.", before + 1));
                 return false;
             }
             let before = self.now;

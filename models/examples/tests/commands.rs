@@ -108,7 +108,7 @@ fn a_lease_that_never_expires_is_found_with_its_schedule() {
     lock.expect(
         "trace no-expiry",
         0,
-        "The same again from timer 3 on, for ever.",
+        "The same again from timer 3 on, forever.",
     );
     lock.expect("trace no-expirx", 2, "the nearest are no-expiry");
     lock.expect("replay --live no-expiry", 0, "processes did the same");
@@ -133,7 +133,8 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
     let members =
         [0, 1, 2].map(|id| chain.serve(id, &format!("--record b{id} --admin {}", admin[id].1)));
     call("Get", 0, r#"{"Value":"5"}"#);
-    let (mut http, mut page) = (TcpStream::connect(admin[2].1).unwrap(), String::new());
+    let mut http = TcpStream::connect(admin[2].1).unwrap();
+    let mut page = String::new();
     http.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").unwrap();
     http.read_to_string(&mut page).unwrap();
     assert!(page.contains("quorate_insecure 0"), "{page}");

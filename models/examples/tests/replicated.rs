@@ -111,7 +111,8 @@ impl Cluster {
     fn run(&mut self, at: u64, input: Input<M>, deaf: &[u64]) {
         let mut inputs = VecDeque::from([(NodeId(at), input)]);
         while let Some((id, input)) = inputs.pop_front() {
-            let (protocol, members) = (Replicated::small().deployed(), NodeSet::first(3));
+            let protocol = Replicated::small().deployed();
+            let members = NodeSet::first(3);
             let member = Member {
                 protocol,
                 id,

@@ -73,7 +73,7 @@ impl Library for Glue {
 }
 
 /// True for a request that cannot win this node's vote and would only raise its term. A removed
-/// node sends such requests for ever (thesis §4.2.3), and `noraft` leaves the filter to us.
+/// node sends such requests forever (thesis §4.2.3), and `noraft` leaves the filter to us.
 fn is_from_removed_candidate(host: &Host, body: &Body) -> bool {
     let Body::Raft(request @ Message::RequestVoteCall { last_position, .. }, _) = body else {
         return false;

@@ -203,7 +203,7 @@ fn bugs() -> Vec<Check> {
     vec![
         Check::violates(OVERLAPS_END, 5, || {
             buggy(Bug::NoJitter, 2)
-                .describe("delays double but are not random: two clients collide for ever")
+                .describe("delays double but are not random: two clients collide forever")
         }),
         Check::violates(OVERLAPS_END, 5, || {
             buggy(Bug::NeverDoubles, 3).describe(
@@ -240,9 +240,7 @@ fn weakened() -> Vec<Check> {
     vec![
         Check::violates(SERVED_IF_FAIR, 24, || {
             world("fair-but-not-random", 2, &Variant::correct)
-                .describe(
-                    "a schedule that is fair but not random lets two clients collide for ever",
-                )
+                .describe("a schedule that is fair but not random lets two clients collide forever")
                 .eventually_for_clients(SERVED_IF_FAIR, nobody_waits)
         }),
         Check::violates(DONE_ONCE, 7, || {

@@ -439,7 +439,7 @@ fn cp_bugs() -> Vec<Check> {
         Check::violates(MAJORITY_SERVES, 2, || {
             buggy_unavailable_cp(Bug::FixedLeader, CRASH)
                 .named("fixed-leader")
-                .describe("the leader is n0 for ever: no other node is elected")
+                .describe("the leader is n0 forever: no other node is elected")
         }),
         Check::violates(MAJORITY_SERVES, 1, || {
             buggy_unavailable_cp(Bug::IgnoresEmptyReplies, NONE)

@@ -54,7 +54,7 @@ pub(super) fn of_cp(world: Model) -> Model {
         .always_observed(RETURN_ONCE, |seen| !seen.ghost.violates(RETURN_ONCE))
         .sometimes_observed("a get sees a put", |seen| seen.ghost.saw_a_put())
         .sometimes_observed("two epochs begin", |seen| seen.ghost.epochs.len() > 1)
-        .sometimes_observed("a put is refused for good", |seen| {
+        .sometimes_observed("a put is refused permanently", |seen| {
             !seen.ghost.refused.is_empty()
         })
         .sometimes_observed("a node refuses that could not reach enough", |seen| {

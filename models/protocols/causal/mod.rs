@@ -292,7 +292,7 @@ fn broadcasts_with_faults_or_limits() -> Vec<Check> {
                 &[&[Put("x", "A")], &[Put("y", "B")]],
                 &Variant::correct,
             )
-            .describe("three nodes, of which one may stop for good; two clients put")
+            .describe("three nodes, of which one may stop permanently; two clients put")
             .symmetric(THREE.all())
         }),
     ]

@@ -222,7 +222,7 @@ fn bugs() -> Vec<Check> {
             };
             buggy(Bug::NoHeartbeatsToSuspects, setting).describe(
                 "a suspected node gets no heartbeats, so that two that suspect each other do so \
-                 for ever",
+                 forever",
             )
         }),
     ]

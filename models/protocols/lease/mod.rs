@@ -445,7 +445,7 @@ fn liveness_bugs() -> Vec<Check> {
         Check::violates(CALLS_RETURN, 1, || {
             let one_acquires = bounds(&[&[Acquire]], 1, 0);
             buggy(Bug::NoRetries, one_acquires)
-                .describe("a request is sent once, and awaited for ever")
+                .describe("a request is sent once, and awaited forever")
         }),
     ]
 }

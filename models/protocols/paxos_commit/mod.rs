@@ -212,11 +212,11 @@ fn large_worlds() -> Vec<Check> {
         }),
         Check::holds(40_580, 197_309, || {
             stopped("crash-stop", PAIR.with_crashes(1), 1)
-                .describe("two participants and a third node, all acceptors; one crash for good")
+                .describe("two participants and a third node, all acceptors; one permanent crash")
         }),
         Check::holds_by_subsumption(96_925, 103_000, || {
             stopped("crash-stop-two", LONE.with_crashes(2), 1)
-                .describe("a participant, a coordinator and three acceptors; two crashes for good")
+                .describe("a participant, a coordinator and three acceptors; two permanent crashes")
         }),
     ]
 }
@@ -238,7 +238,7 @@ fn acceptor_bugs() -> Vec<Check> {
         }),
         Check::violates(RECOVERY, 4, || {
             buggy(Bug::RefusesSilently, PAIR, &[&[Transact("A")]])
-                .describe("an acceptor does not answer a preempted leader, which waits for ever")
+                .describe("an acceptor does not answer a preempted leader, which waits forever")
         }),
     ]
 }
@@ -420,11 +420,12 @@ fn weakened() -> Vec<Check> {
         }),
         Check::violates(AC5, 3, move || {
             stopping("majority-stays-down", PAIR.with_crashes(2), 2, correct)
-                .describe("F + 1 acceptors crash for good")
+                .describe("F + 1 acceptors crash permanently")
         }),
         Check::violates(AC5, 2, move || {
-            stopping("only-acceptor-stays-down", DUO.with_crashes(1), 1, correct)
-                .describe("with F = 0, as in two-phase commit, the only acceptor crashes for good")
+            stopping("only-acceptor-stays-down", DUO.with_crashes(1), 1, correct).describe(
+                "with F = 0, as in two-phase commit, the only acceptor crashes permanently",
+            )
         }),
         Check::violates(AC5, 2, || {
             stopping(
@@ -433,7 +434,7 @@ fn weakened() -> Vec<Check> {
                 1,
                 &one_leader,
             )
-            .describe("only the coordinator leads, and it crashes for good")
+            .describe("only the coordinator leads, and it crashes permanently")
         }),
     ]
 }
@@ -468,7 +469,7 @@ fn obligations() -> Vec<Obligation> {
             PAIR.with_rounds(0),
             &[&[Transact("A"), Transact("B")]],
         ),
-        Obligation::obsolete("obsolete with a crash for good", || {
+        Obligation::obsolete("obsolete with a permanent crash", || {
             stopped("", TRIO.with_crashes(1), 1)
         }),
         Obligation::obsolete(

@@ -300,7 +300,7 @@ fn of_log_repair() -> Vec<Check> {
         }),
         Check::violates(FAIR_RUNS, 10, || {
             fair_runs("conflict-never-repaired", &make(Bug::TruncatesNever))
- .describe("a follower keeps the entry of a deposed leader for ever, though every message arrives")
+ .describe("a follower keeps the entry of a deposed leader forever, though every message arrives")
         }),
         Check::violates(STATE_MACHINE_SAFETY, 12, || {
             buggy(

@@ -63,7 +63,7 @@ pub(super) fn bugs() -> Vec<Check> {
             };
             let bug = Bug::InFlightNeverReset;
             buggy(bug, "in-flight-never-reset", cluster, &[])
-                .describe("lost messages count as in flight for ever, and nothing more is sent")
+                .describe("lost messages count as in flight forever, and nothing more is sent")
         }),
     ]
 }

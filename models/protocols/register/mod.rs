@@ -403,7 +403,7 @@ fn bugs() -> Vec<Check> {
                 .named("get-of-no-value-starves")
                 .eventually_for_clients(FAIR_RUNS, nobody_waits)
                 .describe(
-                    "a get of a key without a value waits for ever, though every message arrives",
+                    "a get of a key without a value waits forever, though every message arrives",
                 )
         }),
         Check::violates(CALLS_RETURN, 0, || {

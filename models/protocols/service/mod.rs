@@ -488,7 +488,7 @@ fn caller_bugs() -> Vec<Check> {
         }),
         Check::violates(NOTHING_LEFT, 4, || {
             buggy(Bug::LostProbe, BREAKER, TWO)
-                .describe("a lost probe counts as in progress for ever")
+                .describe("a lost probe counts as in progress forever")
         }),
         Check::violates(CLOSED_BY, 5, || {
             buggy(Bug::StaleReplyCloses, BREAKER, TWO)

@@ -322,7 +322,9 @@ fn live_worlds() -> Vec<Check> {
                 &crash_stop,
             )
             .named("crash-stop")
-            .describe("three members, two terms, one crash for good; one client puts, another gets")
+            .describe(
+                "three members, two terms, one permanent crash; one client puts, another gets",
+            )
             .except(ABORTED)
         }),
         Check::holds_by_subsumption(135_050, 140_158, || {

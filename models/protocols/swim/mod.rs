@@ -281,7 +281,7 @@ fn worlds_of_three() -> Vec<Check> {
                 ..TWO_PROBE
             };
             with_spread(with_two_symmetric(correct("crash-stop", setting))).describe(
-                "three members, two of which probe once each; the third may crash for good",
+                "three members, two of which probe once each; the third may crash permanently",
             )
         }),
         Check::holds(46_161, 148_345, || {
@@ -405,7 +405,7 @@ fn partial_worlds() -> Vec<Check> {
         }),
         Check::holds(18_378, 91_523, || {
             correct("partial-crash-stop", PARTIAL_STOP)
-                .describe("the same without a cut; any one member may crash for good")
+                .describe("the same without a cut; any one member may crash permanently")
         }),
     ]
 }
@@ -543,7 +543,7 @@ fn obligations() -> Vec<Obligation> {
     vec![
         obsolete("obsolete, two members", one_of_two),
         obsolete("obsolete, three members", ONE_PROBES),
-        obsolete("obsolete, a crash for good", crash(Crash::Stop)),
+        obsolete("obsolete, a permanent crash", crash(Crash::Stop)),
         obsolete("obsolete, a restart", crash(Crash::Restart)),
         Obligation::obsolete("obsolete, partial views", || {
             correct(

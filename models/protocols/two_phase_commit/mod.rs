@@ -320,7 +320,7 @@ fn single_transactions() -> Vec<Check> {
         }),
         Check::holds(82_231, 348_769, || {
             crash_stop("crash-stop")
-                .describe("three participants and a coordinator; any node may crash for good")
+                .describe("three participants and a coordinator; any node may crash permanently")
                 .except(AC5)
         }),
         Check::holds(34_034, 141_325, || {
@@ -534,12 +534,13 @@ fn lock_bugs() -> Vec<Check> {
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(AC5, 5, || {
-            crash_stop("coordinator-stays-down")
-                .describe("every participant has voted yes, and the coordinator crashes for good")
+            crash_stop("coordinator-stays-down").describe(
+                "every participant has voted yes, and the coordinator crashes permanently",
+            )
         }),
         Check::violates(TERMINATION, 9, || {
             crash_stop("blocked-for-ever")
-                .describe("the coordinator stays down, and the survivors stay in doubt for ever")
+                .describe("the coordinator stays down, and the survivors stay in doubt forever")
                 .eventually(TERMINATION, survivors_are_settled)
         }),
         Check::violates(AC1, 9, || {

@@ -369,7 +369,7 @@ pub fn protocol() -> Suite {
                     "no-view-change",
                     Bug::NoViewChange,
                     normal,
-                    "backups wait for their primary for ever",
+                    "backups wait for their primary forever",
                 ),
             ),
             Check::violates(

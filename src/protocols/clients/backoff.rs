@@ -20,9 +20,9 @@
 //!   longer than the largest back-off. *everyone is served*: once faults end, every client's
 //!   request is executed. *overlaps end*: this includes clients whose requests overlapped. The
 //!   stronger property *everyone is served on every fair run* holds for a single client but not for
-//!   two, because a fair schedule may fire their timers together for ever
+//!   two, because a fair schedule may fire their timers together forever
 //!   (`backoff/fair-but-not-random`). A client that reaches the server *serves while a cut lasts*
-//!   elsewhere, although clients that hear no answer repeat their requests for ever.
+//!   elsewhere, although clients that hear no answer repeat their requests forever.
 //! - **Assumes.** Sooner or later, the random waits of two clients differ by more than a slot. To
 //!   model this once faults have ended, the checker gives each node a different part of the range
 //!   of delays. The server's disk keeps what it acknowledged.

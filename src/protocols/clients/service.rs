@@ -56,7 +56,7 @@
 //! | retry: budget | each call earns a share of a retry, each second grants some, savings are bounded; shared by all calls of a caller, and by repeated calls | `TpsBudget`: a share of the calls in a window, and a minimum per second | none | none among its settings |
 //! | breaker: opens | after a number of consecutive failures | none | after consecutive failures, or at a failure rate over time | at a rate of failures or of slow calls, by count or by time |
 //! | breaker: half open | bounded number of probes *in progress*; one success closes | | every call passes; the first success closes | fixed number of probes in all; closes by their failure rate |
-//! | breaker: a probe that never ends | frees its place when its timer fires (`service/lost-probe` shows the alternative) | | cannot block it, because every call passes | blocks it for ever, unless `maxWaitDurationInHalfOpenState` is set; reported as issue 903 |
+//! | breaker: a probe that never ends | frees its place when its timer fires (`service/lost-probe` shows the alternative) | | cannot block it, because every call passes | blocks it forever, unless `maxWaitDurationInHalfOpenState` is set; reported as issue 903 |
 //! | breaker: a late result | carries the generation of its admission, and changes nothing | | counts as a present one: a late success closes (`service/stale-reply-closes`) | counts in the present state |
 //! | bulkhead | a share for each tenant; calls beyond it are refused at once | `ConcurrencyLimit`: one limit, later calls wait; with `LoadShed` they are refused at once | none | one limit for each instance, bounded wait (0 by default) |
 //!

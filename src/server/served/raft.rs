@@ -182,7 +182,7 @@ impl Served for Server {
                         "that change would stop the cluster: the voters would be {voters}, of \
                          which {silent} did not answer the leader, and the rest are no majority. \
                          Nothing was changed. Start or reconnect {silent} and try again, or first \
-                         remove the members that are gone for good"
+                         remove the members that are gone permanently"
                     )),
                 };
             }

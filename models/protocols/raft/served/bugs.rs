@@ -208,7 +208,7 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
             cut_while_writing,
             FREED,
             1,
-            "a member that reaches no leader keeps its calls for ever",
+            "a member that reaches no leader keeps its calls forever",
         ),
         seeded(
             Bug::IgnoresWindow,
@@ -229,7 +229,7 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
             lagging_with_window,
             A_LEADER_COMMITS,
             1,
-            "a leader with a window takes a lost chunk to be under way for ever",
+            "a leader with a window takes a lost chunk to be under way forever",
         ),
         seeded(
             Bug::FixedElectionTimeout,

@@ -95,7 +95,7 @@ pub(super) fn orphan_of_outsider(name: &str, make: Make<'_, Rebalance>) -> Model
     some_disk(world, "a proposal is older than a tombstone", |disk| {
         has_open_proposal(disk) && has_tombstone(disk)
     })
-    .describe("four members; one that is no replica dies for good at any point of an increment")
+    .describe("four members; one that is no replica dies permanently at any point of an increment")
 }
 
 /// Node 0 alone has accepted its change, and has told its client that the call timed out.

@@ -167,7 +167,7 @@ impl Database {
             .and_then(|fence| fence.swept);
         if let Some(swept) = swept {
             // The sender may have missed the end of that collection, even if it asks for a later
-            // one. Its digest would then include tombstones that this replica rejects for ever.
+            // one. Its digest would then include tombstones that this replica rejects forever.
             out.send(from, Message::Swept { group, upto: swept });
             if upto <= swept {
                 return;

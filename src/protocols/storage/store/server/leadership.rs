@@ -1,7 +1,7 @@
 //! Keeps one working leader while some links are down.
 //!
 //! Three rules of Ongaro's thesis work together. A leader that no majority answers steps down
-//! (§6.2), or its heartbeats would hold off elections for ever. A member asks for pre-votes before
+//! (§6.2), or its heartbeats would hold off elections forever. A member asks for pre-votes before
 //! it raises its term (§9.6), or a member that cannot receive would depose every leader. And a
 //! member that has a leader grants no pre-vote (§4.2.3), or the two ends of a broken link would
 //! depose each other.
