@@ -27,5 +27,15 @@ if [[ ${1-} != --without-rebuild ]]; then
 fi
 measure "the tests of cargo test, compiled" cargo test --no-run
 measure "the tests of the server and of the tools, compiled" cargo test-tools --no-run
-# Nothing, unless a dev-dependency has changed a feature: see tests/Cargo.toml.
-measure "the commands again, after the tests" cargo build --bin model --bin simulator --bin quorate
+measure "the commands, after the tests" cargo build --bin model --bin simulator --bin quorate
+
+# A feature or a profile that differs between two commands would make users compile everything
+# twice. The comments in Cargo.toml and tests/Cargo.toml explain the causes that have occurred.
+builds=$(
+    for command in "build --bin tour" "test --no-run" "test-tools --no-run" \
+        "test --workspace --test cluster --no-run"; do
+        # shellcheck disable=SC2086
+        cargo $command -q --message-format json
+    done | grep -oE 'libquorate_models-[0-9a-f]+[.]rlib' | sort -u
+)
+[[ $builds != *$'\n'* ]] || { echo "the models are compiled more than once:" $builds; exit 1; }
