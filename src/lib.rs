@@ -1,11 +1,13 @@
 //! The classic protocols of distributed systems as pure state machines, model-checked, then
 //! deployed.
 //!
-//! This crate joins what runs: [`machine`], the framework; [`protocols`], each a
-//! [`machine::Machine`]; and, with the feature `runtime`, [`runtime`], which deploys them over UDP.
-//! What is claimed of the protocols, and checked exhaustively in small worlds, is in
-//! `quorate-models`; with the feature `checker`, `prelude` does all of that for a protocol of your
-//! own.
+//! This crate re-exports the parts that you deploy: [`machine`], the framework; [`protocols`], in
+//! which each protocol is a [`machine::Machine`]; and, with the feature `runtime`, [`runtime`],
+//! which runs them over UDP.
+//!
+//! The protocols' properties, and the small finite models in which they are checked exhaustively,
+//! are in the crate `quorate-models`. With the feature `checker`, `prelude` has what you need to
+//! check and serve a protocol of your own.
 //!
 //! A machine is a plain value that holds the configuration of one node, and does no I/O:
 //!

@@ -372,7 +372,8 @@ fn run_client(arguments: ClientArguments) -> ExitCode {
     call_members(&cluster, &arguments.operation, timeout)
 }
 
-/// Sends a command over TCP. It is retried only where it cannot take effect twice.
+/// Sends the operation to the cluster over TCP, and prints the reply. The command is retried only
+/// if it cannot take effect twice.
 fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> ExitCode {
     let number = match operation {
         Operation::Members { id, .. } | Operation::Transfer { id } => id.to_string(),

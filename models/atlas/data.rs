@@ -1,4 +1,4 @@
-//! Files and JSON values.
+//! Helpers that read and write files, and that take JSON values apart.
 
 use std::path::Path;
 

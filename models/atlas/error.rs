@@ -1,4 +1,6 @@
-//! The errors of rendering.
+//! The errors of rendering the atlas, the static site that shows the checker's counterexamples. A
+//! *note* is a hand-written remark on a trace, from `notes.toml`. A *real bug* is a bug of another
+//! project, which `real_bugs.toml` links to one of the traces.
 
 use std::error::Error;
 use std::io;

@@ -35,7 +35,8 @@ macro_rules! files {
 /// Writes the pages beside the JSON in `out`, and returns the number of traces.
 ///
 /// If `repository` is the path of quorate's repository, the pages also show the documentation of
-/// protocols, the code of seeded bugs, notes and real bugs.
+/// protocols, the code of seeded bugs, hand-written notes on traces (`notes.toml`), and the real
+/// bugs of other projects that traces correspond to (`real_bugs.toml`).
 ///
 /// # Errors
 ///
@@ -135,8 +136,9 @@ fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
     }
 }
 
-/// Loads a protocol with the list of its traces, and their counterexamples. The id of a trace is
-/// its path in the site, without the extension.
+/// Loads the traces of the protocol `listed`. Returns the protocol with a summary of each trace
+/// added, and the full traces in the same order. The id of a trace is its path in the site, without
+/// the extension.
 fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)> {
     let file_name = |named: &Value| match named["name"].as_str() {
         None | Some("" | "index") => Err(RenderError::PageName {
@@ -211,8 +213,8 @@ fn templates() -> Result<Environment<'static>> {
     Ok(templates)
 }
 
-/// Renders a doc comment as HTML. Its links point into rustdoc, which the site lacks, so only their
-/// text is kept.
+/// Renders a doc comment as HTML. The comment's links point into rustdoc, which the site lacks, so
+/// only the text of each link is kept.
 fn markdown(text: &str) -> String {
     let item = |link: BrokenLink<'_>| {
         link.reference

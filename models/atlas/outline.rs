@@ -16,7 +16,8 @@ pub(crate) type Lines = Range<usize>;
 pub(crate) struct Outline {
     /// The module's documentation, as Markdown.
     pub(crate) documentation: String,
-    /// The names in the file's `Suite { name, .. }` expressions.
+    /// The names of the protocols that the file declares, taken from its `Suite { name, .. }`
+    /// expressions.
     pub(crate) protocols: Vec<String>,
     pub(crate) constants: Vec<StringConstant>,
     pub(crate) enums: Vec<Enum>,
@@ -24,7 +25,7 @@ pub(crate) struct Outline {
     pub(crate) impls: Vec<Impl>,
     pub(crate) functions: Vec<Definition>,
     pub(crate) variables: Vec<Definition>,
-    /// Everything that stands directly in braces: statements, match arms and values of fields.
+    /// The lines of each statement, each match arm, and each field of a struct expression.
     pub(crate) statements: Vec<Lines>,
     /// The elements of arrays, and the arguments of macros such as `vec!`.
     pub(crate) elements: Vec<Lines>,
@@ -48,7 +49,7 @@ pub(crate) struct Impl {
     pub(crate) lines: Lines,
 }
 
-/// A function without its attributes, or a `let` statement.
+/// The name and the lines of a function (without its attributes) or of a `let` statement.
 pub(crate) struct Definition {
     pub(crate) name: String,
     pub(crate) lines: Lines,
@@ -63,7 +64,8 @@ pub(crate) struct Name {
     pub(crate) is_called: bool,
 }
 
-/// The tokens before a [`Name`]. The string is empty if no identifier precedes the punctuation.
+/// The path segment or the receiver before a [`Name`]. The string is empty if something other than
+/// an identifier precedes the `::` or the `.`, as in `f().name`.
 pub(crate) enum Qualifier {
     None,
     /// `parent::name`
@@ -86,7 +88,8 @@ impl Outline {
             ..Self::default()
         };
         outline.visit_file(&file);
-        // The syntax tree ends at a macro such as `matches!`, so names come from the tokens.
+        // The syntax tree does not cover the inside of a macro such as `matches!`, so names are
+        // collected from the tokens instead.
         outline.add_tokens(tokens);
         Ok(outline)
     }

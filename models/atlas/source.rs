@@ -1,5 +1,8 @@
 //! Excerpts of quorate's sources: documentation, definitions of properties, and the code of seeded
 //! bugs.
+//!
+//! A *seeded bug* is a deliberate mistake in a protocol. Its *check* is the expression, such as
+//! `Check::violates(..)`, that declares which property the bug must violate.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +13,8 @@ use serde_json::{Value, json};
 use crate::error::{RenderError, Result};
 use crate::outline::{Definition, Lines, Name, Outline, Qualifier};
 
-/// The enums whose variants are seeded bugs, besides all those of a `bugs.rs`.
+/// The names of enums whose variants are seeded bugs. In a file called `bugs.rs`, every enum counts
+/// as such, whatever its name.
 const ENUMS: [&str; 4] = ["Bug", "Rule", "Early", "Encoding"];
 
 /// The file with the bugs that can be seeded into any machine.
@@ -78,7 +82,9 @@ impl Sources {
         )
     }
 
-    /// The title of the machine's module documentation, and the Markdown up to the next heading.
+    /// Returns the title and the introduction (the Markdown up to the next heading) of the
+    /// protocol's documentation. That is the module documentation which states the protocol's
+    /// guarantees.
     pub(crate) fn documentation(&self) -> Option<(&str, &str)> {
         let mut pages = self.0.iter().map(|file| &file.outline.documentation);
         let page = pages.find(|page| page.contains("**Guarantees.**"))?;
@@ -86,8 +92,8 @@ impl Sources {
         Some((title, text.split("\n#").next()?))
     }
 
-    /// The definitions of a protocol's properties, by name, including the properties of other
-    /// models that its model uses.
+    /// Returns a map from the name of each property of `protocol` to its definition in words.
+    /// Properties that the protocol borrows from the models of other protocols are included.
     pub(crate) fn definitions(&self, protocol: &Self) -> Value {
         let outlines = || protocol.0.iter().map(|file| &file.outline);
         let used: Vec<&str> = outlines()
@@ -121,12 +127,13 @@ impl Sources {
             let mut mentions = file.outline.strings.iter().filter(|it| it.value == name);
             Some((&**file, mentions.find_map(|it| file.check_around(it.line))?))
         });
-        // A check without a name of its own is named after its variant.
+        // A check without a name of its own is named after the bug's enum variant.
         let capital = |word: &str| {
             word.split_at_checked(1)
                 .map(|(first, rest)| first.to_uppercase() + rest)
         };
-        // The bugs of Raft's server have a prefix, by which the kit knows to leave them out.
+        // The names of bugs in Raft's server begin with `server-`, so that the Raft test kit can
+        // leave them out. Their variants have no such prefix.
         let unprefixed = name.strip_prefix("server-").unwrap_or(name);
         let variant: String = unprefixed.split('-').filter_map(capital).collect();
         named.or_else(|| {
@@ -142,8 +149,8 @@ impl Sources {
         })
     }
 
-    /// The check that declares a seeded bug, and the functions in which it differs from the correct
-    /// machine.
+    /// Returns the source of a seeded bug as JSON: the check that declares the bug, and the
+    /// functions in which the buggy machine differs from the correct one.
     pub(crate) fn seeded_bug(&self, name: &str) -> Option<Value> {
         let (home, check) = self.check(name)?;
         let all: Vec<&str> = self.0.iter().flat_map(|file| file.bugs()).collect();
@@ -160,7 +167,8 @@ impl Sources {
             let definitions = used.filter_map(|name| home.definition(&name.text, check.start));
             own.extend(definitions.flat_map(|it| bugs_in(&it.lines)));
         }
-        // Two enums of a protocol may have variants with the same name.
+        // Two enums of a protocol may have variants with the same name. So if the file of the check
+        // defines the bug, only that file is searched.
         let is_at_home = home.bugs().any(|bug| own.contains(&bug));
         let files = self.0.iter().filter(|file| {
             file.path.starts_with("models") && (!is_at_home || file.path == home.path)
@@ -171,7 +179,7 @@ impl Sources {
     }
 }
 
-/// True for a call that may be of a function in the same file.
+/// True if `name` is called in a way that may refer to a function of the same file.
 fn is_local_call(name: &Name) -> bool {
     name.is_called
         && match &name.qualifier {
@@ -198,8 +206,8 @@ impl File {
             .chain(&outline.statements)
             .chain(functions);
         let is_check = |lines: &&Lines| {
-            // Ghosts also have a method `violates`, so a method counts only in an element of a
-            // list.
+            // History variables have an unrelated method `violates`, so a method call counts as a
+            // check only if it is in an element of a list.
             let is_listed = outline.elements.contains(lines);
             let declares = |name: &Name| {
                 name.text == "violates"
@@ -211,7 +219,8 @@ impl File {
         let checks = pieces
             .filter(|lines| lines.contains(&line))
             .filter(is_check);
-        // An excerpt has whole lines, so the longest of the pieces that begin on one line counts.
+        // The piece that begins last is the innermost. If several begin on that line, take the
+        // longest, because an excerpt consists of whole lines.
         checks.max_by_key(|lines| (lines.start, lines.end)).cloned()
     }
 
@@ -302,7 +311,8 @@ impl File {
                     .then(|| self.excerpt(lines.clone(), &[], &[]));
             }
             let mut others = self.cases(lines, all);
-            // A binding or an `else` branch also matters when the other bug is absent.
+            // Do not hide a `let` or a statement with an `else` branch: that code also runs when
+            // the other bug is absent.
             others.retain(|other| {
                 !outline.begins_with(other, "let")
                     && !outline.mentions(other, "else")

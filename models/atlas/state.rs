@@ -26,7 +26,7 @@ struct Tree<'a> {
     tail: &'a str,
 }
 
-/// A character outside of strings.
+/// A character of the text that is not inside a string literal.
 struct Scanned {
     /// The offset in bytes.
     at: usize,
@@ -35,7 +35,8 @@ struct Scanned {
     depth: i32,
 }
 
-/// The characters outside of strings, each with its byte offset and its bracket depth.
+/// The characters of `text` that are not inside a string literal, each with its byte offset and its
+/// bracket depth.
 fn scan(text: &str) -> impl Iterator<Item = Scanned> {
     let mut depth = 0;
     let mut is_quoted = false;
@@ -116,7 +117,8 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// The child that corresponds to child `at` of another version of this value.
+    /// Finds the child of `self` that corresponds to child number `at` of `other`, which is an
+    /// earlier or a later version of the same value.
     fn counterpart(&self, other: &Self, at: usize) -> Option<&Self> {
         let child = &other.children[at];
         if child.key.is_empty() && self.children.len() == other.children.len() {
@@ -129,9 +131,12 @@ impl<'a> Tree<'a> {
     }
 }
 
-/// The fields of one trace, by path. A quiet field maps to its only value, and any other field maps
-/// to `None`. A field is quiet if its value never changes, and it is either empty or present from
-/// the start.
+/// Tracks which fields of the nodes are *quiet* in one trace, so that the page can hide them. A
+/// field is quiet if its value never changes, and the field is either empty or present from the
+/// start.
+///
+/// The map's keys are the paths of fields. A quiet field maps to its only value, and any other
+/// field maps to `None`.
 #[derive(Default)]
 pub(crate) struct Fields<'a>(HashMap<String, Option<&'a str>>);
 
@@ -162,7 +167,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Renders a node's state as a list of its parts, and marks the differences from `before`.
-    /// Quiet fields have the class `q`.
+    /// Quiet fields, which never change in the trace, get the CSS class `q`.
     pub(crate) fn html(&self, node: &Value, before: &Value) -> String {
         let mut html = String::new();
         for part in PARTS.into_iter().filter(|part| node[part].is_string()) {
@@ -185,7 +190,8 @@ impl<'a> Fields<'a> {
         html
     }
 
-    /// A value as HTML, and the number of characters that it shows.
+    /// Renders `new` as HTML, with its differences from `old` marked. Also returns the number of
+    /// visible characters.
     fn value(&self, path: &str, new: &Tree<'_>, old: Option<&Tree<'_>>) -> (String, usize) {
         let Some(old) = old.filter(|old| (old.head, old.tail) == (new.head, new.tail)) else {
             let (html, length) = self.value(path, new, Some(new));

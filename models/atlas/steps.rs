@@ -7,8 +7,10 @@ use crate::error::{RenderError, Result};
 use crate::state::Fields;
 
 /// The initial states and all steps of a counterexample, in the form that `trace.html` expects.
-/// Steps are numbered as in a text trace: steps of the prefix start with `p`, and steps of the
-/// recovery with `r`.
+///
+/// Steps are numbered as in a text trace. The ids of the scripted steps before the search (the
+/// prefix) start with `p`. The ids of the steps after faults have ended (the recovery) start with
+/// `r`. `notes` are hand-written remarks, which are attached to their steps.
 pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
     let phases = [
         ("p", &trace["prefix"]),

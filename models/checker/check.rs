@@ -1,5 +1,10 @@
 //! A [`Check`] pairs a world or a seeded bug with its expected result. A [`Suite`] holds the checks
 //! of one protocol.
+//!
+//! A *world* is a finite model of a protocol. A count is *pinned* if the check records it, so that
+//! any other count fails the check. A *search by subsumption* skips a state if another state
+//! differs only by having more messages in flight; the states that remain are the *maximal* ones.
+//! It groups states by their *core*, which is a state without its messages.
 
 mod audit;
 mod second_opinion;
@@ -33,7 +38,8 @@ use crate::world::{AnyWorld, NO_PANIC};
 pub use second_opinion::Confirmation;
 pub use witness::Trace;
 
-/// The least number of [samples](Options::samples) that a check gets.
+/// The least number of steps that a check [samples](Options::samples) to test them thoroughly, for
+/// example for determinism.
 const SAMPLES_MIN: usize = 50;
 
 /// The expected result of a check.
@@ -41,7 +47,7 @@ const SAMPLES_MIN: usize = 50;
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub enum Expected {
-    /// Every property holds; the counts are not pinned yet.
+    /// Every property holds. Any number of states is accepted.
     Unpinned,
     /// Every property holds, in a world of this size.
     Holds(Size),
@@ -54,7 +60,7 @@ pub enum Expected {
     },
 }
 
-/// The counts of a complete search. They are pinned so that a world cannot shrink unnoticed.
+/// The counts of a complete search. A check records them, so that a world cannot shrink unnoticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
@@ -130,7 +136,7 @@ pub struct Check {
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
     pub depth: Depth,
-    /// True if every `cargo test` compares the counts with those of brute force.
+    /// True if `cargo test` also counts the states with a plain brute-force search, and compares.
     pub is_cross_checked: bool,
 }
 
@@ -148,10 +154,11 @@ pub struct Report {
     pub engine: Engine,
     /// The network, which decides what may happen to messages.
     pub network: Network,
-    /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
-    /// message if the network delivers at most once.
+    /// The capacity of a link, if the world declares one. On ordered links it counts messages. On a
+    /// network that delivers at most once, it counts the copies of each distinct message.
     pub link_capacity: Option<u32>,
-    /// The number of distinct cores, if the world was searched by subsumption.
+    /// The number of distinct cores (states without their messages), if the world was searched by
+    /// subsumption.
     pub cores: Option<usize>,
     /// Distinct states. With subsumption, only the maximal states are counted.
     pub unique: usize,
@@ -160,7 +167,8 @@ pub struct Report {
     pub generated: usize,
     /// The reason why a world of over 100,000 states was not searched by subsumption.
     pub no_subsumption: Option<String>,
-    /// The number of levels of the breadth-first search. With subsumption, the number of rounds.
+    /// The number of levels of the breadth-first search. A search by subsumption gives its number
+    /// of rounds here, which is not the length of any path.
     pub depth: usize,
     /// The number of transitions that lead outside the world's boundary, and were not followed.
     pub cut_off: usize,
@@ -183,9 +191,11 @@ pub struct Report {
     pub violated: Vec<&'static str>,
     /// Every `sometimes` property that is false in all states. Empty if states were left out.
     pub unreached: Vec<&'static str>,
-    /// The reductions and assumptions that the verdict rests on, each with how far it was audited.
+    /// The reductions and assumptions that the verdict depends on. Each entry for a reduction says
+    /// how thoroughly its soundness was tested.
     pub premises: Vec<String>,
-    /// The trace to the violation: a shortest one, unless it says otherwise.
+    /// The trace to the violation, as text. The trace is a shortest one, unless its text says
+    /// otherwise.
     pub trace: Option<String>,
     /// The same trace as data.
     pub counterexample: Option<Counterexample>,
@@ -207,9 +217,12 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The settings for one check in a run of `checks` worlds with pinned counts. Those worlds
-    /// share one budget of [sampled steps](Options::samples), so a world is tested more thoroughly
-    /// when it is checked alone. A world whose counts are not pinned always has the whole budget.
+    /// Returns the settings for one of several checks that run in one command. `checks` is the
+    /// number of worlds with pinned counts among them.
+    ///
+    /// Those worlds share one budget of [sampled steps](Options::samples), which are tested for
+    /// mistakes such as nondeterminism. So a world is tested more thoroughly when it is checked
+    /// alone. A world whose counts are not pinned always has the whole budget.
     pub fn one_of(checks: usize) -> Self {
         Self {
             options: Options {
@@ -257,7 +270,8 @@ impl Check {
 
     /// Expects `property` to be violated, by a shortest trace of exactly `steps` steps. Pass `None`
     /// while that number is unknown; the command `check` prints it. With `None`, a large world is
-    /// searched by subsumption, which may find a bug that is too deep for a shortest trace.
+    /// searched by subsumption, which can find a bug that lies too deep for a breadth-first search,
+    /// but whose trace may not be a shortest one.
     pub fn violates<W: Into<AnyWorld> + 'static>(
         property: &'static str,
         steps: impl Into<Option<usize>>,
@@ -295,8 +309,8 @@ impl Check {
         }
     }
 
-    /// Takes a boxed closure, so that this function is compiled once for each type of world instead
-    /// of once for each check.
+    /// Creates a check. The closure is boxed, so that this function is compiled once for each type
+    /// of world instead of once for each check.
     fn new<W: Into<AnyWorld> + 'static>(
         expected: Expected,
         make: Box<dyn Fn() -> W + Send + Sync>,
@@ -337,7 +351,7 @@ impl Check {
     /// Adapts the options of a search to the expected result.
     fn options(&self, options: Options) -> Options {
         let subsumption = match (options.subsumption, self.expected) {
-            // A pinned count can only be compared with the search that it comes from.
+            // A pinned count can only be compared with the kind of search that produced it.
             (
                 Subsumption::IfLarge,
                 Expected::Holds(Size::States { .. }) | Expected::Violates { steps: Some(_), .. },
@@ -355,8 +369,8 @@ impl Check {
         }
     }
 
-    /// False for a deep world that is pinned to hold: the search for a counterexample may take
-    /// hours.
+    /// True if it is worth searching this world for a counterexample. False for a deep (very large)
+    /// world that is known to hold, since that search may take hours and should find nothing.
     pub(crate) fn may_have_counterexample(&self) -> bool {
         self.depth == Depth::Default || !matches!(self.expected, Expected::Holds { .. })
     }
@@ -373,8 +387,9 @@ impl Check {
     ///
     /// # Errors
     ///
-    /// If the world is not [valid](AnyWorld::validate), or a [rule](crate::error::Rule) is broken
-    /// that the verdict would rest on; or as [`search_with`].
+    /// If the world is not [valid](AnyWorld::validate), if the protocol breaks a
+    /// [rule](crate::error::Rule) that the verdict depends on, such as determinism, or if
+    /// [`search_with`] fails.
     pub fn run(
         &self,
         protocol: &str,
@@ -388,7 +403,8 @@ impl Check {
     }
 
     /// Searches `world`, which is this check's validated world, possibly without some reductions.
-    /// `has_pinned_counts` is false if that changes the counts, which are then not compared.
+    /// Pass false for `has_pinned_counts` if a removed reduction changes the number of states. The
+    /// counts are then not compared with the pinned ones.
     fn search(
         &self,
         protocol: &str,
@@ -485,7 +501,8 @@ impl Check {
         {
             mismatch.extend(queue_advice(world));
         }
-        // A panic in a recovery ends it, and would otherwise look like a lack of progress.
+        // A progress property also fails if a node panics after faults have ended. Name the panic,
+        // or it would look like a mere lack of progress.
         let failure = counterexample
             .as_ref()
             .and_then(Counterexample::failure_in_recovery);
@@ -608,8 +625,8 @@ impl Check {
         (found, trace)
     }
 
-    /// Counts the states with and without each reduction, giving up each count at about
-    /// `states_max` states.
+    /// Counts the states of the world with and without each reduction, giving up each count at
+    /// about `states_max` states.
     pub fn reductions(&self, states_max: usize) -> Reductions {
         // Properties cost time and change no count.
         let world = || (self.make)().only(&[]);
@@ -675,7 +692,8 @@ impl Check {
 /// The reason why [`Check::cross_check`] did not confirm the pinned counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecountError {
-    /// The check is a seeded bug, is unpinned, or pins a search by subsumption.
+    /// The check records no count of all states: it is a seeded bug, it is unpinned, or its counts
+    /// come from a search by subsumption.
     #[error("only a world whose states are pinned can be counted again")]
     NotPinned,
     /// The brute-force search finds different counts.
@@ -701,7 +719,8 @@ fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<(&'static str, 
     }
 }
 
-/// A clause that names the limit on queues, if that limit may have made a search BOUNDED.
+/// Returns advice to append to the message about a BOUNDED verdict, if the world has the default
+/// limit on the length of message queues. That limit may be the cause of the verdict.
 fn queue_advice(world: &AnyWorld) -> Option<String> {
     let queue = world.faults.network.describe_queue(world.queue_boundary()?);
     Some(format!(
@@ -725,8 +744,9 @@ fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
     }
 }
 
-/// Describes the kinds of actions that never changed a state of an exhausted world, and those that
-/// did although [`World::never`](crate::world::World::never) declares that they never do.
+/// Describes the surprises in the coverage of a complete search, if there are any. A kind of action
+/// is expected to change some state, unless [`World::never`](crate::world::World::never) declares
+/// that it never does. A deviation in either direction is reported.
 fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
     let wrong = outcome
         .coverage
@@ -748,8 +768,8 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
 pub struct Reductions {
     /// The name of the world.
     pub world: String,
-    /// True if the world is checked by subsumption. Then `without_symmetry`, `with_obsolete` and
-    /// `with_neither` count maximal states, and otherwise all states.
+    /// True if the world is checked by subsumption. If so, `without_symmetry`, `with_obsolete` and
+    /// `with_neither` count only the maximal states. Otherwise they count all states.
     pub subsumes: bool,
     /// All states, with the declared reductions.
     pub reduced: Count,
@@ -764,7 +784,7 @@ pub struct Reductions {
     /// both reductions.
     pub with_neither: Option<Count>,
     /// All states, with the declared reductions and with fused steps. Absent if the world has a
-    /// boundary, or a network that does not repeat.
+    /// boundary, or a network that never delivers a message twice.
     pub fused: Option<Count>,
 }
 
@@ -790,14 +810,15 @@ impl Count {
         if outcome.waiting == 0 {
             Self::Exactly(Size::of(&outcome).states())
         } else {
-            // States that are maximal so far may yet be subsumed, but each core keeps one.
+            // States that are maximal so far may yet be subsumed. But each core keeps at least one
+            // maximal state, so the number of cores is a lower bound.
             Self::MoreThan(outcome.subsumed.map_or(outcome.unique, |it| it.cores))
         }
     }
 }
 
-/// A named claim that a function proves, instead of a search for violations. Most are the proof
-/// obligations of a reduction, checked in a small world.
+/// A named claim that is proved by running a function, rather than by searching a world for
+/// violations. Most such claims say that a reduction is sound in some small world.
 pub struct Obligation {
     /// The name, unique within a protocol.
     pub name: &'static str,
@@ -838,9 +859,11 @@ impl Obligation {
     }
 
     /// Proves by [`obsolete::obligations`] that dropping obsolete messages is sound in this world.
-    /// The [audit](Check::audit), which large worlds rest on, must come to the same verdict. The
-    /// audit is stricter in one case: dropping a message must not cost a Byzantine node a forgery,
-    /// even a forgery that has no effect.
+    ///
+    /// Large worlds rely on the cheaper [audit](Check::audit) instead, so the obligation also
+    /// requires the audit to agree with the proof. The audit is stricter in one case: it fails if a
+    /// dropped message would have let a Byzantine node forge some message, even one that has no
+    /// effect.
     pub fn obsolete<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
@@ -908,8 +931,8 @@ fn proven(is_proven: bool, done: &dyn fmt::Debug) -> Result<(), ObligationError>
     is_proven.then_some(()).ok_or_else(vacuous)
 }
 
-/// The error that a protocol is checked only on networks with stronger guarantees than the
-/// runtime's network has.
+/// The error of a protocol whose worlds all assume a more reliable network than the runtime
+/// provides. Their verdicts would not apply to a deployed cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{protocol} is checked on {checked}, but the runtime loses, repeats and reorders messages: \
@@ -922,8 +945,8 @@ pub struct KinderNetwork {
     pub checked: Network,
 }
 
-/// The checks of one protocol: the worlds in which its properties hold, and the seeded bugs and
-/// weakened worlds that violate them.
+/// The checks of one protocol: the worlds in which its properties hold, and the seeded bugs that
+/// must violate a property.
 pub struct Suite {
     /// The name by which commands refer to the protocol.
     pub name: &'static str,
@@ -931,14 +954,16 @@ pub struct Suite {
     pub summary: &'static str,
     /// Worlds in which every property holds.
     pub worlds: Vec<Check>,
-    /// Seeded bugs, and worlds that take away something that the protocol assumes.
+    /// The checks that expect a violation: seeded bugs, and worlds in which an assumption of the
+    /// protocol is false.
     pub bugs: Vec<Check>,
-    /// The obligations of the reductions that the worlds use.
+    /// The proofs that the reductions which the worlds use are sound.
     pub obligations: Vec<Obligation>,
 }
 
 impl Suite {
-    /// A suite that is named after its first world, with further worlds and seeded bugs.
+    /// Creates a suite that takes its name and its summary from the world `first`. `others` are
+    /// further worlds and seeded bugs.
     pub fn new(first: AnyWorld, others: impl IntoIterator<Item = Check>) -> Self {
         let name = first.name.clone().leak();
         let summary = first.summary.clone().leak();
@@ -956,8 +981,9 @@ impl Suite {
         }
     }
 
-    /// Requires a world on [`Network::Repeating`], which is what the runtime provides. Seeded bugs
-    /// do not count. This looks at the declarations alone, and searches nothing.
+    /// Checks that at least one world uses [`Network::Repeating`], the network that the runtime
+    /// provides. The worlds of seeded bugs do not count. This looks at the declarations alone, and
+    /// searches nothing.
     ///
     /// # Errors
     ///

@@ -1,4 +1,5 @@
-//! The command line for a registry of protocols. A program's `main` only has to call [`main`].
+//! The checker's command line. A program's `main` only has to call [`main`] with its *registry*:
+//! the list of its protocols, each with its worlds (finite models) and its seeded bugs.
 
 mod progress;
 
@@ -112,8 +113,9 @@ enum Command {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Count the states of each world with and without its reductions. For a world that is checked
-    /// by subsumption (marked *), symmetry and obsolete messages are measured in maximal states.
+    /// Count the states of each world with and without its reductions. A world marked * is checked
+    /// by subsumption, which keeps only the states with the largest sets of messages. For such a
+    /// world, the gains of symmetry and of dropping obsolete messages are measured in those states.
     Reductions {
         /// The protocols [default: all]
         protocols: Vec<String>,
@@ -124,7 +126,8 @@ enum Command {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Test determinism, symmetry and dropped messages on more samples than `check` does.
+    /// Test that steps are deterministic and that reductions are sound, more thoroughly than
+    /// `check` does.
     Audit {
         /// The protocols [default: all]
         protocols: Vec<String>,
@@ -188,7 +191,7 @@ struct CheckArguments {
     /// The search engine.
     #[arg(long, value_enum, default_value_t = Engine::Quorate)]
     engine: Engine,
-    /// Keep the commit, date, counts and time of each successful search in this JSON file.
+    /// Record the Git commit, date, counts and time of each successful search in this JSON file.
     #[arg(long, value_name = "FILE", conflicts_with = "engine")]
     record: Option<PathBuf>,
     /// Print how often each kind of action changed something.
@@ -207,9 +210,10 @@ enum Format {
     Json,
 }
 
-/// Runs the command line on these protocols. Exit codes: 0 if every result is as expected, 1 if one
-/// is not, 2 for bad arguments, and for a mistake in a world or a protocol that leaves a check
-/// without a verdict.
+/// Runs the command line on these protocols.
+///
+/// The exit code is 0 if every result is as expected, and 1 if some result is not. It is 2 if the
+/// arguments are bad, or if a mistake in a world or a protocol leaves a check without a verdict.
 pub fn main(registry: &[Suite]) -> ExitCode {
     execute(registry, &parser(registry).get_matches())
 }
@@ -220,14 +224,14 @@ pub fn program() -> &'static str {
     set_program(&quoted(&path.to_string_lossy()))
 }
 
-/// The parser of [`main`], for a program that has further commands.
+/// Returns the argument parser that [`main`] uses, so that a program can add commands of its own.
 pub fn parser(registry: &[Suite]) -> clap::Command {
     let parser = Arguments::command().name(program()).bin_name(program());
     let parser = with_examples(parser, program(), registry);
     let [only] = registry else {
         return parser;
     };
-    // The only protocol need not be named: see `select`.
+    // With only one protocol, the user may omit its name: see `select`.
     parser.mut_subcommands(|command| {
         command.mut_args(|argument| {
             if argument.is_required_set() && argument.is_positional() {
@@ -239,7 +243,7 @@ pub fn parser(registry: &[Suite]) -> clap::Command {
     })
 }
 
-/// Runs a command of [`parser`]; `check` if there is none.
+/// Runs the command that [`parser`] has parsed into `matches`. The default command is `check`.
 pub fn execute(registry: &[Suite], matches: &ArgMatches) -> ExitCode {
     execute_with(registry, matches, |registry, out| {
         export(registry, None, out)?;
@@ -247,10 +251,11 @@ pub fn execute(registry: &[Suite], matches: &ArgMatches) -> ExitCode {
     })
 }
 
-/// Writes the atlas of a registry into a folder.
+/// A function that writes the atlas, a static site with the traces of these protocols, into a
+/// folder.
 pub type Atlas = fn(&[Suite], &Path) -> Result<(), ExportError>;
 
-/// Runs a command as [`execute`] does, with another way to write the atlas.
+/// Runs a command as [`execute`] does, but uses the function `atlas` for the command of that name.
 pub fn execute_with(registry: &[Suite], matches: &ArgMatches, atlas: Atlas) -> ExitCode {
     // Rust ignores SIGPIPE, so `println!` would panic in `cargo model list | head`. End quietly
     // instead when the reader closes the pipe.
@@ -425,14 +430,14 @@ pub enum SelectError {
     Invalid(#[from] CheckError),
 }
 
-/// For programs whose errors are only ever printed.
+/// Lets a function that returns `Result<_, String>` use `?` on this error.
 impl From<SelectError> for String {
     fn from(error: SelectError) -> Self {
         error.to_string()
     }
 }
 
-/// For programs whose errors are only ever printed.
+/// Lets a function that returns `Result<_, String>` use `?` on this error.
 impl From<UnknownName> for String {
     fn from(error: UnknownName) -> Self {
         error.to_string()
@@ -515,7 +520,8 @@ pub fn set_network(network: &'static dyn Connector) {
     NETWORK.get_or_init(|| network);
 }
 
-/// Connects to the processes that search together, if a file lists them.
+/// Connects to the other processes of a distributed search. `list` is the file of `--hosts`, and
+/// `process` is this process's index in that file. Returns `None` if they are not given.
 fn processes(list: Option<&Path>, process: Option<usize>) -> Result<Option<Processes>, String> {
     let (Some(path), Some(process)) = (list, process) else {
         return Ok(None);
@@ -538,7 +544,8 @@ fn processes(list: Option<&Path>, process: Option<usize>) -> Result<Option<Proce
 struct Totals {
     worlds: usize,
     states: usize,
-    /// The worlds that were searched by subsumption, and their maximal states.
+    /// The number of worlds that were searched by subsumption. Their states are counted in
+    /// `maximal_states`, and not in `states`.
     subsumed_worlds: usize,
     maximal_states: usize,
     bugs: usize,
@@ -633,8 +640,9 @@ fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, Str
     let is_text = arguments.format == Format::Text;
     let mut totals = Totals::default();
     let mut reports = Vec::new();
-    // Threads that search one world together each compute its steps again. Sharing a world
-    // therefore pays only if the threads would otherwise be idle, or if memory is short.
+    // When several threads search one world, each thread computes the same steps of nodes for
+    // itself. Sharing a world among threads therefore pays only if the threads would otherwise be
+    // idle, or if memory is short.
     let states = |(_, check): &Job<'_>| match check.expected {
         Expected::Holds(size) => size.states(),
         Expected::Unpinned | Expected::Violates { .. } => 0,
@@ -834,7 +842,7 @@ fn run_one(
         scope.spawn(move || {
             let is_long = ended.recv_timeout(LONG) == Err(RecvTimeoutError::Timeout);
             if is_long && check.expected == Expected::Unpinned {
-                // The search reports whatever goes wrong in these walks.
+                // Errors of these random walks are ignored, because the search itself reports them.
                 let _ = guarded(|| warn_of_growth(&check.world(), bar));
             }
         });
@@ -845,8 +853,8 @@ fn run_one(
     })
 }
 
-/// If the search of an unpinned world takes longer than this, the user is warned of fields that
-/// grow without bound.
+/// If the search of a world whose size is not known yet takes longer than this, the user is warned
+/// of fields that grow without bound.
 const LONG: Duration = Duration::from_secs(3);
 
 fn warn_of_growth(world: &AnyWorld, bar: &ProgressBar) {
@@ -1052,8 +1060,8 @@ fn audit(protocols: &[&Suite], only: Option<&str>, states_max: usize) -> Result<
     Ok(code)
 }
 
-/// Formats `count` as a multiple of `base`, or as a question mark if the count of `base` was given
-/// up.
+/// Formats `count` as a multiple of `base`, or as a question mark if the search for `base` stopped
+/// at its limit.
 fn factor(count: Option<Count>, base: Count) -> String {
     let (sign, count, reduced) = match (count, base) {
         (None, _) => return String::new(),

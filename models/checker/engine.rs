@@ -1,32 +1,33 @@
 //! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World),
-//! or [by subsumption](crate::reductions::subsumption) over its maximal states. `stages.rs` chooses
-//! between the two.
+//! or [by subsumption](crate::reductions::subsumption) over only the states that no other state
+//! covers with more messages in flight. `stages.rs` chooses between the two.
 //!
-//! The engine finds the states that a search over
-//! [`AnyWorld::apply`](crate::world::AnyWorld::apply) finds; a test compares the two on random
-//! worlds. A state is a short vector of numbers (see `space.rs`), which `interner.rs` maps to
-//! content. The engine
+//! The engine finds the same states as a naive search that calls
+//! [`AnyWorld::apply`](crate::world::AnyWorld::apply) for every action; a test compares the two on
+//! random worlds. A state is a short vector of numbers (see `space.rs`), and `interner.rs` maps
+//! each number to the value that it stands for. The engine
 //!
 //! - computes each distinct step of a node once, and evaluates each property once for each distinct
-//!   value of its scope;
+//!   value of the part of the state that the property reads;
 //! - searches level by level, so that a counterexample is a shortest one;
 //! - keeps 9 to 14 bytes for each visited state, and a packed vector for each state that waits to
 //!   be expanded;
-//! - reports EXHAUSTED only if no state is left and nothing was cut off.
+//! - reports EXHAUSTED only if no state is left and the world's boundary excluded no state.
 //!
 //! States are told apart by 72-bit fingerprints, where stateright and TLC have 64. With *n* states
 //! the chance that two share one is about *n*² / 2⁷³ ([`collision`]), and every report states that
-//! chance. [`Options::exact`] keeps whole state vectors instead. Results of properties are
-//! remembered by 64-bit hashes, in caches of 2²⁴ entries at most, which hide a given violation with
-//! a chance of 2⁻⁴⁰; with `exact` only the results of recoveries are cached that way. Unless the
-//! search is exact, the moves of a node and the forgeries of a Byzantine node are found by 64-bit
-//! hashes of the node's view.
+//! chance. [`Options::exact`] keeps whole state vectors instead.
+//!
+//! Some caches rely on 64-bit hashes, too. Results of properties are kept in caches of at most 2²⁴
+//! entries, so a collision hides a given violation with a chance of 2⁻⁴⁰. The steps that a node can
+//! take, and the messages that a Byzantine node can forge, are looked up by a hash of the node's
+//! state and its inbox. An exact search uses such caches only for `recovers` properties.
 //!
 //! # Traces
 //!
-//! A search keeps its expanded levels only if it has a single worker and expects a violation. Any
-//! other search is repeated up to the level of the violation. `retrace.rs` then walks backwards
-//! through the levels to build the trace.
+//! To build a trace, `retrace.rs` walks backwards from the violation through the expanded levels. A
+//! search keeps those levels only if it has a single worker and expects a violation. Any other
+//! search saves that memory, and is repeated up to the level of the violation if it finds one.
 //!
 //! # Liveness
 //!
@@ -112,8 +113,8 @@ pub fn search(world: &AnyWorld, options: Options, watch: &mut Watch<'_>) -> Outc
 
 /// Runs [`search()`] with several workers.
 ///
-/// A handler that does not return within ten seconds is named on standard error, and ends the
-/// process with status 2: nothing else can stop its thread.
+/// If a handler of the protocol does not return within ten seconds, its name is printed to standard
+/// error and the process exits with status 2, because nothing else can stop the handler's thread.
 ///
 /// # Errors
 ///
@@ -153,8 +154,9 @@ pub fn example(world: &AnyWorld, property: &str) -> Option<Vec<Action>> {
     Some(actions(world, &path?))
 }
 
-/// Searches a world exactly. Returns the number of states, and the content hash of each distinct
-/// environment.
+/// Searches a world, comparing whole states instead of fingerprints. Returns the number of states,
+/// and the content hash of each distinct environment (the clients, history variables and fault
+/// budget of a state).
 pub(crate) fn environments(world: &AnyWorld) -> (usize, HashSet<u128>) {
     let exactly = Options {
         exact: true,

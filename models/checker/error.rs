@@ -45,7 +45,8 @@ pub enum CheckError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SearchError {
-    /// An exact search was given a checkpoint folder or other processes.
+    /// An exact search (`--exact`), which keeps whole states in one thread, was given a checkpoint
+    /// folder or other processes.
     #[error("an exact search has neither several processes nor checkpoints")]
     ExactUnsupported,
     /// States that were spilled to a temporary file cannot be read back.
@@ -166,7 +167,7 @@ pub fn panic_message(payload: &(dyn Any + Send)) -> String {
     message.unwrap_or("a panic without a message").to_owned()
 }
 
-/// For programs whose errors are only ever printed.
+/// Lets a function that returns `Result<_, String>` use `?` on this error.
 impl From<CheckError> for String {
     fn from(error: CheckError) -> Self {
         error.to_string()
@@ -180,12 +181,12 @@ pub enum ObligationError {
     /// the mistake.
     #[error("{0}")]
     Refuted(String),
-    /// The reduction never applied, or two ways to prove the obligation disagree.
+    /// Nothing was proved: the reduction never applied, or two methods of proof disagree.
     #[error("{0}")]
     Vacuous(String),
 }
 
-/// For programs whose errors are only ever printed.
+/// Lets a function that returns `Result<_, String>` use `?` on this error.
 impl From<ObligationError> for String {
     fn from(error: ObligationError) -> Self {
         error.to_string()
@@ -198,7 +199,7 @@ impl From<ObligationError> for String {
 pub enum Rule {
     /// A step depends only on the state of its node and on its input.
     Deterministic,
-    /// Every value comes back unchanged from the encoding of datagrams and journals.
+    /// Every value is unchanged after it is encoded and decoded, as for a datagram or the journal.
     Encodable,
     /// Applying the changes of a step to the old disk gives the new disk.
     Journaled,
@@ -210,7 +211,8 @@ pub enum Rule {
     Symmetric,
     /// Messages that the world drops as obsolete never have an effect again.
     Obsolete,
-    /// Two states of a foreign library that have the same digest behave alike.
+    /// Two states of a library that `quorate-foreign` checks behave alike if they have the same
+    /// digest, which is the text by which the search identifies such a state.
     CompleteDigest,
 }
 

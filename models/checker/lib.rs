@@ -3,7 +3,8 @@
 //!
 //! A [`World`](world::World) consists of nodes that run a [`quorate_machine::Machine`], clients
 //! with scripts, a budget of faults, and properties. [`engine::search()`] visits every reachable
-//! state, or only the maximal ones ([`subsumption`]), and gives one of three verdicts:
+//! state, or only the states with the largest sets of messages in flight ([`subsumption`]), and
+//! gives one of three verdicts:
 //!
 //! - EXHAUSTED: every property holds in the whole world.
 //! - BOUNDED: no violation was found, but the search was cut short.

@@ -1,4 +1,5 @@
-//! The ways to explore a world without the engine, which also serve to test the engine.
+//! Ways to explore a world that are independent of the optimized search in `engine`. Tests compare
+//! that search with them.
 
 pub mod brute_force;
 pub mod laws;

@@ -1,4 +1,5 @@
-//! Tests that the user's code obeys the rules on which a verdict rests.
+//! Tests that the user's code obeys the rules on which a verdict depends, such as determinism, and
+//! catches its panics and endless loops.
 
 pub(crate) mod guard;
 pub(crate) mod inspector;

@@ -10,14 +10,19 @@
 //! | partition | cut links and heal them: [`Cut`] |
 //! | Byzantine | control some nodes, which send whatever their [`Byzantine`] can forge, to whomever |
 //!
+//! Two terms recur below. A *ghost* is a history variable: a record of past calls and events that
+//! properties can read, and nodes cannot. A *recovery* is the run by which a progress property is
+//! checked: from a reachable state, faults end, and the nodes run under one fair schedule until
+//! they reach the property's goal.
+//!
 //! Protocol authors write a [`World`], which has the types of their machine. [`AnyWorld`] is the
 //! same world with the types erased. The code that searches, walks, draws or replays takes an
 //! `AnyWorld`, and so is compiled once for all protocols.
 //!
-//! stateright's `ActorModel` has no partitions, no disks and no Byzantine actors, keeps the memory
-//! of a crashed actor where properties see it, and hashes its timers so that distinct states
-//! collide. So an [`AnyWorld`] is a [`stateright::Model`] of its own, for stateright's checkers and
-//! its Explorer.
+//! Worlds are not built on stateright's `ActorModel`. That model has no partitions, no disks and no
+//! Byzantine actors, lets properties see the memory of a crashed actor, and hashes its timers in a
+//! way that makes distinct states collide. Instead, `Reference` wraps an [`AnyWorld`] as a
+//! [`stateright::Model`], for stateright's checkers and its Explorer.
 
 pub mod action;
 pub mod bounded;
@@ -64,15 +69,15 @@ use crate::world::state::{
 use crate::world::value::{AnyValue, Shared};
 use crate::world::variant::{Mutation, Variant};
 
-/// A function that takes a cut, the default plan of a recovery under that cut, and the world's list
-/// of probe calls, and applies the user's options to them.
+/// A function that builds the recovery for one cut, by applying the user's options. Its arguments
+/// are the cut, the default options, and the world's `probes` so far.
 type UnderCut<'a> = dyn Fn(Cut, Plan, Vec<AnyValue>) -> CutRecovery + 'a;
 
 /// The recovery that [`World::tolerates_cuts`] requires under one cut.
 struct CutRecovery {
     goal: Condition,
     plan: Plan,
-    /// The world's list of probe calls, including any that this recovery has added.
+    /// The new value of the world's `probes`, including any call that this recovery has added.
     probes: Vec<AnyValue>,
 }
 
@@ -160,7 +165,8 @@ pub(crate) struct Obsolete {
     pub(crate) receiver: IsObsolete,
 }
 
-/// The granularity of steps: see [`World::fuse_invisible_steps`].
+/// The size of one transition of the search. A step is *invisible* if it sends and emits nothing:
+/// see [`World::fuse_invisible_steps`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Steps {
     /// One input of one node.
@@ -195,7 +201,8 @@ pub struct AnyWorld {
     pub(crate) prefix: Vec<&'static str>,
     pub(crate) assumption: Option<Assumption>,
     pub(crate) memo: Memo,
-    /// The calls that recoveries make after reaching their goals: see [`Recovery::then_serves`].
+    /// The extra calls that recoveries make after reaching their goals, to test that the cluster
+    /// still answers: see [`Recovery::then_serves`].
     pub(crate) probes: Vec<AnyValue>,
     recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
     /// The copy of this world in which recoveries run, built on first use.
@@ -205,14 +212,15 @@ pub struct AnyWorld {
     /// The [`Specification`](crate::world::calls::Specification), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
     /// True for the world of a seeded bug, whose steps and reductions are not tested against the
-    /// [rules](crate::error::Rule). A bug may break them on purpose, say by erasing the disk, and
-    /// the only result that is accepted from such a world is a counterexample, which is replayed.
+    /// [rules](crate::error::Rule). A bug may break those rules on purpose, say by erasing the
+    /// disk. Skipping the tests is safe, because such a world passes only with a counterexample,
+    /// which is verified by replaying it.
     pub(crate) expects_violation: bool,
-    /// True after [`World::timers_fire_if`].
+    /// True if [`World::timers_fire_if`] has been called.
     pub(crate) bounds_timers: bool,
     /// The premises that [`World::rests_on`] has added.
     pub(crate) premises: Vec<String>,
-    /// The mistakes that the builder noticed. [`AnyWorld::validate`] reports the first.
+    /// The misuses of builder methods so far. [`AnyWorld::validate`] reports the first.
     mistakes: Vec<String>,
 }
 
@@ -315,8 +323,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.name = name.into())
     }
 
-    /// Names a premise that the checker cannot see, such as an abstraction inside the machine.
-    /// The verdict lists it beside the world's reductions and assumptions.
+    /// Declares a premise of the verdict that the checker cannot see, such as an abstraction inside
+    /// the machine. The report lists the premise beside the world's reductions and assumptions.
     #[must_use]
     pub fn rests_on(self, premise: &str) -> Self {
         self.with(|world| world.premises.push(premise.into()))
@@ -359,7 +367,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         let before = self.scripts.iter().flatten().count() as CallId;
         for (id, call) in (before + 1..).zip(&mut calls) {
             G::assign_id(call, id);
-            // A world has at most 64 properties, so only the first 32 calls get one.
+            // A world has at most 64 properties, so only the first 32 calls get the property that
+            // they are sometimes answered.
             if let Some(has_reply) = G::HAS_REPLY.filter(|_| id <= 32) {
                 let name = format!("{call:?} gets a reply").leak();
                 self = self.sometimes_observed(name, move |world| has_reply(world.ghost, id));
@@ -370,7 +379,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
-    /// The nodes that each client calls, and its calls.
+    /// For each client, the nodes that it may call and its scripted calls.
     pub fn clients(&self) -> impl Iterator<Item = (NodeSet, Vec<&M::Call>)> {
         let scripts = self.scripts.iter().enumerate();
         scripts.map(|(client, calls)| {
@@ -417,7 +426,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Lets the nodes in `can_crash`, such as `0..3`, crash and restart. A run has at most
     /// `crashes` crashes in total.
     ///
-    /// A world has one budget of each kind of fault. A second call may only enlarge it.
+    /// A world has one budget for each kind of fault. A second call of this method replaces the
+    /// budget, and must allow all crashes that the first call allowed.
     #[must_use]
     pub fn crashes(self, can_crash: impl Into<NodeSet>, crashes: u32) -> Self {
         let can_crash = can_crash.into();
@@ -511,8 +521,10 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     // Bounds.
 
-    /// Makes the links finite, which a protocol needs if its timers send again and again. The
-    /// verdict can be EXHAUSTED, and names the capacity. A bug that needs fuller links is missed.
+    /// Limits the number of messages in flight on each link. A protocol whose timers resend
+    /// messages again and again needs this limit to have finitely many states. The verdict can
+    /// still be EXHAUSTED, and the report names the capacity. A bug that needs more messages in
+    /// flight is missed.
     ///
     /// - [`Network::Ordered`]: a step waits while a link on which it sends holds `capacity`
     ///   messages or more. No message is lost.
@@ -545,8 +557,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Declares that a kind of transition never changes the state in this world. `kind` is its name
-    /// in the [coverage](crate::engine::TransitionCount). Any other kind that never happens is
-    /// reported as a mismatch.
+    /// in the [coverage](crate::engine::TransitionCount). The check fails if this kind does change
+    /// a state. Without such a declaration, a check with recorded counts fails if some kind never
+    /// changes a state, since the world may then test less than intended.
     ///
     /// A [search by subsumption](crate::subsumption) may overlook a step of this kind if the step
     /// only sends messages that other steps also send.
@@ -563,7 +576,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.never.push(kind))
     }
 
-    /// Starts the search after a fixed prefix of actions, each identified by the start of its
+    /// Starts the search after a fixed sequence of actions, the *prefix*. Each entry of `sentences`
+    /// selects one action by the first words of its
     /// [sentence](crate::world::action::Action::sentence). Use this for properties that hold only
     /// once something has happened. Other orders of these actions are not checked. Traces print the
     /// prefix.
@@ -595,7 +609,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.assumption = Some(Assumption { words, holds }))
     }
 
-    /// Lets the timers for which `late` is true fire only in recoveries.
+    /// Keeps the timers for which `late` is true from firing in the search. They fire only in
+    /// recoveries, the runs that check progress once faults end.
     ///
     /// This removes schedules from the search. Use it only for timers at which a node resends a
     /// message, or asks for one to be resent. The network can repeat any message anyway, so no
@@ -613,8 +628,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Drops obsolete messages from the network. A message is obsolete if delivering it changes
     /// nothing, now or in any later state, except that it may send other obsolete messages.
     ///
-    /// A message is dropped when both conditions are true: `sender`, of the message and the node
-    /// that sent it, and `receiver`, of the message and the node to which it is addressed.
+    /// A message is dropped when both functions return true. `sender` gets the message and the
+    /// state of the node that sent it. `receiver` gets the message and the state of the node to
+    /// which it is addressed.
     ///
     /// This reduction is sound only if the two conditions are right. The command `audit` checks
     /// them in this world. For a small world, [`crate::obsolete::obligations`] checks them in every
@@ -645,12 +661,13 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
-    /// Fuses invisible steps, which send and emit nothing, with the visible step that they lead to.
-    /// For example, receiving the votes of a quorum becomes one step.
+    /// Reduces the number of states by merging *invisible* steps, which send and emit nothing, into
+    /// the visible step that they lead to. For example, receiving the votes of a quorum becomes one
+    /// step.
     ///
     /// The same messages and events occur as without fusion, but intermediate states of nodes are
-    /// skipped. A world with a recovery, or with a property that reads the nodes, is therefore
-    /// refused: see [`World::only_observed`].
+    /// skipped. A world with a progress property, or with a property that reads the nodes, is
+    /// therefore refused: see [`World::only_observed`].
     ///
     /// This reduction assumes that the network and the Byzantine nodes forget nothing;
     /// [`crate::fusion::obligations`] checks it. stateright's checkers ignore the reduction, and
@@ -672,8 +689,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Declares `nodes` interchangeable. Among states that differ only by a renaming of these
     /// nodes, the engine then visits one. Call this once for each set of interchangeable nodes.
     ///
-    /// [`crate::symmetry::obligations`] checks this reduction in every state of the world without
-    /// it. stateright's checkers ignore the reduction.
+    /// [`crate::symmetry::obligations`] checks that this reduction is sound, in every state of the
+    /// unreduced world. stateright's checkers ignore the reduction.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -844,7 +861,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         )
     }
 
-    /// As [`World::recovers`], with options: further failures, and a new call that must be served.
+    /// As [`World::recovers`], with options. For example, they can keep some nodes down, or require
+    /// that a new call is answered once the goal is reached.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -877,17 +895,18 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Adds a progress property: from every reachable state, a fair schedule must reach `goal`
     /// within the bound, although one of `cuts` begins in that state and never heals. Each cut is
-    /// tried, whatever the budget of faults. All nodes run, the messages in flight are lost, and
-    /// the scripts of the clients stop. [Ordered links](Network::Ordered) lose only the messages
-    /// that the cut blocks.
+    /// tried, whatever the budget of faults. During that schedule all nodes run, the messages that
+    /// were in flight are lost, and the clients make no further scripted calls. [Ordered
+    /// links](Network::Ordered) lose only the messages that the cut blocks.
     ///
-    /// The goal and the options get the cut, so that they can ask for progress where it is
-    /// possible, such as at the nodes that are [well connected](Cut::well_connected). Use
-    /// [`Recovery::then_serves`] to ask that a call is served there, and [`Recovery::then_keeps`]
-    /// to ask that leaders do not change without end.
+    /// The functions `goal` and `options` receive the cut, so that they can require progress only
+    /// where it is possible, such as at the nodes that are [well connected](Cut::well_connected).
+    /// Use [`Recovery::then_serves`] to ask that a call is served there, and
+    /// [`Recovery::then_keeps`] to ask that leaders do not change without end.
     ///
-    /// Each cut costs a recovery from every distinct list of node states, so use this only in small
-    /// worlds. [`World::serves_despite`] is a shorthand for protocols of calls and replies.
+    /// For each cut, the schedule is run from every distinct combination of node states, so use
+    /// this only in small worlds. [`World::serves_despite`] is a shorthand for protocols of calls
+    /// and replies.
     #[must_use]
     pub fn tolerates_cuts(
         self,
@@ -913,8 +932,10 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.add_lasting_cuts(name, within, cuts, &case))
     }
 
-    /// Runs recoveries with these machines, one for each node, instead of the world's own. Use this
-    /// if a bound is a setting of the machines, which a recovery cannot lift by itself.
+    /// Runs recoveries with these machines, one for each node, instead of the world's own. Progress
+    /// must be checked without the bounds that make a world finite, such as a highest term. Use
+    /// this method if such a bound is a setting of the machines, which the checker cannot lift by
+    /// itself.
     #[must_use]
     pub fn recovery_machines(self, machines: Vec<M>) -> Self {
         self.with(|world| world.recovery_machines = Some(erase(machines)))
@@ -972,8 +993,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self
     }
 
-    /// Keeps only the `always` and `sometimes` properties of the environment, such as those of
-    /// [`World::always_observed`]. Fused steps allow no others.
+    /// Keeps only the `always` and `sometimes` properties that read neither nodes nor messages,
+    /// such as those of [`World::always_observed`]. A world with fused steps may have no other
+    /// properties.
     #[must_use]
     pub fn only_observed(mut self) -> Self {
         *self.any = self.any.only_observed();
@@ -998,9 +1020,12 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// the term is below 3. Unlike [`World::within`], this bound leaves the verdict EXHAUSTED. The
     /// bound is lifted in recoveries.
     ///
-    /// ``` # use quorate_checker::prelude::*; # fn example<P: Protocol<Durable = u64>>(world:
-    /// WorldOf<P>) -> WorldOf<P> { // The durable state is the term, which each election timeout
-    /// raises. world.timers_fire_if(|state, _timer| state.durable < 3) # }
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = u64>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The durable state is the term, which each election timeout raises.
+    /// world.timers_fire_if(|state, _timer| state.durable < 3)
+    /// # }
     /// ```
     #[must_use]
     pub fn timers_fire_if(
@@ -1027,7 +1052,8 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     }
 }
 
-/// The name of the property that the [condition](Recovery::when) of a recovery is sometimes true.
+/// Given the name of a progress property, returns the name of the `sometimes` property which checks
+/// that its [condition](Recovery::when) is true in some state.
 fn precondition_of(recovery: &str) -> String {
     format!("some state asks that {recovery}")
 }
@@ -1100,8 +1126,8 @@ impl AnyWorld {
         self
     }
 
-    /// Notes a mistake unless a second call of a builder `method` keeps the faults of the first
-    /// call.
+    /// Records a mistake unless `is_kept`, which says that this call of the builder method `method`
+    /// still allows all faults that an earlier call allowed.
     fn require_kept(&mut self, is_kept: bool, method: &str) {
         if !is_kept {
             self.mistakes.push(format!(
@@ -1111,7 +1137,7 @@ impl AnyWorld {
         }
     }
 
-    /// Notes a mistake for [`AnyWorld::validate`] to report.
+    /// Records a mistake for [`AnyWorld::validate`] to report.
     pub(crate) fn note_mistake(&mut self, mistake: String) {
         self.mistakes.push(mistake);
     }
@@ -1187,7 +1213,7 @@ impl AnyWorld {
         }
     }
 
-    /// Sets the options of the last property.
+    /// Sets the options of the `recovers` property that was added last.
     fn set_plan(&mut self, plan: Plan, probes: Vec<AnyValue>) {
         self.probes = probes;
         let when = plan.when.clone();
@@ -1240,7 +1266,7 @@ impl AnyWorld {
         self.late.is_some()
     }
 
-    /// True if the timer may fire before a recovery.
+    /// True if the timer may fire in the search itself, and not only in recoveries.
     pub(crate) fn may_fire(&self, timer: &AnyValue) -> bool {
         self.late.as_ref().is_none_or(|late| !late(timer))
     }
@@ -1274,8 +1300,8 @@ impl AnyWorld {
         self.only_observed()
     }
 
-    /// Computes every step anew, so that no result rests on a content hash. This is slow, and meant
-    /// for brute-force checks.
+    /// Computes every step anew, instead of caching steps by their hashes, so that a hash collision
+    /// cannot affect the result. This is slow, and meant for brute-force checks.
     #[must_use]
     pub(crate) fn without_memo(mut self) -> Self {
         self.memo = Memo::disabled();
@@ -1295,7 +1321,8 @@ impl AnyWorld {
         self
     }
 
-    /// Keeps only the properties of the environment: see [`World::only_observed`].
+    /// Keeps only the properties that read neither nodes nor messages: see
+    /// [`World::only_observed`].
     #[must_use]
     pub fn only_observed(mut self) -> Self {
         self.properties.retain(Property::is_of_environment);
@@ -1418,7 +1445,7 @@ impl AnyWorld {
         boundary.is_none_or(|boundary| boundary.holds(&state.parts()))
     }
 
-    /// Every message that a Byzantine node could send next.
+    /// Every message that the Byzantine node `from` could send next, after it has received `seen`.
     pub(crate) fn forge(&self, from: NodeId, seen: &[&AnyEnvelope]) -> Vec<Shared<AnyEnvelope>> {
         let Some(forge) = &self.faults.forge else {
             return Vec::new();

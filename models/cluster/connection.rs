@@ -1,4 +1,5 @@
-//! timely's connections, with a deadline for opening them and an error instead of a panic.
+//! Wraps the TCP connections of timely dataflow, so that opening them has a deadline, and a lost
+//! connection causes an error instead of a panic.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
@@ -120,7 +121,8 @@ impl Drop for Diversion {
     }
 }
 
-/// A connection that reports its failure to the courier, where timely would panic.
+/// A connection that reports its failure to the courier (the thread that runs the timely worker),
+/// where timely would panic.
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) socket: Arc<TcpStream>,
@@ -150,8 +152,8 @@ impl Read for Connection {
     }
 }
 
-/// Errors are ignored: the reading end fails too, but only after it has delivered the farewell of
-/// the other process, which may name the real cause.
+/// Write errors are ignored. Reading from a broken connection fails too, but only after it has
+/// delivered the other process's last message, which may name the real cause.
 impl Write for Connection {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         drop((&*self.socket).write_all(bytes));

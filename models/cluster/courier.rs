@@ -1,5 +1,8 @@
 //! The courier: the timely worker of a process. The courier does not search, so its heartbeats
 //! continue while the workers of the search grow a table, write a checkpoint or look for a trace.
+//!
+//! An *epoch* is the time between two barriers of the search. Each process ends its epoch by
+//! sending its *share*, the bytes that it contributes to the barrier.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
@@ -132,7 +135,7 @@ fn start(hosts: &Hosts, connections: &[Option<Connection>]) -> io::Result<Worker
     // This guard would join the reading threads, and pass their silent panics on as loud ones.
     std::mem::forget(threads);
     let allocator = Allocator::Tcp(builders.remove(0).build());
-    // The cores belong to the search, so an idle worker parks at once.
+    // The search needs the CPU cores, so an idle worker parks at once.
     let config = WorkerConfig::default().idle_spin(Duration::ZERO);
     // Without a clock, a worker would never park.
     Ok(Worker::new(config, allocator, Some(Instant::now())))
@@ -221,7 +224,8 @@ impl<'a> Courier<'a> {
         }
     }
 
-    /// Lets timely work or sleep, and delivers what has arrived.
+    /// Runs one step of the timely worker, which sleeps if it is idle, and passes what has arrived
+    /// on to the search.
     fn step(&mut self) {
         // Failures are taken first, so that every record that was read before a failure is
         // delivered below.

@@ -2,9 +2,11 @@
 //!
 //! Each process runs one timely worker, on a thread of its own. timely opens the connections,
 //! routes the batches, and by tracking progress provides the barrier: an epoch ends when every
-//! process has contributed to it and every earlier batch has arrived. timely has no keepalive, and
-//! panics when a connection ends; `connection.rs` and the heartbeats of `courier.rs` turn both into
-//! errors that name the process. "Long searches" in the book says how to run a search.
+//! process has reached the barrier and every earlier batch has arrived.
+//!
+//! timely does not notice a silent process, and panics when a connection ends. `connection.rs` and
+//! the heartbeats of `courier.rs` turn both cases into errors that name the lost process. "Long
+//! searches" in the book says how to run a search.
 //!
 //! A program that checks models installs the network at the start of `main`:
 //!

@@ -25,9 +25,11 @@ pub(crate) struct Bounds<L: Library> {
 }
 
 impl<L: Library> Bounds<L> {
-    /// False if the timer has a budget of zero, or a condition forbids it. A node cannot tell
-    /// whether a larger budget is used up, because budgets count over all nodes; the world's
-    /// observer enforces those.
+    /// True if the node may fire the timer: no budget of the timer is zero, and all conditions
+    /// hold.
+    ///
+    /// Budgets above zero are not enforced here. They count over all nodes, so a single node cannot
+    /// tell whether one is used up. The world's history variable, `Observer`, enforces them.
     pub(crate) fn allow(&self, id: NodeId, view: Option<Opaque>, timer: Opaque) -> bool {
         let mut conditions = self.conditions.iter();
         self.budgets_of(timer)

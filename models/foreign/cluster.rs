@@ -1,4 +1,8 @@
-//! Builds worlds whose nodes run a library.
+//! Builds worlds (finite models for the checker) whose nodes run a third-party library.
+//!
+//! A *core* is one node of the library. The *glue* is the user's implementation of `Library`. A
+//! *view* is the part of a core that properties can read, and a *digest* is a text that identifies
+//! the state of a core.
 
 use std::fmt::{self, Debug};
 use std::hash::Hash;
@@ -34,13 +38,15 @@ pub trait History<L: Library>: Clone + Debug + Eq + Hash + Send + Sync + 'static
 
 impl<L: Library> History<L> for NoGhost {}
 
-/// The ghost of a library's world: a [`History`], and the remaining budgets of timers.
+/// The complete history variable (ghost) of a library's world: the user's [`History`], and the
+/// remaining budgets of timers.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Observer<H> {
     /// The history variable that was given to [`Cluster::world_with`].
     pub history: H,
     budgets: Vec<u32>,
-    /// True after a step that the search must not take.
+    /// True after a step that exceeded a timer's budget, or that interrupted a random draw. The
+    /// world assumes that this is false, so the search discards such steps.
     is_excluded: bool,
 }
 
@@ -121,8 +127,9 @@ impl<L: Library> Cluster<L> {
 
     /// Lets the timers whose `Debug` output begins with `prefix` fire at most `times` times in a
     /// run, over all nodes together. Only whole words match: `Ping` covers `Ping(3)`, but not
-    /// `PingTimeout`. The limit is lifted for `recovers`, but not for `eventually`. A budget that
-    /// no run uses up fails the check, since its prefix is probably misspelt.
+    /// `PingTimeout`. The limit does not apply while a `recovers` property is checked, but does
+    /// apply to `eventually` properties. A budget that no run uses up fails the check, since its
+    /// prefix is probably misspelt.
     ///
     /// ```
     /// # use quorate_foreign::prelude::*;
@@ -136,7 +143,8 @@ impl<L: Library> Cluster<L> {
     }
 
     /// Lets a timer fire only if `may_fire` is true of its node, that node's view and the timer.
-    /// The limit is lifted for `recovers`, but not for `eventually`.
+    /// The limit does not apply while a `recovers` property is checked, but does apply to
+    /// `eventually` properties.
     ///
     /// ```
     /// # use quorate_foreign::prelude::*;
@@ -229,8 +237,8 @@ impl<L: Library> Cluster<L> {
     }
 }
 
-/// Starts a core to see whether the glue has a digest. Returns true also if the start does not
-/// finish, since the answer is then unknown.
+/// Starts a core to see whether the glue has a digest. If the start fails or needs too many random
+/// draws, the answer is unknown, and the function returns true.
 fn has_digest(library: &dyn Replay) -> bool {
     let start = Step {
         cause: Cause::Start(None),
@@ -255,7 +263,8 @@ pub fn views<'a, L: Library, H: History<L>>(
 ///
 /// # Errors
 ///
-/// If the world is invalid, the core is not deterministic, or the audit refutes the digest.
+/// If the world is invalid, the core is not deterministic, or two cores with the same digest behave
+/// differently.
 pub fn check(world: impl Into<AnyWorld>) -> Result<Report, CheckError> {
     let world = world.into();
     let name = world.name().to_owned();

@@ -1,13 +1,18 @@
 //! Random draws whose outcomes the search chooses.
+//!
+//! A step of the library is given a list of outcomes for its draws. If it draws more often than
+//! that, it unwinds, and is run again later with a longer list.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 thread_local! {
     /// The outcomes that the running step has not drawn yet, or `None` outside a step. They are
-    /// thread-local because a core usually owns its generator, which thus cannot borrow the `Io`.
+    /// thread-local because a library's node usually owns its random generator, so the generator
+    /// cannot borrow them from the step's `Io`.
     static OUTCOMES: RefCell<Option<std::vec::IntoIter<usize>>> = const { RefCell::new(None) };
-    /// The running step's first undecided draw, in case the core catches the unwinding.
+    /// The running step's first draw that had no outcome. It is kept here so that it is noticed
+    /// even if the library catches the unwinding.
     static UNDECIDED: Cell<Option<Undecided>> = const { Cell::new(None) };
 }
 
@@ -19,9 +24,10 @@ pub(crate) struct Undecided {
 
 /// Returns a number below `outcomes`. The search tries every one.
 ///
-/// Call this wherever the library needs randomness, also inside a generator that the core owns.
-/// A check of progress follows a single schedule, in which the outcomes are pseudo-random.
-/// More than 64 outcomes, or more than 16 draws in one step, end the check without a verdict.
+/// Call this wherever the library needs randomness, also inside a generator that the library owns.
+/// A `recovers` property is the exception to trying every outcome: it follows a single schedule, in
+/// which the outcomes are pseudo-random. More than 64 outcomes, or more than 16 draws in one step,
+/// end the check without a verdict.
 ///
 /// ```
 /// use quorate_foreign::prelude::*;

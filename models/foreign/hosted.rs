@@ -1,9 +1,12 @@
-//! A library's core as a [`Machine`].
+//! Wraps a *core*, which is one node of a third-party library, as a [`Machine`].
 //!
 //! Timers are a machine's only source of nondeterminism. So a step that reaches a random draw is
 //! suspended, and the node sets one timer for each outcome. The timer that fires resumes the step.
-//! A suspended node answers any other input with [`Event::Busy`], which the world's assumption
-//! excludes, so that the input waits and is not lost.
+//! A suspended node answers any other input with [`Event::Busy`], and the search discards every
+//! step that emits this event. So the input waits, and is not lost.
+//!
+//! A *recovery* is the single fair schedule, without faults, by which the checker tests progress.
+//! Draws are not suspended there, but get pseudo-random outcomes at once.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -59,11 +62,12 @@ impl fmt::Debug for Event {
     }
 }
 
-/// The volatile state of a node. The core itself is represented by its key.
+/// The volatile state of a node. The core cannot be cloned or hashed, so `core` holds only a key
+/// that identifies its state.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
     core: Key,
-    /// `None` until the start has finished.
+    /// The part of the core that properties read. `None` until the core has finished starting.
     pub(crate) view: Option<Opaque>,
     /// The delay of each timer that is set.
     timers: BTreeMap<Opaque, Duration>,
@@ -89,7 +93,8 @@ impl fmt::Debug for Volatile {
 pub struct Hosted<L: Library> {
     pub(crate) id: NodeId,
     pub(crate) states: Arc<Mutex<States>>,
-    /// `None` in a recovery, where all timers fire and draws are decided at once.
+    /// The limits on timers. `None` in a recovery, where all timers fire and draws are decided at
+    /// once.
     pub(crate) bounds: Option<Arc<Bounds<L>>>,
 }
 
@@ -161,8 +166,9 @@ impl<L: Library> Hosted<L> {
                     .push(self.generator(&mut state.volatile).usize(..outcomes));
                 self.take(state, step, out);
             }
-            // Only the observer knows whether the budget allows this step, and a panic would
-            // preempt the observer. A draw with one outcome delays the panic by one action.
+            // The step panics, but it may exceed its timer's budget, which only the observer can
+            // tell. A panic now would be reported before the observer could discard the step. So
+            // suspend the step on a draw with one outcome, which delays the panic by one action.
             Outcome::Failed(_) if step.draws.is_empty() && self.has_budget(step.cause) => {
                 Self::suspend(state, step, 1, out);
             }
@@ -176,8 +182,9 @@ impl<L: Library> Hosted<L> {
         if self.bounds.is_some() || delays.is_empty() {
             return delays.start;
         }
-        // Most timers are restarted by heartbeats. Counting those draws would keep a quiet cluster
-        // from ever repeating a state, so there the message itself is the seed.
+        // Most timers are restarted by heartbeats. If each restart advanced `recovery_draws`, an
+        // idle cluster would never repeat a state. So when a message sets a timer, the message's
+        // text seeds the delay instead.
         let percent = if let Cause::Message(_, message) = cause {
             let mix = |seed: u64, byte| seed.wrapping_mul(31).wrapping_add(u64::from(byte));
             fastrand::Rng::with_seed(message.text().bytes().fold(self.id.0, mix)).u32(..100)

@@ -1,4 +1,7 @@
-//! The interface between the search and the glue of a library.
+//! The interface between the search and a third-party library.
+//!
+//! The user connects the two by implementing `Library`; that implementation is the *glue*. A *core*
+//! is one node of the library.
 
 use std::fmt::{self, Debug};
 use std::ops::Range;
@@ -20,9 +23,9 @@ pub trait Plain: Clone + Debug + PartialEq + Send + Sync + 'static {}
 
 impl<T: Clone + Debug + PartialEq + Send + Sync + 'static> Plain for T {}
 
-/// Makes a type without `PartialEq` [`Plain`], by comparing its `Debug` output. Nothing can then
-/// test that the output shows every field, so use this only where `Debug` is derived, in all
-/// nested types too. Values that print alike count as one, which hides states.
+/// A wrapper that implements [`Plain`] for a type without `PartialEq`, by comparing `Debug` output.
+/// Nothing can then test that the output shows every field, so use this only where `Debug` is
+/// derived, in all nested types too. Values that print alike count as one, which hides states.
 #[derive(Clone)]
 pub struct ByDebug<T>(pub T);
 
@@ -85,19 +88,22 @@ pub trait Library: Sized + Send + Sync + 'static {
     /// Prints everything that decides the core's future behaviour, apart from its disk and view.
     /// Two cores of one node are one state if their digests, disks and views are equal.
     ///
-    /// With `None`, the default, each list of inputs is a state of its own. That is always sound,
-    /// but it is finite only on a network that does not repeat messages.
+    /// With `None`, the default, a core's state is identified by the list of all inputs that it has
+    /// received. That is always sound, but the number of states is then finite only on a network
+    /// that does not repeat messages.
     ///
-    /// A digest that omits something hides states. So the search takes each step from a second list
-    /// of inputs with the same digest, and ends with an error if the results differ. This audit is
-    /// a test, not a proof, and the verdict says that it rests on the digest. Return `Some` either
-    /// for every core, including a newly started one, or for none.
+    /// A digest that omits something hides states. To detect that, the search repeats each step on
+    /// a second core that reached the same digest by different inputs, and ends with an error if
+    /// the results differ. This is a test, not a proof, so the report lists the digest among the
+    /// verdict's assumptions. Return `Some` either for every core, including a newly started one,
+    /// or for none.
     fn digest(&self, _core: &Self::Core) -> Option<String> {
         None
     }
 
-    /// Describes a message in traces, for example by decoding bytes. Details may be left out.
-    /// Begin with the kind of the message, capitalised, since coverage is counted by that word.
+    /// Describes a message in traces, for example by decoding bytes. Details may be left out. Begin
+    /// with the kind of the message, capitalised, since the checker uses that word to count how
+    /// often each kind of message is delivered.
     fn describe(&self, message: &Self::Message) -> String {
         format!("{message:?}")
     }
@@ -150,8 +156,9 @@ impl<L: Library> Io<L> {
         self.outputs.push(Output::Send(to, message));
     }
 
-    /// Sets a timer to fire once, replacing an equal timer. Safety is checked with timers that
-    /// fire at any time; the delay orders them when progress is checked.
+    /// Sets a timer to fire once, replacing an equal timer. When safety is checked, a timer may
+    /// fire at any time, and `delay` is ignored. When progress is checked, timers fire in the order
+    /// in which they are due.
     pub fn set_timer(&mut self, timer: L::Timer, delay: Duration) {
         self.set_random_timer(timer, delay..delay);
     }

@@ -1,7 +1,7 @@
 //! The properties of a replicated log, for Raft, Multi-Paxos and their relatives.
 //!
-//! Use this module's [`Call`] and [`View`] in the glue, and build the world with
-//! [`Cluster::log_world`]. The glue only says who leads and what is committed.
+//! Use this module's [`Call`] and [`View`] in your implementation of `Library` (the *glue*), and
+//! build the world with [`Cluster::log_world`]. The glue only says who leads and what is committed.
 //!
 //! ```
 //! use quorate_foreign::log::{Call, LogWorld, View};
@@ -32,12 +32,14 @@ pub const ONE_LEADER: &str = "one leader a term";
 pub const AGREEMENT: &str = "committed logs agree";
 /// Every committed write is in the script of a client. A write may be committed more than once.
 pub const VALIDITY: &str = "only requested writes are committed";
-/// Fails the check if a client reads after a write, but only with ids that it has used before the
-/// write. Such reads are retries, which need not see the write.
+/// A guard against a mistake in a client's script. It fails the check if the reads that follow a
+/// write all reuse ids from before that write. Such reads are retries, which need not see the
+/// write, so they would test nothing.
 pub const FRESH_READS: &str = "a read after a write has a new id (a repeated id is a retry)";
 /// A read sees every write that any node had committed when the read was first requested.
 pub const LINEARIZABLE_READS: &str = "reads are linearizable";
-/// If all nodes restart from their disks, a leader commits again all that was ever committed.
+/// If all nodes restart from their disks, some leader again has every entry that was ever committed
+/// in its committed log.
 pub const SURVIVAL: &str = "committed entries survive";
 /// Once faults end, the cluster has a leader, and at least one node commits a new write.
 pub const PROGRESS: &str = "a new write is committed";
@@ -84,8 +86,9 @@ pub struct View {
     /// The entries that this node knows to be committed, beginning with the first entry and
     /// including those in its snapshot. The list may be shorter after a restart.
     pub committed: Vec<Entry>,
-    /// The id and the read index of each read that the library has granted. The read counts as
-    /// answered from `committed` as soon as that list is at least as long as the read index.
+    /// For each read that the library has granted, its id and its read index: the length of the log
+    /// that the read must wait for. The read counts as answered from `committed` as soon as that
+    /// list is at least as long as the read index.
     pub reads: BTreeMap<u8, u64>,
 }
 
@@ -95,7 +98,8 @@ pub struct View {
 pub struct LogHistory {
     leaders: BTreeMap<u64, NodeId>,
     committed: Vec<Entry>,
-    /// For each unanswered read, the number of writes that it has to see.
+    /// For each unanswered read, by id, the number of writes that were committed when it was first
+    /// requested. The read has to see at least those.
     open_reads: BTreeMap<u8, usize>,
     answered_reads: BTreeSet<u8>,
     violations: Violations,
@@ -198,7 +202,8 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
                 !it.ghost.history.violations.of(property)
             });
         }
-        // The next two properties read the scripts, since a record of calls would multiply states.
+        // The next two properties look at the clients' scripts instead of the calls made so far,
+        // since recording those calls in the history would multiply the states.
         let scripts: Vec<Vec<Call>> = world
             .clients()
             .map(|(_, calls)| calls.iter().map(|call| *call.get()).collect())

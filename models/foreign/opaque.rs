@@ -1,4 +1,6 @@
-//! Gives a library's values the order, the hash and the encoding that the checker needs.
+//! Gives a third-party library's values the `Ord`, `Hash` and serde implementations that the
+//! checker needs. Each distinct value is interned, under a key that is a hash of its `Debug`
+//! output.
 
 use std::any::{Any, type_name};
 use std::cmp::Ordering;
@@ -109,8 +111,8 @@ impl PartialOrd for Opaque {
     }
 }
 
-/// Orders by the text, because the order decides the schedule of a recovery, and keys may change
-/// with the compiler.
+/// Orders by the `Debug` text rather than by the key. The order decides the schedule by which
+/// progress is checked, so it must be stable, whereas keys may change with the compiler.
 impl Ord for Opaque {
     fn cmp(&self, other: &Self) -> Ordering {
         (self.text(), self.0.key).cmp(&(other.text(), other.0.key))

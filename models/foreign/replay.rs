@@ -1,4 +1,5 @@
-//! Takes a step of a core by building the core anew and replaying its inputs.
+//! Takes a step of a *core*, which is one node of a third-party library. A core cannot be cloned,
+//! so it is built anew for each step, and all its earlier inputs are replayed.
 
 use std::any::Any;
 use std::fmt;
@@ -46,7 +47,8 @@ pub(crate) struct Effect {
     pub(crate) outputs: Vec<Output<Opaque, Opaque>>,
     pub(crate) view: Opaque,
     pub(crate) disk: Option<Opaque>,
-    /// The fingerprint of the digest. The text would take most of the search's memory.
+    /// The hash of the text that `Library::digest` returns. Keeping the text itself would take most
+    /// of the search's memory.
     pub(crate) digest: Option<u128>,
 }
 

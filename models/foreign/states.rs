@@ -1,15 +1,21 @@
-//! The known states of one node's core, and the audit of its digest and its determinism.
+//! The known states of one *core*, which is one node of a third-party library.
+//!
+//! A core cannot be cloned, so a state is reached by replaying a *list* of inputs. States are
+//! identified by their *digest*, a text that the user computes from the core. The *audit* in this
+//! module tests that the core is deterministic, and that the digest omits nothing that matters.
 //!
 //! The first list of inputs that reaches a state defines the state. If the digest is complete,
 //! every other list that reaches the state behaves like the first. The search takes each step only
-//! once, perhaps before another list is known, so the audit works from both ends:
+//! once, perhaps before another list is known, so the audit covers both orders of discovery:
 //!
-//! - A new step is also taken from the latest other list of its state.
-//! - A new list of a known state is given steps that were already taken from that state: all of
-//!   them early in the search, and later one, in rotation.
+//! - When a new step is taken from a state, it is also taken after the latest other list that
+//!   reached the state.
+//! - When a new list reaches a known state, steps that were already taken from that state are taken
+//!   again after the new list. Early in the search all those steps are repeated. Later only one is,
+//!   chosen in rotation.
 //!
 //! Early in the search, the audit also replays each new step many times, repeats a step that
-//! returns to its own state, and follows other lists through further known steps.
+//! returns to its own state, and extends other lists by several known steps in a row.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -20,25 +26,30 @@ use quorate_machine::NodeId;
 use crate::opaque::fingerprint;
 use crate::replay::{Cause, Effect, Outcome, Replay, Step};
 
-/// The number of audited steps of a node after which the audit becomes cheaper.
+/// After this many audited steps of a node, a new list is tested with only one known step instead
+/// of all.
 const THOROUGH_AUDITS: usize = 1_000;
-/// The number of inputs by which a second list may exceed the first. Detours are what reveals a
-/// hidden counter, but they slow every replay down.
+/// The most inputs by which a state's second list may be longer than its first, when an audit
+/// extends that list. A longer list can reveal a counter that the digest omits, but slows every
+/// replay down.
 const DETOUR_MAX: usize = 6;
 /// The number of times that a list is replayed to distinguish a nondeterministic core from an
 /// incomplete digest.
 const REPEATS: usize = 20;
-/// The number of a node's first steps that are replayed [`REPEATS`] times, and whose lists are
-/// followed. A single replay often meets the same order of a small hash map by chance.
+/// A node's first steps, up to this number, are audited more thoroughly: each is replayed
+/// [`REPEATS`] times, and its list is extended by further known steps. One replay would not be
+/// enough, since a small hash map often iterates in the same order twice by chance.
 const EARLY_STEPS: usize = 64;
-/// The number of known steps through which the list of an early step is followed.
+/// The most known steps that one call of `follow` takes.
 const FOLLOWED_STEPS: usize = 16;
 /// The number of times that a loop, which is a step that returns to its own state, is repeated.
 const LAPS: usize = 32;
-/// The number of a node's loops that are repeated. The limit applies once to timers and once to
-/// other inputs. Timers count separately because ignored messages would use up a common allowance.
+/// The maximum number of distinct loops of a node that are repeated. The limit applies once to
+/// timers and once to other inputs. Timers count separately because ignored messages would use up a
+/// common allowance.
 const LOOPS: usize = 16;
-/// The longest list of inputs. The cost of reaching a list grows with the square of its length.
+/// The maximum length of a list of inputs. Each step replays all earlier inputs, so the cost of a
+/// list grows with the square of its length.
 const INPUTS_MAX: usize = 2_000;
 /// The most draws in one step. A loop that draws until it likes the outcome would never end.
 pub(crate) const DRAWS_MAX: usize = 16;
@@ -93,14 +104,16 @@ pub(crate) struct States {
     library: Arc<dyn Replay>,
     id: NodeId,
     known: HashMap<Key, State>,
-    /// Whether the verdict says that it rests on a digest.
+    /// True if the world has declared that its verdict depends on a digest. Otherwise the library
+    /// must not return one.
     has_digest: bool,
     audits: usize,
     steps: usize,
     timer_loops: usize,
     other_loops: usize,
-    /// A failed audit. Copies of a world share this table, and a later search would otherwise take
-    /// the recorded steps without noticing the failure.
+    /// The error of a failed audit, which every later step returns again. Copies of a world share
+    /// this table, and a later search would otherwise take the recorded steps without noticing the
+    /// failure.
     error: Option<CheckError>,
 }
 
@@ -166,8 +179,9 @@ impl States {
         Ok(outcome)
     }
 
-    /// Refuses a step that the search cannot handle. The library is not at fault, so there must be
-    /// no counterexample.
+    /// Returns an error if a step exceeds a limit of the search, such as the number of draws. The
+    /// library is not at fault then, so this must end the check rather than count as a
+    /// counterexample.
     fn check_limits(
         &self,
         inputs: &Inputs,
@@ -196,8 +210,9 @@ impl States {
         )))
     }
 
-    /// Repeats the step with this `index`, which returns to the state `key`. The search never does
-    /// so, and would miss an omitted counter that acts only after several ticks.
+    /// Repeats, many times in a row, the step with this `index`, which leads from the state `key`
+    /// back to that state. The search itself takes such a step only once. It would therefore miss a
+    /// counter that the digest omits, and that has an effect only after several ticks.
     fn repeat_loop(
         &mut self,
         key: Key,
@@ -220,7 +235,8 @@ impl States {
         self.follow(key, inputs)
     }
 
-    /// Extends `inputs`, which lead to the state `key`, by steps already taken, breadth first.
+    /// Extends `inputs`, which lead to the state `key`, by steps that were already taken, breadth
+    /// first. Checks that each step has its recorded outcome.
     fn follow(&self, key: Key, inputs: Inputs) -> Result<(), CheckError> {
         let mut queue = VecDeque::from([(key, inputs)]);
         let mut left = FOLLOWED_STEPS;
@@ -270,7 +286,8 @@ impl States {
         Ok(inputs)
     }
 
-    /// As [`States::retake`], but keeps the extended list as the second list of its state.
+    /// As [`States::retake`], but also keeps the extended list as the second list of the state that
+    /// it leads to.
     fn audit(&mut self, key: Key, other: &Inputs, index: usize) -> Result<(), CheckError> {
         self.audits += 1;
         let inputs = self.retake(key, other, index)?;

@@ -1,4 +1,8 @@
-//! Explanations of a violation, found by searching again with fewer operations required.
+//! Explains why a history is not linearizable.
+//!
+//! The search for a valid order is repeated with fewer and fewer operations *required* to be in the
+//! order. What remains is a *conflict*: a small set of operations that no valid order contains
+//! together. A *part* is an independent piece of the object, such as one key of a store.
 
 use std::error::Error;
 use std::fmt::{self, Display};
@@ -12,9 +16,11 @@ use crate::problem::Problem;
 /// The point of a history beyond which no valid order exists.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Refutation {
-    /// The first operation, by return, that fits into no order of those that returned before it.
+    /// The earliest operation, by time of return, that cannot be in one valid order with all the
+    /// operations that returned before it.
     pub unexplained: OperationId,
-    /// An order of those operations, within the same part of the object.
+    /// A valid order of the operations that returned before `unexplained`, on the same part of the
+    /// object.
     pub explained: Vec<OperationId>,
 }
 
@@ -33,7 +39,7 @@ impl Error for Refutation {}
 /// The proof that the history of one part is not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The longest valid order, and the operation that ends it.
+    /// The longest valid order, and the operation that cannot be added to it.
     pub refutation: Refutation,
     /// A set of operations that cannot all be in one valid order, whichever of the other operations
     /// are left out. Sorted by the time of return.
@@ -52,7 +58,7 @@ pub(crate) fn ids(object: &dyn Object, operations: &[usize]) -> Vec<OperationId>
 pub(crate) struct Explanation<'a> {
     object: &'a mut dyn Object,
     budget: Budget,
-    /// The work that is left.
+    /// The units of search work that the explanation may still spend.
     work: usize,
     /// Operations that have no valid order, sorted by the time of return.
     conflict: Vec<usize>,
@@ -79,8 +85,8 @@ impl<'a> Explanation<'a> {
         }
     }
 
-    /// Marks as required all operations of the conflict except `conflict[start..end]`. None if work
-    /// or time is used up.
+    /// Returns a flag for each operation, set for those in the conflict except
+    /// `conflict[start..end]`. None if the work or the time is used up.
     fn required_without(&mut self, start: usize, end: usize) -> Option<Vec<bool>> {
         self.work = self.work.checked_sub(16 * self.object.len())?;
         self.budget.check_time().ok()?;
@@ -118,7 +124,8 @@ impl<'a> Explanation<'a> {
         answer
     }
 
-    /// Finds the shortest prefix of the history that has no order, starting from a valid order.
+    /// Finds the shortest prefix of the history that has no valid order, and truncates the conflict
+    /// to it. `order` is the longest valid order that is known so far.
     pub(crate) fn locate(&mut self, mut order: Vec<usize>) -> Refutation {
         let mut is_ordered = vec![false; self.object.len()];
         order.iter().for_each(|&at| is_ordered[at] = true);

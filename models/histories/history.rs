@@ -6,9 +6,11 @@ use std::fmt::{self, Debug, Display};
 use std::hash::{Hash, Hasher};
 use std::mem;
 
-/// The id of an operation, chosen by the recorder of the history. In a checked state it must not
-/// depend on the interleaving: use the index of the client and of its call, not a counter that all
-/// clients share.
+/// The id of an operation, chosen by the recorder of the history.
+///
+/// If the history is part of a model checker's state, ids must not depend on the interleaving, or
+/// equivalent states would differ. Use the index of the client and of its call, not a counter that
+/// all clients share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct OperationId(pub u32);
@@ -54,8 +56,8 @@ impl<C, R> Event<C, R> {
     }
 }
 
-/// An impossible event. The history is left as it was. In a model-checked world, this error reveals
-/// a node that replies twice or without a call.
+/// The error for an event that cannot be recorded. The history is left as it was. Under a model
+/// checker, this error reveals a node that replies twice or without a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Misuse {
@@ -83,10 +85,12 @@ impl Error for Misuse {}
 /// precedence have *equal* histories, so that a checker merges their states.
 ///
 /// Events are kept in order, except that adjacent calls are sorted by id, and so are adjacent
-/// returns. The form is canonical because the precedence determines the *runs*, the maximal
-/// sequences of adjacent calls or of adjacent returns. The run of a call is the rank, by size, of
-/// the set of operations that returned before it; these sets grow from run to run, as a run of
-/// returns lies between. The same holds for returns and the operations called after them.
+/// returns.
+///
+/// To see that this form is canonical, call a maximal sequence of adjacent calls, or of adjacent
+/// returns, a *run*. Two calls are in the same run exactly if the same operations returned before
+/// them, and a later run has more such operations. So precedence alone determines the run of each
+/// call. Likewise, the operations called after a return determine the run of that return.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 pub struct History<C, R> {
@@ -134,7 +138,8 @@ impl<C, R> History<C, R> {
         self.record(Event::Returned(id, reply))
     }
 
-    /// Records an event, in time logarithmic in the history and linear in the operations under way.
+    /// Records an event, in time logarithmic in the length of the history, and linear in the number
+    /// of concurrent operations.
     ///
     /// # Errors
     ///
@@ -280,8 +285,8 @@ impl<C, R> Clone for Operation<'_, C, R> {
 }
 
 impl<'a, C, R> Operation<'a, C, R> {
-    /// An operation from the time and content of its call, and of its reply unless the outcome is
-    /// unknown.
+    /// Creates an operation. `call` and `reply` each pair a time with a value, and `reply` is none
+    /// if the outcome is unknown.
     pub fn new(id: OperationId, call: (usize, &'a C), reply: Option<(usize, &'a R)>) -> Self {
         let (called_at, call) = call;
         let (returned_at, reply) = reply.unzip();

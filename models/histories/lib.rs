@@ -10,7 +10,8 @@
 //! - [`workloads`]: the invariants of Jepsen's bank, long-fork and set-full tests.
 //!
 //! An operation of unknown outcome never returns. It may have taken effect at any time since its
-//! call, or not at all. An object is a [`Specification`], or one sequential function:
+//! call, or not at all. The object under test is described by a [`Specification`], or by one
+//! sequential function:
 //!
 //! ```
 //! use quorate_histories::{History, Limits, OperationId, Verdict, check_function};

@@ -21,10 +21,11 @@ pub enum Limit {
     Time,
     /// The check reached [`Limits::memory_bytes`].
     Memory,
-    /// Another key has a violation, which decides the verdict.
+    /// The search of this key was abandoned, because a violation on another key already decides the
+    /// verdict.
     Violation,
     /// No reply could have shown a violation. The checks of this library call such a history valid;
-    /// `check-history` does not, so that a dead cluster passes no test.
+    /// `check-history` does not, so that a cluster which answers nothing cannot pass a test.
     Vacuous,
     /// The history is invalid for a model that `check-history` guessed, but not for another that
     /// fits it too.

@@ -1,4 +1,7 @@
 //! The checks of linearizability and regularity, over all parts of an object.
+//!
+//! A *part* is an independent piece of the object, such as one key of a store. Each part is
+//! searched separately. A unit of *work* is roughly one call of the specification.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +14,8 @@ use crate::specification::{OperationOf, Specification};
 
 /// The minimum of work that is still spent on the other parts after one part is refuted.
 const EXTRA_WORK: usize = 1 << 20;
-/// The minimum of work that the first explanation is allowed. This much takes a few seconds.
+/// The work allowed for explaining the first violation, even in a short history. This much takes a
+/// few seconds.
 const EXPLANATION_WORK: usize = 1 << 25;
 
 /// The result of a check of linearizability.
@@ -81,8 +85,8 @@ pub fn decide<S: Specification>(
     search(&mut erase(initial, &parts), Budget::start(limits), 0)
 }
 
-/// Checks a history without limits. Returns a valid order of all operations that returned and some
-/// others.
+/// Checks that a history is linearizable, without limits on time or memory. Returns a valid order,
+/// which has all operations that returned and possibly some of unknown outcome.
 ///
 /// # Errors
 ///
@@ -96,10 +100,12 @@ pub fn linearizable<S: Specification>(
 }
 
 /// Checks that each read that returned, together with all writes but no other read, is
-/// linearizable: MWR-Weak, the weakest regularity condition of Shao et al., and Lamport's if there
-/// is one writer. Two reads may disagree about the order of concurrent writes, and a later read may
-/// return the older value (new-old inversion). Calls that are not [`Specification::only_reads`]
-/// count as writes, with their replies.
+/// linearizable.
+///
+/// This is MWR-Weak, the weakest regularity condition of Shao et al. With a single writer it equals
+/// Lamport's regularity. Two reads may disagree about the order of concurrent writes, and a later
+/// read may return the older value (new-old inversion). Calls that are not
+/// [`Specification::only_reads`] count as writes, with their replies.
 ///
 /// A read may not return just any value that was written before or concurrently: with several
 /// writers, the *last* write before a read depends on one order of all writes, not on which of them
@@ -125,10 +131,13 @@ pub fn regular<S: Specification>(
     Ok(())
 }
 
-/// Runs each search strategy alone and without limits, to test them and the hints of a
-/// specification. Returns, for each part, each strategy's valid order that has all operations that
-/// returned except possibly the `optional` ones, or none if there is none. The first strategy uses
-/// no hint except which operations are reads.
+/// Runs each search strategy alone and without limits, to test the strategies and the hints of a
+/// specification.
+///
+/// The result has a list for each part, with the answer of each strategy that reached one: a valid
+/// order, or none if no order exists. An order must contain every operation that returned, except
+/// for the `optional` ones. The first strategy uses no hint except which operations are reads, so
+/// it can serve as the reference.
 pub fn verdicts_by_strategy<S: Specification>(
     initial: &S,
     operations: &[OperationOf<'_, S>],
@@ -278,9 +287,12 @@ fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
     }
 }
 
-/// Merges the orders of the valid parts. This is theorem 1 of Herlihy & Wing, made constructive:
-/// each operation takes effect at its call, or right after the previous one of its part if that is
-/// later. It has not returned by then, since the previous one was called before this one returned.
+/// Merges the orders of the valid parts into one order, which exists by theorem 1 of Herlihy &
+/// Wing.
+///
+/// Each operation is placed at the time of its call, or right after its predecessor in its part if
+/// that is later. The operation cannot have returned by then, because in a valid order all its
+/// predecessors were called before it returned.
 fn merged(parts: &[Part<'_>]) -> Vec<OperationId> {
     let mut instants = Vec::new();
     let mut ids = Vec::new();

@@ -1,5 +1,5 @@
-//! One part of an object and its operations, with the types erased, so that the search is compiled
-//! once.
+//! One independent part of an object, such as a key of a store, together with the operations on it.
+//! The types of the specification are erased here, so that the search is compiled only once.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 
@@ -33,8 +33,8 @@ pub(crate) struct Span {
 pub(crate) trait Object {
     fn len(&self) -> usize;
     fn span(&self, operation: usize) -> Span;
-    /// Writes the next state into the slot `into`. Returns false if the state `from` does not allow
-    /// the operation.
+    /// Applies `operation` to the state `from`, and writes the result into the slot `into`. Returns
+    /// false if the operation cannot give its recorded reply in that state.
     fn step(&mut self, from: State, operation: usize, into: State) -> bool;
     fn same(&self, one: State, other: State) -> bool;
     /// Interns the state in [`NEXT`].

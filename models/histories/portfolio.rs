@@ -1,5 +1,5 @@
-//! Several searches of one problem, in turns. Each strategy takes exponential time on some history
-//! that another decides at once.
+//! Runs several search strategies on one problem, taking turns. No single strategy is enough: each
+//! takes exponential time on some history that another decides at once.
 
 use std::rc::Rc;
 
@@ -12,8 +12,8 @@ use crate::specification::Effect;
 /// A valid order of operations, or none if there is none.
 pub(crate) type Answer = Option<Vec<usize>>;
 
-/// The extra work that a search is allowed for each item by which it advances, so that an easy
-/// search ends in one turn.
+/// The extra work that a search is allowed for each operation by which its longest order grows, so
+/// that an easy search ends in one turn.
 const CREDIT: usize = 16;
 
 /// True for each operation that returned by this time.
@@ -65,7 +65,8 @@ impl Portfolio {
         }
     }
 
-    /// Gives each search a turn. Turns grow with the work so far.
+    /// Gives each search a turn, and returns the answer if one of them finds it. The more work has
+    /// been done so far, the longer the turns.
     pub(crate) fn turn(
         &mut self,
         object: &mut dyn Object,

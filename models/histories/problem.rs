@@ -1,13 +1,17 @@
-//! The input of a search: the operations of one part, and the facts that follow without a search.
+//! The input of the search for a linearization: the operations on one part of an object (such as
+//! one key), and the facts about their order that can be deduced without a search.
 //!
 //! The question is whether a valid order contains all *required* operations and any of the others.
 //! For a verdict, all operations that returned are required. An explanation asks the question again
 //! with fewer required operations.
 //!
 //! An *observer* is an operation whose reply depends on the state. Its *sources* are the writes
-//! that may be the last before it. An observer without a source refutes the history, the only
-//! source of an observer took effect before it, and a write of unknown outcome that is no source is
-//! left out. Where written values are unique, this leaves no unknown outcome.
+//! that may be the last before it. An observer without a source refutes the history. If an observer
+//! has only one source, that write took effect before it. A write of unknown outcome that is the
+//! source of no observer is left out. So if all written values are unique, these rules settle every
+//! unknown outcome.
+//!
+//! A *class* is a set of operations with the same call and reply.
 
 use std::ops::Range;
 
@@ -15,9 +19,9 @@ use crate::limits::{Budget, Limit};
 use crate::object::{INITIAL, NEVER, Object, State};
 use crate::specification::Effect;
 
-/// The most sources that are kept for an observer.
+/// The maximum number of sources that are stored for an observer. If it has more, none are stored.
 const SOURCES_MAX: usize = 12;
-/// The most writes with a deadline that are examined for an observer.
+/// The maximum number of writes with a deadline that are examined as sources of one observer.
 const WRITES_MAX: usize = 1024;
 
 /// An operation, as the search sees it.
@@ -26,8 +30,8 @@ pub(crate) struct Item {
     /// The index in the [`Object`].
     pub(crate) operation: usize,
     pub(crate) called: usize,
-    /// The return, or an earlier time that was deduced. An item whose deadline is [`NEVER`] is
-    /// *pending*.
+    /// The time by which the operation must have taken effect: its return, or an earlier time that
+    /// was deduced. An item whose deadline is [`NEVER`] is *pending*.
     pub(crate) deadline: usize,
     pub(crate) is_required: bool,
     has_reply: bool,
@@ -39,9 +43,10 @@ pub(crate) struct Item {
     pub(crate) twin: Option<usize>,
     /// A time from which no observer can see the effect.
     pub(crate) expires: usize,
-    /// The operations that come earlier, in [`Problem::lists`].
+    /// The operations that must precede this one, as a range of [`Problem::lists`].
     pub(crate) after: Range<usize>,
-    /// The sources of a required observer, in [`Problem::lists`], unless there are many.
+    /// The sources of a required observer, as a range of [`Problem::lists`]. None if there are too
+    /// many to store.
     pub(crate) sources: Option<Range<usize>>,
 }
 
@@ -54,7 +59,8 @@ impl Item {
             )
     }
 
-    /// True if the state before this item is certainly gone by its deadline.
+    /// True for a *barrier*: a required write that has certainly replaced the earlier state by its
+    /// deadline.
     fn is_barrier(&self) -> bool {
         self.is_required && self.has_reply && self.written().is_some()
     }
@@ -74,7 +80,8 @@ impl Item {
 
 #[derive(Default)]
 pub(crate) struct Problem {
-    /// The items with a deadline, sorted by it; then the pending ones, by call.
+    /// First the items with a deadline, sorted by deadline, and then the pending items, sorted by
+    /// time of call.
     pub(crate) items: Vec<Item>,
     /// The items with a deadline, by call.
     pub(crate) by_call: Vec<usize>,
@@ -86,14 +93,16 @@ pub(crate) struct Problem {
     pub(crate) observers: Vec<usize>,
     /// The items that are [`Item::is_barrier`].
     pub(crate) barriers: Vec<usize>,
-    /// The items that are [`Item::is_conditional`]; of a pending class, the last.
+    /// The items that are [`Item::is_conditional`]. Of a class of pending items, only the last is
+    /// listed.
     pub(crate) conditionals: Vec<usize>,
     /// The union of the kinds of all updates. None if the specification gives no hints about them,
     /// or the problem is [`Problem::plain`].
     pub(crate) kinds: Option<u8>,
     /// True if a required operation has no place in any order.
     pub(crate) is_refuted: bool,
-    /// Pairs of an operation and one that comes earlier, until [`Self::sort`].
+    /// Pairs `(later, earlier)` of operations whose order is known. [`Self::sort`] moves them into
+    /// `lists`.
     edges: Vec<(usize, usize)>,
 }
 
@@ -179,7 +188,7 @@ impl Problem {
         }
     }
 
-    /// Applies a fact of [`Object::precedences`].
+    /// Records that `earlier` must precede `later`, a fact such as [`Object::precedences`] reports.
     fn order(&mut self, earlier: usize, later: usize) {
         // An operation that has to precede itself is excluded.
         let Ok([first, second]) = self.items.get_disjoint_mut([earlier, later]) else {
@@ -240,7 +249,8 @@ impl Problem {
                 .filter(|class| leads(class.state))
             {
                 expires[class[0]] = end.max(expires[class[0]]);
-                // A class is taken in order, so its last member in time stands for all.
+                // The search takes the members of a class in order, so the last one that was called
+                // before `end` stands for all of them.
                 sources.push(class[class.partition_point(|&write| items[write].called < end) - 1]);
                 has_others |= class.len() > 1;
             }
@@ -265,7 +275,8 @@ impl Problem {
         Ok(())
     }
 
-    /// Sets the expiry of each write that no conditional write of unknown outcome may depend on.
+    /// Sets the `expires` field of each write. A write never expires if a conditional write of
+    /// unknown outcome may depend on its value.
     fn expire(
         &mut self,
         object: &dyn Object,
@@ -425,7 +436,8 @@ impl Writes {
         }
     }
 
-    /// The latest time such that all that was written before it is overwritten at `now`.
+    /// The latest time `t` such that every value written before `t` has certainly been overwritten
+    /// by `now`. None if no barrier has a deadline before `now`.
     fn overwritten_before(&self, now: usize) -> Option<usize> {
         self.times[..self.times.partition_point(|time| time.deadline < now)]
             .last()?

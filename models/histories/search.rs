@@ -6,12 +6,19 @@
 //! remember the nodes that failed, and take operations just in time. Whole nodes are compared, so
 //! no hash collision can change a verdict.
 //!
-//! Each further rule skips an order only if one that is searched is valid whenever the skipped one
-//! is:
+//! A *node* of the search is a state of the object, with the set of operations *taken* (put into
+//! the order) so far. An *item* is an operation with a *deadline* by which it must take effect. It
+//! is *pending* if it has no deadline, because its outcome is unknown. The remaining item with the
+//! earliest deadline is *due*, and the remaining items with a deadline that were called by that
+//! time are *open*. An *observer* is an operation whose reply depends on the state, and its
+//! *sources* are the writes that may be the last before it.
+//!
+//! The following rules prune the search further. Each skips an order only if the search still
+//! covers another order that is valid whenever the skipped one is:
 //!
 //! - A read that the state allows is taken at once, without an alternative.
-//! - Of equal operations, the one that returns first goes first; of pending ones, the one called
-//!   first.
+//! - Of equal operations, the one that returns first goes first. Of equal pending operations, the
+//!   one that was called first goes first.
 //! - A pending operation is taken only just before one that depends on it.
 //! - A node fails if an equal node has already failed with more pending operations left.
 //! - A node fails if an observer can see neither its state nor any remaining source.
@@ -30,14 +37,16 @@ use crate::object::{INITIAL, NEVER, NEXT, Object, SCRATCH, State};
 use crate::problem::{Item, Problem};
 use crate::specification::Effect;
 
-/// The most observers that are examined before their calls.
+/// The maximum number of observers, beyond the open ones, that are examined to decide whether a
+/// state can still be seen.
 const LOOKAHEAD: usize = 24;
-/// The most items by which a search that has cut a run of pending items short may backtrack. Beyond
-/// that it gives up, so that another strategy can be tried.
+/// The maximum number of items by which an approximate search may backtrack, once it has refused a
+/// pending item because too many came in a row. Beyond that it gives up, so that another strategy
+/// can be tried.
 const RETREAT_MAX: usize = 24;
 /// The number of open items from which a pass over them costs more than a step of the object.
 const CROWD: usize = 64;
-/// The name of all states that no observer can see.
+/// The index that stands for every state that no observer can see.
 const UNOBSERVABLE: State = usize::MAX;
 
 /// The order of a search, and its treatment of pending operations.
@@ -47,9 +56,11 @@ pub(crate) enum Strategy {
     /// strategies try them in the order of their returns.
     ByCall,
     /// Takes at most this many pending operations in a row, and does not tell nodes apart by the
-    /// pending operations that are left. Refutes only if neither made a difference.
+    /// pending operations that are left. It can refute the history only if neither shortcut
+    /// affected the search.
     Approximate(usize),
-    /// Lets a pending operation take effect any number of times. Can only refute.
+    /// Lets a pending operation take effect any number of times. This allows too many orders, so
+    /// the strategy can refute a history but never prove it valid.
     Repeating,
     /// Searches without any approximation.
     Exact,
@@ -130,11 +141,12 @@ pub(crate) struct Search {
     pending: Vec<usize>,
     /// For each operation: 0 unless taken; for a pending one, its entry in `uses`.
     taken: Vec<usize>,
-    /// The tree of pending items taken, each with its parent. Entries are numbered from 1.
+    /// The pending items that were taken on any path so far, as a tree. Each entry has an item and
+    /// the number of the previous entry on its path. Entries are numbered from 1.
     uses: Vec<(usize, usize)>,
     failures: HashTable<Failure>,
     failed_open: Vec<u32>,
-    /// True if [`Strategy::Approximate`] has cut a run short.
+    /// True if [`Strategy::Approximate`] has refused a pending item because too many came in a row.
     pub(crate) has_cut: bool,
     /// True if [`Strategy::Approximate`] has treated nodes with different pending items as equal.
     has_merged: bool,
@@ -331,7 +343,7 @@ impl Search {
         self.problem.items[self.node.due].deadline
     }
 
-    /// The first operation of this list that is not taken.
+    /// The first operation in this range of the problem's `lists` that is not taken.
     fn remaining(&self, list: &Range<usize>) -> Option<usize> {
         self.problem.lists[list.clone()]
             .iter()
@@ -345,8 +357,9 @@ impl Search {
         self.remaining(&item.after).is_none() && object.step(self.node.state, item.operation, NEXT)
     }
 
-    /// Counts a pass over the open items as work, if they are many: all steps of a drain are open
-    /// at once. Otherwise such a search would overrun its turn and the time limit.
+    /// Counts a pass over the open items as work, if there are many. Without this, a search with
+    /// many open items, such as all the dequeues that drain a queue, would overrun its turn and the
+    /// time limit.
     fn charge_for_scan(&mut self) {
         self.work += self.open.len() / CROWD;
     }
@@ -454,7 +467,8 @@ impl Search {
         false
     }
 
-    /// Tries the latest calls first: most operations take effect soon or never.
+    /// Takes the next pending item that is worth trying, and returns false if there is none. The
+    /// latest calls are tried first, because most operations take effect soon or never.
     fn take_pending(&mut self, problem: &Problem, object: &mut dyn Object) -> bool {
         let deadline = self.deadline();
         let run = self.node.run;
@@ -489,8 +503,8 @@ impl Search {
         false
     }
 
-    /// True if pending items come after all open ones. That is slower, but keeps more of them for
-    /// later.
+    /// True if the strategy tries pending items only after all open ones. That is slower, but
+    /// leaves more pending items available for later.
     fn is_frugal(&self) -> bool {
         matches!(
             self.strategy,
@@ -498,7 +512,9 @@ impl Search {
         )
     }
 
-    /// True if the move to [`NEXT`] belongs to the node's phase.
+    /// True if the move to [`NEXT`] belongs to the node's phase. If the state refused the item that
+    /// was tried first, the two `Enabling` phases have the moves after which that item is allowed.
+    /// The later phases have all other moves.
     fn is_in_phase(&self, object: &mut dyn Object) -> bool {
         let (first, is_refused) = self.node.first;
         let enables = is_refused && object.step(NEXT, self.problem.items[first].operation, SCRATCH);
@@ -509,8 +525,8 @@ impl Search {
             )
     }
 
-    /// False if the previous item is pending, and [`NEXT`] is also reached without it, or with it
-    /// afterwards.
+    /// False if taking `item` here is redundant: the previous item is pending, and the state in
+    /// [`NEXT`] is also reached by leaving that item out, or by taking it after `item`.
     fn needs_previous(&self, object: &mut dyn Object, item: &Item) -> bool {
         let Some(parent) = self.path.last().filter(|_| self.node.run > 0) else {
             return true;
@@ -525,7 +541,9 @@ impl Search {
                 && object.same(SCRATCH, NEXT)))
     }
 
-    /// The state, or [`UNOBSERVABLE`]. None if a required observer can no longer get its reply.
+    /// Returns `state` if some remaining operation may still see it, and otherwise
+    /// [`UNOBSERVABLE`]. Returns none for a dead end, where a required observer can no longer get
+    /// its reply.
     fn outlook(&mut self, problem: &Problem, object: &dyn Object, state: State) -> Option<State> {
         let Some(kinds) = problem.kinds else {
             return Some(state);
@@ -598,8 +616,8 @@ impl Search {
             {
                 continue;
             }
-            // Looks for a pending item that is left now and was not then, back to where the paths
-            // meet.
+            // Looks for a pending item that the failed node had used up and that is still available
+            // here. Only the part of its path that differs from the current path is examined.
             let mut used = failure.used;
             let mut has_more = false;
             while used > 0 && !has_more && !self.has_merged {

@@ -42,7 +42,8 @@ pub trait Specification {
     /// True if a call never changes the state.
     fn only_reads(call: &Self::Call) -> bool;
 
-    /// The next state, if `reply` is possible. An unknown reply always is.
+    /// The next state, or none if the call cannot give `reply` in this state. An unknown reply
+    /// (`None`) is always possible.
     fn allows(
         part: &Self::Part,
         call: &Self::Call,
@@ -61,9 +62,9 @@ pub trait Specification {
         }
     }
 
-    /// Whether the reply may be possible in this state, or in a state to which [`Effect::Updates`]
-    /// of these `kinds` lead from it. For a call without a reply, whether the call may change one
-    /// of those states. Returning true is always safe.
+    /// Whether the call may give `reply` in this state, or in any state that is reachable from it
+    /// by [`Effect::Updates`] of these `kinds`. For a call without a reply, whether the call may
+    /// change one of those states. Returning true is always safe.
     fn may_lead_to(
         _part: &Self::Part,
         _kinds: u8,
@@ -74,9 +75,10 @@ pub trait Specification {
     }
 
     /// Reports facts about all valid orders that contain the `required` operations and any of the
-    /// others. `before(a, b)` says that every such order with operation `b` has `a` earlier.
-    /// `before(b, b)` says that if there is a valid order, there is one without `b`. The operations
-    /// are those of one part, sorted by call.
+    /// others. `before(a, b)` says that in every such order that contains operation `b`, operation
+    /// `a` comes before it. `before(b, b)` says that if there is a valid order, there is one
+    /// without `b`. `a` and `b` are indices into `operations`, which has the operations of one
+    /// part, sorted by time of call.
     fn precedences(
         &self,
         _operations: &[OperationOf<'_, Self>],
@@ -94,7 +96,8 @@ pub enum Effect<P> {
     /// Results in this state, and is possible in every state, as a write is.
     Overwrites(P),
     /// Results in this state, but is possible only in some states, as a successful compare-and-swap
-    /// is. If the operation has no reply, it leaves all other states unchanged.
+    /// is. If the operation has no reply, it is possible in the remaining states too, and leaves
+    /// them unchanged.
     Replaces(P),
     /// Results in a state that depends on the previous one.
     Updates {

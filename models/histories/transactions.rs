@@ -2,16 +2,18 @@
 //!
 //! Adya, *Weak consistency*, MIT, 1999, defines each level by cycles that the dependencies between
 //! transactions must not have. Kingsbury & Alvaro, *Elle*, VLDB 14(3), 2020, infer the dependencies
-//! from what clients saw: a value names its writer, and a list shows the order of all its writers.
+//! from what clients saw: a unique value identifies its writer, and a list shows the order of all
+//! its writers.
 //!
 //! Reads leave the order of some writes open: blind writes of registers, and appends that nobody
 //! read. From snapshot isolation up, the check then searches for an order without a cycle (the
 //! polygraph of Papadimitriou, JACM 26(4), 1979). If a value was written twice, it also searches
-//! for the writer of each read. So *valid* means that an execution was found, not only that no
-//! anomaly was. These problems are NP-complete, and can end at the [`Limits`].
+//! for the writer of each read. So *valid* means that an execution was found which explains the
+//! history, and not merely that no anomaly was found. These problems are NP-complete, so a search
+//! may reach the [`Limits`] without a verdict.
 //!
 //! The levels are checked from weak to strong, and a read that is to blame at one level is left out
-//! at the stronger ones. So each case has the name of the weakest level that it refutes, and one
+//! at the stronger ones. So each anomaly is reported at the weakest level that it violates, and one
 //! kind of anomaly does not hide the others.
 //!
 //! ```

@@ -1,5 +1,8 @@
 //! The nodes of one run, and the network between them. Every input passes through this module,
 //! which checks the properties afterwards.
+//!
+//! A run plays the *script* of one known Raft bug. The bug's *critical situation* is the moment at
+//! which an implementation that has the bug would go wrong.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -167,7 +170,7 @@ impl<'a, D: Driver> Cluster<'a, D> {
         })
     }
 
-    /// Notes whether the critical situation arises in this event, and checks the properties.
+    /// Records whether the critical situation arises in this event, and checks the properties.
     fn judge(&mut self, event: Event) -> Played {
         // Situations read the history before the event, and `properties::check` then adds the
         // event.
@@ -185,7 +188,9 @@ impl<'a, D: Driver> Cluster<'a, D> {
         let (index, term) = state.compacted;
         let prefix = match self.history.origins.get(&state.compacted) {
             Some(origin) => origin.log[..index].to_vec(),
-            // Some implementations begin with a snapshot.
+            // Nothing is compacted, or this is the run's first event: some implementations begin
+            // with a snapshot, whose entries no log ever had. Placeholders stand in for those
+            // entries.
             None if index == 0 || self.events.is_empty() => vec![
                 Entry {
                     term,

@@ -13,7 +13,7 @@ pub(crate) const INDEX_MAX: usize = 10_000;
 pub struct DriverError {
     /// The bug whose script was being played.
     pub bug: String,
-    /// The number of the step that failed, counted from 1.
+    /// The number of the input at which the driver failed, counted from 1 over the whole run.
     pub step: usize,
     /// The driver's own error, or the mistake in its output.
     pub fault: DriverFault,
@@ -25,7 +25,8 @@ pub enum DriverFault {
     /// [`Driver::step`](crate::Driver::step) returned this error.
     #[error("{0}")]
     Failed(Box<dyn Error + Send + Sync>),
-    /// A member or the receiver of a message is not a node of the cluster.
+    /// The output names a node that the cluster does not have, as a member or as the receiver of a
+    /// message.
     #[error("there is no node {id}: number the {nodes} nodes from 0")]
     UnknownNode {
         /// The id in the output.

@@ -1,4 +1,5 @@
-//! The history of a run, as far as properties and situations need it.
+//! The history of a run. It holds what is needed to check Raft's properties, and to recognise the
+//! critical situation of a bug: the moment at which a buggy implementation would go wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -24,7 +25,7 @@ pub(crate) struct Envelope {
     pub cause: Input<Rc<Envelope>>,
 }
 
-/// The history of one node since its disk was empty.
+/// The history of one node since it last started with an empty disk.
 #[derive(Clone, Default)]
 pub(crate) struct Member {
     /// The latest state. Its log is whole: compacted entries are filled in.
@@ -34,7 +35,7 @@ pub(crate) struct Member {
     pub votes: BTreeMap<u64, (Id, usize)>,
     /// The votes that the node has received, each as its term and its voter.
     pub supporters: BTreeSet<(u64, Id)>,
-    /// The last message of a leader since the election timer fired.
+    /// The node's last receipt of a message from a leader. Cleared when its election timer fires.
     pub heard: Option<Heard>,
     pub boots: usize,
     /// All inputs, with their ticks.
@@ -58,16 +59,18 @@ pub(crate) struct History {
     pub now: usize,
     /// The first node that led each term.
     pub leaders: BTreeMap<u64, Id>,
-    /// The first state whose log had an entry of this index and term.
+    /// For each index and term, the first state of any node whose log had such an entry.
     pub origins: BTreeMap<(usize, u64), Rc<State>>,
     pub committed: Vec<Entry>,
     /// The highest index that was committed in each term.
     pub commits: BTreeMap<u64, usize>,
-    /// The number of committed entries when each read began.
+    /// For each read, by id, the number of entries that were committed when it began.
     pub reads: BTreeMap<u64, usize>,
-    /// The request id of each write that has one, by the number that the write adds.
+    /// The request id of each write that has one. A write adds a number to a sum, and is identified
+    /// here by that number.
     pub requests: BTreeMap<u64, (u64, u64)>,
-    /// The messages that were in flight when a recovery began.
+    /// The messages that were in flight and were lost, when the script's final phase without faults
+    /// (`Step::Recover`) began.
     pub lost: Vec<Rc<Envelope>>,
 }
 
@@ -158,8 +161,8 @@ impl History {
             .then_some(member.boots - boots)
     }
 
-    /// The committed writes that take effect, up to an index. A write whose request id an earlier
-    /// write had is a retry, and is left out.
+    /// The numbers that the committed writes up to `index` add to the state machine's sum. A write
+    /// whose request id an earlier write had is a retry, and is left out.
     pub(crate) fn writes(&self, index: usize) -> impl Iterator<Item = u64> {
         let mut seen = BTreeSet::new();
         let writes = self.committed.iter().take(index).map(|entry| entry.add);

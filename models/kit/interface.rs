@@ -11,7 +11,8 @@ pub type Id = usize;
 /// The number of [`Input::Tick`]s in the shortest election timeout.
 pub const ELECTION_TICKS: usize = 10;
 
-/// An implementation of Raft. The kit is its network, its clock and its clients.
+/// The adapter for an implementation of Raft. The kit plays the roles of the network, the clock and
+/// the clients.
 pub trait Driver {
     /// One instance of the implementation: a node together with its disk.
     type Instance;
@@ -40,7 +41,7 @@ pub trait Driver {
     ) -> Result<Output<Self::Body>, Self::Error>;
 }
 
-/// An optional part of Raft. Sections are those of Ongaro's thesis.
+/// An optional part of Raft. Section numbers refer to Ongaro's thesis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Feature {
@@ -67,7 +68,8 @@ pub enum Feature {
     Transfer,
     /// Among writes with the same request id, only the first takes effect (§6.3).
     Sessions,
-    /// Only the session of the latest client is kept; retries of other clients have no effect.
+    /// The implementation keeps only the session of the latest client, so retries of other clients
+    /// have no effect.
     SessionExpiry,
 }
 
@@ -115,11 +117,11 @@ pub enum Input<B> {
     Message { from: Id, body: B },
     /// Act as if this timer had expired.
     Timeout { timer: Timer },
-    /// Advance the clock by one tick. The kit does so only with [`Feature::Leases`]. All clocks
-    /// tick together. A tick starts no election.
+    /// Advance the clock by one tick. The kit sends this input only with [`Feature::Leases`]. All
+    /// clocks tick together. A tick starts no election.
     Tick,
-    /// Propose to add a number to the state machine, which is a sum. With [`Feature::Sessions`],
-    /// `request` is the id of a client and the serial number of its request.
+    /// Propose a write that adds the number `add` to the state machine, which is a sum. With
+    /// [`Feature::Sessions`], `request` is the id of a client and the serial number of its request.
     Write {
         add: u64,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -147,8 +149,9 @@ pub struct Output<B> {
     pub state: State,
     /// The messages to other nodes.
     pub sent: Vec<Message<B>>,
-    /// The calls that succeeded in this step, as pairs of a call and the sum. A read is identified
-    /// by its `id`, and a write that has a `request` by its `add`.
+    /// The calls that succeeded in this step, each as a pair of a number that identifies the call,
+    /// and the sum. For a read, that number is its `id`. For a write that has a `request`, it is
+    /// the write's `add`.
     #[serde(default)]
     pub answers: Vec<(u64, u64)>,
 }

@@ -37,7 +37,8 @@ pub use script::{Script, Step, scripts};
 pub use situations::situation;
 
 /// The largest number of random variations that are tried if a script, played as written, does not
-/// reach its critical situation.
+/// reach its critical situation: the moment at which an implementation that has the bug would go
+/// wrong.
 const VARIATIONS: u64 = 1000;
 /// The number of random continuations of the run that reached the critical situation.
 const SEQUELS: u64 = 20;
@@ -100,8 +101,8 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, DriverErro
         })
     };
     let plain = run(0, 0)?;
-    // Random steps respect neither clocks nor sessions, so these scripts are played only as
-    // written.
+    // Random steps take no account of leases or sessions, so scripts that use these features are
+    // played only as written.
     if config.has(Feature::Leases) || config.has(Feature::Sessions) {
         return Ok(plain);
     }
@@ -114,8 +115,8 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, DriverErro
         variation += 1;
         outcome = run(variation, 0)?;
     }
-    // A script that ends in a recovery ignores `sequel`, so continuing it would repeat the same
-    // run.
+    // A script that ends in `Step::Recover` ignores `sequel`, so continuing it would repeat the
+    // same run.
     let recovers = matches!(script.steps.last(), Some(Step::Recover { .. }));
     if outcome.verdict == Verdict::Immune && !recovers {
         for sequel in 1..=SEQUELS {

@@ -9,8 +9,8 @@ use quorate_raft_kit::{Process, Report, Verdict, play, scripts};
 
 /// Plays the counterexamples of known Raft bugs to a program that answers JSON lines.
 ///
-/// The exit status is 1 if the program is exposed to a bug, and 2 if the program fails or no script
-/// can be played.
+/// The exit status is 1 if the program shows one of the bugs, and 2 if the program fails or no
+/// script can be played.
 #[derive(Parser)]
 #[command(name = "raft-kit", version)]
 struct Arguments {

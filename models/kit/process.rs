@@ -128,7 +128,8 @@ impl Process {
 }
 
 impl Driver for Process {
-    /// The node's id, and its settings until the first request has passed them to the program.
+    /// The node's id and its settings. The first request passes the settings to the program, and
+    /// leaves `None` here.
     type Instance = (Id, Option<Config>);
     type Body = Value;
     type Error = StepError;

@@ -1,6 +1,6 @@
-//! The properties, checked after every input: Figure 3 of the paper, and the rules of Figure 2 on
-//! which Figure 3 rests. A broken rule is detected at once, whereas the resulting loss of data
-//! would take further steps to appear.
+//! The properties, checked after every input: the guarantees in Figure 3 of the Raft paper, and the
+//! rules in its Figure 2 from which they follow. A broken rule is detected at once, whereas the
+//! resulting loss of data would take further steps to appear.
 
 use crate::history::{Event, History, common};
 use crate::interface::{Config, Feature, Id, Input, Kind, State, Timer};
@@ -58,7 +58,8 @@ fn elections(history: &History, event: &Event) -> Result<(), String> {
         );
     }
     if let Some(request) = event.input.message(&[Kind::VoteRequest]) {
-        // A repeated request may be older than entries that its sender has replicated since.
+        // A candidate that has already won is exempt: a duplicate of its request may arrive after
+        // the entries that it has replicated since, and then only seems to be behind.
         let is_behind = request.sender.end() < event.before.end()
             && history.leaders.get(&request.term) != Some(&request.from);
         ensure!(
@@ -137,7 +138,8 @@ fn logs(history: &History, event: &Event) -> Result<(), String> {
     Ok(())
 }
 
-/// `committed` is the number of entries that were committed before the event.
+/// Checks that the node's commit index is justified. `committed` is the number of entries that were
+/// committed before the event.
 fn commits(history: &History, event: &Event, committed: usize) -> Result<(), String> {
     let id = event.id;
     let after = &event.after;

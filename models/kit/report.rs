@@ -1,4 +1,5 @@
-//! Verdicts, and their text.
+//! The verdicts of scripts, and their text. Each script tests for one bug, whose *critical
+//! situation* is the moment at which an implementation that has the bug would go wrong.
 
 use std::fmt;
 

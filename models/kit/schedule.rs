@@ -1,4 +1,8 @@
-//! Schedules: the steps of a script, random steps between them, and the recovery.
+//! Plays the steps of a script, and the random steps that vary it.
+//!
+//! The *critical situation* is the moment at which an implementation that has the script's bug
+//! would go wrong. A *recovery* is the final phase of some scripts: faults end, and the cluster
+//! must commit a new write.
 
 use std::collections::BTreeMap;
 
@@ -63,8 +67,9 @@ impl<D: Driver> Cluster<'_, D> {
         (0..self.config.nodes).filter(leads).collect()
     }
 
-    /// Plays a step. For each earlier step, `ends` has the term and the index of the last entry at
-    /// the node that acted last in that step.
+    /// Plays a step. `ends` maps the number of each earlier step to the term and the index of the
+    /// last log entry, at the node that acted last in that step. A delivery uses it to look up the
+    /// entry that an earlier step created.
     fn play(&mut self, step: &Step, ends: &BTreeMap<usize, (u64, usize)>) -> Played {
         match *step {
             Step::Give { node, ref input } => self.give(node, input)?,
@@ -137,8 +142,8 @@ impl<D: Driver> Cluster<'_, D> {
         })
     }
 
-    /// Delivers the chosen messages in flight, oldest first, until the goal is reached or none is
-    /// left.
+    /// Delivers the messages in flight for which `is_chosen` is true, oldest first, until `goal` is
+    /// true or no such message is left.
     fn flush(
         &mut self,
         is_chosen: impl Fn(&Envelope) -> bool,
@@ -187,7 +192,8 @@ impl<D: Driver> Cluster<'_, D> {
         self.exchange(nodes, |_| false)
     }
 
-    /// Proposes a number that no other write has.
+    /// Asks node `id` to write a number that no other write uses, so that the write can be
+    /// recognised.
     fn write(&mut self, id: Id) -> Played {
         let add = 100 + self.events.len() as u64;
         self.give(id, &Input::Write { add, request: None })

@@ -1,4 +1,5 @@
-//! Scripts: counterexamples in terms that fit any implementation.
+//! Scripts: the counterexamples of known Raft bugs, as steps that can be played to any
+//! implementation.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +12,8 @@ pub struct Script {
     pub bug: String,
     /// The bug in a sentence.
     pub summary: String,
-    /// The critical situation, which must arise for the verdict *immune*. `None` if the
+    /// The bug's critical situation in words: the moment at which an implementation that has the
+    /// bug would go wrong. A run must reach it to get the verdict *immune*. `None` if the
     /// counterexample is caused by bad settings, and not by a bug in the code.
     pub expect: Option<String>,
     /// The features without which the bug cannot exist.
@@ -36,9 +38,9 @@ pub enum Step {
         #[serde(flatten)]
         input: Input<()>,
     },
-    /// Deliver the message that step `sent_in` caused, or else the latest of its kind. With
-    /// `entry_of`, the two nodes keep exchanging messages until the receiver has the entry which
-    /// that step created.
+    /// Deliver a message of this `kind` from `from` to `to`: the one that step number `sent_in`
+    /// caused, or else the latest one. If `entry_of` is given, the two nodes then keep exchanging
+    /// messages until the receiver has the log entry that step number `entry_of` created.
     Deliver {
         from: Id,
         to: Id,

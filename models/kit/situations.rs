@@ -574,8 +574,8 @@ impl Moment<'_> {
             .count()
     }
 
-    /// True if no other node has the last entry of this node, which leads or has committed the
-    /// entry.
+    /// True if, after the event, this node has the only copy of its last entry, and either leads or
+    /// has committed that entry.
     fn has_only_copy(&self) -> bool {
         let after = &self.event.after;
         let mut others = self.history.states().filter(|(id, _)| *id != self.event.id);
@@ -598,7 +598,8 @@ impl Moment<'_> {
     }
 
     /// The node's earlier vote in the term of the received request, if that vote is the only reason
-    /// to refuse the request. The vote is an entry of [`Member::votes`].
+    /// to refuse the request. The vote is given as in [`Member::votes`]: the candidate, and the
+    /// node's number of boots when it voted.
     fn second_request(&self) -> Option<(usize, usize)> {
         let request = self.message(Kind::VoteRequest)?;
         let vote = *self.member.votes.get(&request.term)?;
@@ -608,8 +609,9 @@ impl Moment<'_> {
         (is_eligible && !has_won && vote.0 != request.from).then_some(vote)
     }
 
-    /// The number of restarts since the node heard from its leader, if having a leader is the only
-    /// reason to refuse the received request for a vote or a pre-vote.
+    /// Applies if the node receives a request for a vote or a pre-vote, and its only reason to
+    /// refuse is that it has recently heard from a leader. Returns the number of the node's
+    /// restarts since then.
     fn challenged(&self) -> Option<usize> {
         let request = self.message(Kind::PreVoteRequest).or(self.new_request())?;
         let is_eligible =
@@ -619,7 +621,8 @@ impl Moment<'_> {
             .filter(|_| is_eligible)
     }
 
-    /// An append of a current leader, and the number of entries that both logs share.
+    /// The received append, unless its term is earlier than the node's. Also returns the length of
+    /// the common prefix of the sender's log and the node's log.
     fn append(&self) -> Option<(&Envelope, usize)> {
         let append = self.message(Kind::Append).and(self.event.of_leader())?;
         Some((append, common(&append.sender.log, &self.state.log)))
@@ -631,7 +634,8 @@ impl Moment<'_> {
             .filter(|(it, same)| *same < self.state.log.len() && self.state.end().0 < it.term)
     }
 
-    /// A reply to a leader in its term, and the append that it answers.
+    /// The received reply and the append that it answers, if the node leads and both messages are
+    /// of its current term.
     fn reply(&self) -> Option<(&Envelope, &Envelope)> {
         let reply = self.message(Kind::Reply)?;
         let append = reply.cause.message(&[Kind::Append])?;
@@ -639,8 +643,8 @@ impl Moment<'_> {
             .then_some((reply, append))
     }
 
-    /// The index of an uncommitted entry of an earlier term that a reply shows to be on two nodes
-    /// of three.
+    /// If the received reply shows that two nodes of three have an uncommitted entry of an earlier
+    /// term, returns the index of that entry.
     fn older_entry(&self) -> Option<usize> {
         let index = *self.event.after.matched.get(self.reply()?.0.from)?;
         let is_older = self.state.term_at(index) < self.state.term;

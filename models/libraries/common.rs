@@ -1,4 +1,5 @@
-//! The timers, and the parts of worlds, that several libraries share.
+//! Timers and building blocks that the worlds of several libraries share. A *world* is one finite
+//! model for the checker: nodes, clients, faults and properties.
 
 use quorate_foreign::checker::check::Suite;
 use quorate_foreign::checker::world::AnyWorld;
@@ -30,7 +31,8 @@ pub fn set_timer_of_role<L: Library<Timer = Timer>>(leads: bool, io: &mut Io<L>)
     }
 }
 
-/// A world in which every property must hold. Its counts are pinned in the page of results.
+/// A world in which every property must hold. Its number of states is not given here: a test
+/// compares it with `models/book/libraries/results.md`.
 pub fn holds<W: Into<AnyWorld> + 'static>(world: fn() -> W) -> Check {
     Check::unpinned(world)
 }
@@ -54,7 +56,7 @@ pub fn protocol(
     }
 }
 
-/// Three Raft nodes with so many election timeouts, at any nodes.
+/// Three Raft nodes, whose election timers may fire `count` times in total.
 pub fn elections<L: Library<Timer = Timer>>(glue: L, count: u32) -> Cluster<L> {
     Cluster::new(3, glue).timer_budget("Election", count)
 }
@@ -66,14 +68,16 @@ pub fn led_by_n0<L: Library<Call = Call, Timer = Timer>>(glue: L, calls: &[Call]
         .client_at(N0, calls.iter().copied())
 }
 
-/// Settings, and properties which show that a world reaches the situation that it is about.
+/// Adds settings to a world, and properties which show that the world reaches the situation that it
+/// is meant to check.
 pub trait Scenario: Sized {
-    /// Uses ordered links with so many resets.
+    /// Delivers messages in order, as TCP does, and allows up to `resets` connection resets.
     fn ordered(self, resets: u8) -> Self;
-    /// Lets any one node crash, and requires a run in which all nodes then know a committed write.
+    /// Lets any one node crash, and requires that in some run with a crash all three nodes commit
+    /// the write.
     fn with_crash(self) -> Self;
     fn with_two_leaders(self) -> Self;
-    /// Requires a run in which n2 commits so many changes of the membership.
+    /// Requires that in some run n2 commits `count` membership changes.
     fn with_changes(self, count: usize) -> Self;
 }
 

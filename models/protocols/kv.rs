@@ -1,7 +1,8 @@
 //! The key-value store as its clients see it: the specification, and a history with retries.
 //!
-//! This is the one model of "each request id takes effect once". The `request_ids.rs` of a protocol
-//! maps its calls and events to a [`ClientHistory`], and adds its own worlds and seeded bugs.
+//! This is the one model of "each request id takes effect once". A protocol uses it in its file
+//! `request_ids.rs`, which records the protocol's calls and events in a [`ClientHistory`], and adds
+//! its own worlds and seeded bugs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,7 +16,7 @@ pub(crate) const RETRIED: &str = "a retried command returns";
 pub(crate) const CONFLICT: &str = "a conflicting request id is refused";
 pub(crate) const FORGOTTEN: &str = "a client retries in an expired session";
 
-/// The distance between the call ids of a command and its retry.
+/// The offset between call ids: the retry of the call with id `n` has the id `n + RETRY`.
 pub(crate) const RETRY: CallId = 64;
 
 /// The operation id of a command, which its first attempt and its retry share.
@@ -23,8 +24,8 @@ pub(crate) fn operation_id(call_id: CallId) -> OperationId {
     OperationId(u32::try_from(call_id % RETRY).unwrap_or(u32::MAX))
 }
 
-/// Copies the records without the marker that older records have expired. The seeded bug
-/// `expired-session-accepted` uses this copy.
+/// Copies a store's records of each client's last command, but leaves out the marker that older
+/// records have expired. The seeded bug `expired-session-accepted` uses this copy.
 pub(crate) fn without_expiry<C: Value + Copy>(records: &Records<C>) -> Records<C> {
     let mut kept = Records::default();
     for (client, last) in records.range(..) {
@@ -83,7 +84,8 @@ impl Specification for OneStore {
         }
     }
 
-    /// A command that was refused, because another one has its request id, changes nothing.
+    /// Returns the key's next value if `call` may get `reply`, and `None` otherwise. A command that
+    /// was refused because another command has its request id changes nothing.
     fn allows(
         part: &Option<String>,
         call: &Operation,
@@ -117,7 +119,8 @@ pub struct ClientHistory {
     retried: BTreeSet<OperationId>,
     /// A client got [`Reply::Forgotten`].
     pub forgotten: bool,
-    /// One store on which each command takes effect once could have given these replies.
+    /// True if the replies so far could have come from a single store that executes each command
+    /// once.
     pub linearizable: bool,
 }
 
@@ -163,8 +166,9 @@ impl ClientHistory {
         self.check();
     }
 
-    /// Records a refusal, which says that the call has not taken effect and never will. The call is
-    /// removed from the history, unless it was retried: another attempt may take effect.
+    /// Records a refusal, which says that this attempt has not taken effect and never will. The
+    /// call is removed from the history, unless it was retried, in which case another attempt may
+    /// still take effect.
     pub fn refused(&mut self, id: OperationId) {
         if self.retried.contains(&id) {
             return;

@@ -53,7 +53,9 @@ use quorate_checker::export::{self, ExportError};
 /// The folder of the repository.
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
-/// Writes the JSON of the atlas: the registry, its stored traces, and the comparison of resolvers.
+/// Writes the JSON files from which the atlas (the HTML view of the models) is rendered: the
+/// protocols in `registry`, their stored counterexamples, and the comparison of split-brain
+/// resolvers.
 ///
 /// # Errors
 ///
@@ -65,7 +67,8 @@ pub fn export(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
     std::fs::write(&file, resolvers).map_err(|error| ExportError::Write { file, error })
 }
 
-/// Every protocol, in the order in which they are best read.
+/// Every protocol with its worlds, seeded bugs and expected results, in the order in which the
+/// protocols are best read.
 pub fn registry() -> Vec<Suite> {
     vec![
         register::protocol(),

@@ -1,4 +1,4 @@
-//! `cargo model`: checks what is claimed of the protocols, and shows how seeded bugs violate them.
+//! `cargo model`: checks the properties of the protocols, and shows how seeded bugs violate them.
 
 use std::process::{Command, ExitCode};
 

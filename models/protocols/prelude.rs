@@ -16,19 +16,21 @@ pub(crate) use quorate_machine::{
 };
 pub(crate) use serde::{Deserialize, Serialize};
 
-/// Returns a [`Make`] that seeds the bug into every node.
+/// Returns a [`Make`] (a function that wraps each machine of a world) that seeds `bug` into every
+/// node.
 pub(crate) fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
     move |correct| Variant::buggy(correct, bug)
 }
 
-/// The nodes other than `server` that reach it in both directions while a cut lasts.
+/// Those of `nodes`, other than `server`, whose link to `server` works in both directions despite
+/// `cut`.
 pub(crate) fn connected_to(server: NodeId, nodes: NodeSet, cut: &Cut) -> NodeSet {
     let others = nodes.difference(server.into()).iter();
     others.filter(|node| cut.connects(*node, server)).collect()
 }
 
-/// The name of a seeded bug's world, unless it is [named](World::named) otherwise: `no-retry` for
-/// `NoRetry`.
+/// Converts a seeded bug's name to kebab case, such as `NoRetry` to `no-retry`. This is the name of
+/// the bug's world, unless the world is [named](World::named) otherwise.
 pub(crate) fn name_of(bug: impl fmt::Debug) -> String {
     let mut name = String::new();
     for letter in format!("{bug:?}").chars() {

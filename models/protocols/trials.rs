@@ -1,13 +1,15 @@
 //! Trials: properties that give an input to a copy of a node, and judge the reaction.
 //!
-//! Correct members never send an invalid message, and no world can afford a thousand pending calls.
-//! So the code that refuses such inputs would never run. A trial runs that code in every state that
-//! a node reaches in a world. The reaction does not become part of the world, which stays as small
-//! as it was. The trace of a violation ends in the state in which the trial fails. With
-//! `SHOW_STEPS=1` in the environment, `cargo model check` also prints the last step of that trial.
+//! Correct members never send an invalid message, and no world (finite model) is large enough for a
+//! thousand pending calls. So the search alone would never run the code that refuses such inputs. A
+//! trial runs that code in every state that a node reaches in a world. The copy is then discarded,
+//! so a trial adds no states to the search.
 //!
-//! A [`Trial`] chooses its own inputs. The rules of [`steps`] are trials of one step each, and are
-//! checked for every input that a node can get.
+//! The trace of a violation ends in the state in which the trial fails. With `SHOW_STEPS=1` in the
+//! environment, `cargo model check` also prints the last step of that trial.
+//!
+//! A [`Trial`] chooses its own inputs, and may give several in a row. The rules of [`steps`] are
+//! trials of one step each, and are checked for every input that a node can get.
 
 pub(crate) mod steps;
 
@@ -25,36 +27,37 @@ use crate::prelude::*;
 /// A call that breaks a documented limit is refused for that reason and changes nothing. A call
 /// exactly at the limit is not refused for that reason.
 pub(crate) const REFUSALS: &str = "refusals are exact";
-/// A node takes as many pending calls as documented, and refuses the next one.
+/// A node accepts as many pending calls as its documentation says, and refuses the next call.
 pub(crate) const BUSY: &str = "only a full node is busy";
 /// A node ignores a message that no correct member would send, and a reply that matches no request.
 pub(crate) const INVALID: &str = "invalid messages are ignored";
 /// The timers that are set are exactly those that the pending work needs. A retry goes to exactly
 /// the nodes that must still answer.
 pub(crate) const TIMERS: &str = "timers match the pending work";
-/// In a cluster at rest in which nothing is lost, calls are served before any timer fires.
+/// In an idle cluster that loses no messages, calls are answered before any timer fires.
 pub(crate) const PROMPT: &str = "a healthy cluster needs no timer";
 
 /// A node that is not a member in any world.
 pub(crate) const OUTSIDER: NodeId = NodeId(9);
-/// The id of a call in a trial. No script has this id or a larger one.
+/// The id of a call in a trial. The scripted calls of clients all have smaller ids.
 pub(crate) const CALL_ID: CallId = 1000;
 
 static SHOWS_STEPS: LazyLock<bool> = LazyLock::new(|| std::env::var_os("SHOW_STEPS").is_some());
 
 thread_local! {
-    /// The latest step of a trial on this thread, as text. Empty unless steps are shown.
+    /// The latest step of a trial on this thread, as text. Empty unless `SHOW_STEPS` is set.
     static LAST_STEP: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Prints the latest step of a trial, if steps are shown.
+/// Prints the latest step of a trial, if `SHOW_STEPS` is set.
 fn show_last_step(heading: &str) {
     if *SHOWS_STEPS {
         LAST_STEP.with_borrow(|step| eprintln!("{heading}:\n{step}"));
     }
 }
 
-/// A copy of a running node, without the bounds of its world.
+/// A copy of a running node, to which a property can give inputs. The bounds that keep the world
+/// finite do not apply to the copy.
 #[derive(Clone)]
 pub(crate) struct Trial<M: Machine> {
     machine: Variant<M>,
@@ -161,7 +164,7 @@ impl<M: Machine> Trial<M> {
         reaction
     }
 
-    /// True if the local invariant holds.
+    /// True if the node's state satisfies the machine's own invariant.
     pub(crate) fn is_sound(&self) -> bool {
         self.machine.holds(&self.state)
     }
@@ -192,8 +195,9 @@ impl<M: Machine> Trial<M> {
         self.only_emits(Input::Call(call), &[refusal])
     }
 
-    /// True if the call gets this refusal exactly when `is_due` is set. An accepted call must
-    /// preserve the invariant that the runtime asserts.
+    /// If `is_due`, checks that `call` gets `refusal` and has no other effect. Otherwise, checks
+    /// that `call` does not get `refusal`, and that it preserves the invariant that the runtime
+    /// asserts.
     pub(crate) fn refuses_iff(&self, is_due: bool, call: M::Call, refusal: M::Event) -> bool {
         if is_due {
             self.refuses(call, refusal)
@@ -204,8 +208,8 @@ impl<M: Machine> Trial<M> {
         }
     }
 
-    /// True if `count` calls all stay pending, and the next one is refused as `busy`. `call` builds
-    /// each call from its id.
+    /// True if the node accepts `count` more calls without answering any, and refuses the next
+    /// call. Given a call id, `call` builds the call and `busy` builds the expected refusal.
     pub(crate) fn is_full_after(
         &self,
         count: usize,
@@ -220,7 +224,8 @@ impl<M: Machine> Trial<M> {
     }
 }
 
-/// The condition that a rule holds for each running node, given its index, state and timers.
+/// Turns `rule`, a test of one node, into a condition that every running node passes it. `rule`
+/// gets the node's index, state and timers. `nodes` is the number of nodes in the world.
 pub(crate) fn of_each_node<M: Machine>(
     nodes: usize,
     rule: impl Fn(usize, &State<M>, &[M::Timer]) -> bool + Send + Sync + 'static,
@@ -250,7 +255,8 @@ pub(crate) fn of_each_node<M: Machine>(
     }
 }
 
-/// Adds the property that every running node passes a trial. Seed any bug before this call.
+/// Adds the safety property `name`: `passes` is true for a copy of every running node. The world's
+/// machines are copied now, so any bug must be seeded before this call.
 pub(crate) fn always<M: Machine, G: Ghost<Variant<M>>>(
     world: World<Variant<M>, G>,
     name: &'static str,
@@ -263,7 +269,8 @@ pub(crate) fn always<M: Machine, G: Ghost<Variant<M>>>(
     world.always_of_nodes(name, condition)
 }
 
-/// A key and a value at the limits of their lengths. No script uses such a key.
+/// A key and a value whose lengths are at or just over their limits. No scripted client uses such a
+/// key.
 pub(crate) struct Entry {
     pub(crate) key: String,
     pub(crate) value: String,
@@ -321,8 +328,8 @@ impl Entry {
     }
 }
 
-/// The script of one client: a command of every kind with every outcome, and a retry of the last
-/// command.
+/// The calls of one client: a command of every kind with every outcome, and a retry of the last
+/// command. `call` wraps each command in the protocol's own type of call.
 pub(crate) fn every_command<C>(call: impl Fn(CallId, RequestId, Operation) -> C) -> Vec<C> {
     let key = || "x".to_owned();
     let swap = |expected: &str, new: &str| Operation::CompareAndSwap {
@@ -351,7 +358,7 @@ pub(crate) fn every_command<C>(call: impl Fn(CallId, RequestId, Operation) -> C)
         .collect()
 }
 
-/// The completion records of the given number of clients.
+/// A table of sessions in which each of `clients` clients has completed one command.
 pub(crate) fn sessions_of(clients: u32) -> Records<u64> {
     let mut sessions = Records::default();
     for client in 0..u64::from(clients) {

@@ -19,7 +19,8 @@ use signal_hook::flag;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Simulate clusters in one thread, from seeds: faults, then a recovery, then checks.
+    /// Simulate clusters in one thread: inject faults drawn from a seed, let the cluster recover,
+    /// and check the history of its clients.
     #[command(
         after_help = "Examples:\n  cargo simulator simulate-cluster raft --seeds 10000\n  \
                       cargo simulator simulate-cluster raft --seeds 1 --from 7 --log\n  \
@@ -46,7 +47,7 @@ pub enum Command {
                       cargo simulator nemesis raft --minutes 10")]
     Nemesis(NemesisArguments),
     /// Replay recordings, and check that the machines give the recorded outputs. With --live,
-    /// replay traces of the model checker with real processes.
+    /// replay counterexamples of the model checker with real processes.
     #[command(after_help = "Examples:\n  cargo simulator replay n0.recording\n  \
                       cargo simulator replay --live tests/traces/register/no-write-back.txt")]
     Replay {
@@ -178,7 +179,8 @@ pub struct CutArguments {
 }
 
 impl Command {
-    /// Runs the command; `registry` has the traces that processes may replay.
+    /// Runs the command. `registry` lists the protocols and seeded bugs whose counterexamples
+    /// `replay --live` can replay.
     ///
     /// Exit codes: 0 for success, 1 for a violation, 2 for anything else that went wrong.
     /// `check-history` has its own exit codes, which its help lists.

@@ -5,20 +5,21 @@
 //! run is a function of its seed, and repeats byte for byte.
 //!
 //! A run begins with a fault phase, in which members crash, pause and are cut off, datagrams get
-//! lost, duplicated, reordered, corrupted and misrouted, and disks fail. In the recovery that
-//! follows, every client must be served again. Then one more member fails permanently, every client
-//! must be served within five seconds, and the history of the clients is checked. If the protocol
-//! has terms or views, its members start in different ones.
+//! lost, duplicated, reordered, corrupted and misrouted, and disks fail. Then faults end, and in
+//! this *recovery* phase every client must be *served* again: its commands must succeed. Then one
+//! more member fails permanently, every client must be served within five seconds, and the history
+//! of the clients is checked. If the protocol has terms or views, its members start in different
+//! ones.
 //!
-//! Two of every four seeds have a different ending. In one ending, a link or one direction of a
-//! link fails permanently before the further failure, and the clients must be served while the cut
-//! lasts. In the other, all keys are deleted in place of the further failure, and every member must
-//! free its storage. A [`Scenario`] is a run whose faults are scripted.
+//! Half of the seeds have one of two other endings. In the first, a link or one direction of a link
+//! is cut before that last member fails, and the clients must be served while the cut lasts. In the
+//! second, no further member fails. Instead all keys are deleted, and every member must free its
+//! storage. A [`Scenario`] is a run whose faults are scripted.
 //!
-//! This tests the code between a machine and its environment: no message leaves before the state it
-//! depends on is durable, a restart finds that state again, and a reply reaches the client that
-//! asked. The protocols themselves are checked exhaustively elsewhere. [`Bug`] lists seeded bugs
-//! of the runtime; each is caught.
+//! This tests the code between a protocol's state machine and its environment: no message leaves
+//! before the state it depends on is durable, a restart finds that state again, and a reply reaches
+//! the client that asked. The protocols themselves are checked exhaustively elsewhere. [`Bug`]
+//! lists bugs that can be put into the runtime on purpose, and the simulation catches each of them.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
@@ -72,7 +73,8 @@ const FAULT_PHASE: Duration = Duration::from_millis(2_500);
 const ANTI_ENTROPY: Duration = Duration::from_secs(10);
 /// The time after the fault phase by which every client must have been served.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
-/// The time after a further failure by which every client must have been served.
+/// The time within which every client must be served again after a member fails permanently, or a
+/// link is cut.
 const FAILOVER_MAX: Duration = Duration::from_secs(5);
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(800);
 const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -80,7 +82,8 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 const COUNTER: &str = "n";
 /// The key that a member is asked to write while it runs alone.
 const ALONE: &str = "alone";
-/// The key that the service of [`ServedProtocol::Membership`] writes.
+/// The key that clients of [`ServedProtocol::Membership`] write, through the member that holds the
+/// lease.
 const SERVICE: &str = "service";
 
 /// The parameters of a run.
@@ -235,7 +238,7 @@ struct Client {
     pending: Option<PendingCall>,
     calls: u64,
     replies: usize,
-    /// The commands left to do in the recovery.
+    /// The commands that the client still has to complete, once faults have ended.
     script: VecDeque<Command>,
 }
 
@@ -257,7 +260,7 @@ struct PendingCall {
 /// The phases of a run, in order.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// Members run alone, so that their terms or views drift apart.
+    /// Each member runs alone in turn, so that their terms or views drift apart.
     Apart,
     /// Faults are drawn from the seed.
     Faults,
@@ -316,8 +319,9 @@ pub fn run(plan: Plan) -> Outcome {
     run.expect("the protocol was registered with the simulator")(plan)
 }
 
-/// Visits the machine that simulated members of a built-in protocol run. Simulated PBFT signs with
-/// hashes instead of real keys.
+/// Calls `visitor` with the type of state machine that simulated members of a built-in protocol
+/// run. This is the deployed type, except that simulated PBFT signs with hashes instead of real
+/// keys.
 #[cfg(feature = "built-in")]
 pub fn visit_simulated<V: ServedVisitor>(protocol: ServedProtocol, visitor: V) -> V::Output {
     if protocol == ServedProtocol::Pbft {
@@ -543,8 +547,9 @@ impl<M: Served> Simulation<M> {
         checked.map_err(Violation::History)
     }
 
-    /// Checks that the resource has the last write of the service, and that all members see each
-    /// other alive.
+    /// The final check of the protocol `membership`, in which the holder of a lease writes to a
+    /// resource on the last node. The resource must have the last write, and all members must see
+    /// each other alive.
     fn check_service(&mut self) -> Result<(), String> {
         for node in 0..self.nodes.len() {
             let Some(running) = &self.nodes[node].running else {
@@ -662,7 +667,8 @@ impl<M: Served> Simulation<M> {
     }
 }
 
-/// The guarantee that a protocol gives its clients together.
+/// The consistency guarantee of a protocol, against which the history of all its clients is
+/// checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Guarantee {
     /// The store is linearizable.
@@ -672,7 +678,7 @@ pub(crate) enum Guarantee {
     Convergent,
     /// The log has every acknowledged item once, and every other item at most once.
     ExactlyOnce,
-    /// Only the current instance of the service writes, and all members see each other alive.
+    /// Only the member that currently holds the lease writes, and all members see each other alive.
     SingleService,
 }
 
@@ -697,7 +703,7 @@ pub(crate) fn guarantee(protocol: ServedProtocol) -> Guarantee {
     }
 }
 
-/// The last reads of the recovery.
+/// The results of the last reads that clients made after faults ended.
 #[derive(Clone, Debug, Default)]
 struct LastReads {
     /// The values of each key at each node: several if writes conflict.

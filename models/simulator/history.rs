@@ -1,4 +1,7 @@
 //! The history of a cluster's clients, and the consistency checks on that history.
+//!
+//! A *registered* protocol is a user's own rather than a built-in one. Its calls are opaque text,
+//! which its `Workload` checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,8 +70,8 @@ pub(crate) fn operation(command: &Command) -> Option<Operation> {
     }
 }
 
-/// Checks that one sequential key-value store could have given the replies of a history. The
-/// verdict is valid, or unknown because no reply constrains the store.
+/// Checks that one sequential key-value store could have given the replies of a history. On success
+/// the verdict is valid, or it is unknown if no reply could have shown a violation.
 ///
 /// # Errors
 ///
@@ -249,8 +252,9 @@ impl ClientHistory {
         Ok(())
     }
 
-    /// Checks that no node acknowledged a write of another value after it had returned or
-    /// acknowledged the final value `last`.
+    /// Checks that `last`, the final value of `key`, should not have been overwritten. It should
+    /// have been if a node returned or acknowledged `last`, and later acknowledged a write of
+    /// another value.
     ///
     /// A node orders its writes after everything that it knows, so such a write supersedes `last`.
     /// There is one exception: a client that does not know the effect of its write may repeat it,

@@ -1,5 +1,6 @@
-//! The cuts that a served protocol must tolerate for as long as they last, and the members at
-//! which it must then serve. The simulated cluster and the nemesis share them.
+//! The network cuts that a protocol of `quorate serve` must tolerate even if they never heal, and
+//! the members that must still answer clients meanwhile. A *cut* is a set of links that are down.
+//! The simulated cluster and the fault injection on real processes both use this module.
 
 use std::ops::Range;
 
@@ -9,8 +10,8 @@ use quorate_server::configuration::ServedProtocol;
 
 /// The members of a built-in protocol among which any single one may fail.
 ///
-/// The other members are not replicated: the store behind caches, the log, and the lease authority
-/// with its resource.
+/// The remaining members are single points of failure: the backing store in `cache`, the member
+/// that keeps the log in `log`, and the lease authority and the resource in `membership`.
 pub(crate) fn dispensable(protocol: ServedProtocol, members: usize) -> Range<usize> {
     let first = usize::from(matches!(
         protocol,

@@ -2,8 +2,9 @@
 //! the code that runs them.
 //!
 //! - [`program`] builds one program that checks, simulates and serves a protocol of your own.
-//! - [`replicated`] builds the world of a state machine that Raft replicates.
-//! - [`workload`] describes the clients of a machine that you register yourself.
+//! - [`replicated`] builds a finite model, for the model checker, of a state machine that Raft
+//!   replicates.
+//! - [`workload`] describes the clients of a protocol of your own.
 //! - [`recordings`] replays what members recorded, and checks the history of their clients.
 //!
 //! The other tests are commands of such a program, or of `cargo simulator`:

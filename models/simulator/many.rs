@@ -1,5 +1,5 @@
-//! Measures the deployed machines of gossip and SWIM with up to 1,000 members.
-//! `models/book/internals/large-groups.md` has the results.
+//! Measures the state machines that `quorate serve` runs for gossip and SWIM, with up to 1,000
+//! members. `models/book/internals/large-groups.md` has the results.
 
 use std::ops::Range;
 use std::path::PathBuf;

@@ -2,13 +2,14 @@
 //!
 //! Each round starts a new cluster. While clients write and read, members are killed (one, a
 //! majority or all) and paused, and clocks jump. Datagrams between members are lost, duplicated and
-//! reordered. The network is partitioned: in halves, into a ring, with a bridge, in one direction,
-//! or one member from all. Several faults, drawn from a seed, happen at once.
+//! reordered. The network is partitioned: into two halves, into a ring of neighbours, into halves
+//! that one member bridges, in one direction only, or so that one member is isolated. Several
+//! faults, drawn from a seed, happen at once.
 //!
 //! After the last fault every member has to serve again, and must still have the keys that were
 //! written exactly once, whatever the consistency model of the store. Then a link or one direction
-//! of a link fails permanently, and the cluster has to serve within five seconds. After the link
-//! heals, all keys are deleted, and every member has to free its storage. Finally the
+//! of a link is cut, and the cluster has to serve within five seconds while the cut lasts. After
+//! the link heals, all keys are deleted, and every member has to free its storage. Finally the
 //! [recordings](crate::recordings) of all members are checked.
 //!
 //! [Hosts](hosts) fail too: journals are truncated, swapped and lost, and connections exhaust the
@@ -314,8 +315,9 @@ struct Written {
     reply: Value,
 }
 
-/// Runs the only client of `membership`. The resource keeps the last write, and must never show a
-/// value that an acknowledged write has replaced. Returns the number of writes that were read back.
+/// Runs the only client of the protocol `membership`, which writes one key over and over. The
+/// writes end up at the resource, which is the last member. The resource must never show a value
+/// that an acknowledged write has replaced. Returns the number of writes that were read back.
 fn overwrite(
     servers: &[SocketAddr],
     plan: &Plan,
@@ -585,8 +587,9 @@ impl<'a> Members<'a> {
         Ok(recovery)
     }
 
-    /// Reads the keys that were written once, and counts them. If members acknowledge writes
-    /// without a quorum, the writes of a member that then lost its disk are exempt.
+    /// Checks that the keys which were written once can still be read, and returns their number. In
+    /// a protocol that acknowledges writes without a quorum, writes at a member that then lost its
+    /// disk may be gone, and are skipped.
     fn read_back(&self, mut written: Vec<Written>) -> Result<usize, String> {
         if let Some((lost, until)) = self.replaced
             && answers_alone(self.plan.protocol)

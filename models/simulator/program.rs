@@ -1,5 +1,7 @@
 //! One program for a protocol of your own: the commands of the checker, the runtime and the
 //! simulator.
+//!
+//! A *world* is a finite model of the protocol: its nodes, clients, faults and properties.
 
 use std::ops::RangeInclusive;
 use std::process::ExitCode;
@@ -19,12 +21,13 @@ use crate::{cli, cluster, recordings};
 
 /// Provides the whole `main` function of a protocol's program.
 pub trait Main: Sized {
-    /// Runs the command line, which checks this world, or serves its protocol on at least as many
-    /// members as the world has nodes. In simulated clusters and under the nemesis, clients make
-    /// the calls of this world over and over.
+    /// Parses the command line and runs the command. Commands either model-check this world, or run
+    /// its protocol on a cluster with at least as many members as the world has nodes. In the fault
+    /// tests (`simulate-cluster` and `nemesis`), clients repeat the calls of this world's clients.
     ///
     /// `serve` and `nemesis` refuse to run unless some world has the default
-    /// [network](quorate_checker::Network), since the runtime gives no further guarantees.
+    /// [network](quorate_checker::Network), because the real network guarantees no more than that
+    /// one does.
     fn main(self) -> ExitCode {
         self.main_with([])
     }

@@ -94,7 +94,8 @@ pub struct Checked {
     pub is_vacuous: bool,
 }
 
-/// The report of [`examine`], for callers that check the progress of the cluster themselves.
+/// Like [`examine`], but returns only the report, and does not say whether any reply could have
+/// shown a violation. This is for callers that check the progress of the cluster themselves.
 ///
 /// # Errors
 ///
@@ -295,7 +296,8 @@ struct ClientEvent {
 
 enum EventKind {
     Request(Command),
-    /// An answer, and the version that it wrote or read, where writes are ordered.
+    /// An answer. If the protocol orders the writes of each key by version, also the version that
+    /// the command wrote or read.
     Reply(Answer, Option<Stamp>),
 }
 
@@ -398,7 +400,8 @@ fn check_linearizable(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked,
     })
 }
 
-/// The code that reads the recordings of one machine.
+/// The functions that read the recordings of one protocol, with the type of its state machine
+/// erased.
 #[derive(Clone, Copy)]
 pub(crate) struct Functions {
     replay: fn(Replay<'_>) -> Result<String, String>,
@@ -518,7 +521,8 @@ fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
     })
 }
 
-/// The key of a quorum read or write. A key with `@` names another consistency level.
+/// The key of a quorum read or write. None for other commands, and for a key with `@`, by which a
+/// client asks for another consistency level.
 fn quorum_key(command: &Command) -> Option<&str> {
     match command {
         Command::Get { key } | Command::Set { key, .. } => (!key.contains('@')).then_some(key),

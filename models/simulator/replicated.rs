@@ -1,4 +1,4 @@
-//! The world of a state machine that Raft replicates.
+//! Builds a *world*, a finite model for the model checker, of a state machine that Raft replicates.
 
 use quorate_checker::calls::WorldOf;
 use quorate_checker::state::NodeState;
@@ -11,13 +11,14 @@ use quorate_protocols::consensus::raft::{
     Application, Message, Replicated, StateMachine, Timer, Whole,
 };
 
-/// Every state that a member reaches survives encoding and decoding unchanged. A field that the
-/// encoding skips would violate this property.
+/// The name of the property that every state which a member reaches survives encoding and decoding
+/// unchanged. A field that the encoding skips would violate this property.
 pub const RESTORES: &str = "a snapshot restores the state";
-/// A snapshot with a command in it is on its way to a member that will install it.
+/// The name of the property that shows that the world exercises snapshots: in some reachable state,
+/// a snapshot that contains a command is on its way to a member that will install it.
 pub const TRANSFERS: &str = "a member catches up by a snapshot";
 
-/// The election of node 0, and the commit of its no-op.
+/// The steps after which the world begins: node 0 is elected, and commits its no-op.
 const ELECTED: [&str; 5] = [
     "n0's timer fires: Election",
     "n1 receives from n0: RequestVote",
@@ -26,13 +27,17 @@ const ELECTED: [&str; 5] = [
     "n0 receives from n1: Appended",
 ];
 
-/// A world of three members with the settings of [`Replicated::small`], which must be linearizable
-/// by [`StateMachine::apply`] and tolerate the loss of any one member. Add clients and crashes.
+/// A world of three members with the settings of [`Replicated::small`]. The cluster must be
+/// linearizable with respect to [`StateMachine::apply`], and must tolerate the loss of any one
+/// member. The caller adds clients and crashes.
 ///
-/// Node 0 leads term 1 when the world begins. Any member may campaign up to term `terms`, and
-/// beyond that term in recoveries. Heartbeats are sent in recoveries only, a restriction that
-/// Raft's own worlds do not need. With two terms and a crash, checking two calls takes seconds, and
-/// each further call multiplies that time.
+/// Node 0 leads term 1 when the world begins. In the exhaustive search, any member may campaign up
+/// to term `terms`, and no heartbeats are sent. Both restrictions are lifted in the fault-free runs
+/// with which the checker tests that the cluster makes progress. The worlds that check Raft itself
+/// do not restrict heartbeats.
+///
+/// With two terms and a crash, checking two calls takes seconds, and each further call multiplies
+/// that time.
 pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> WorldOf<Replicated<S>> {
     let protocol = Replicated::<S>::small();
     let members = NodeSet::first(3);

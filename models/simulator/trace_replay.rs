@@ -1,10 +1,11 @@
 //! Replays a counterexample of the model checker with real processes.
 //!
 //! Each node is a process with a socket and a journal, which runs the [deployed event
-//! loop](quorate_runtime) on the machine that the checker refuted. The controller is their network,
-//! clients and clocks. It holds back every datagram until the trace delivers it, fires timers, and
-//! kills and restarts processes. After each step it compares the messages, events and state of the
-//! process with those of the trace, byte by byte.
+//! loop](quorate_runtime) on the machine that the checker refuted. A *controller* in this process
+//! stands in for their network, clients and clocks. It follows a *script*, which has the steps of
+//! the trace and their expected results. It holds back every datagram until the trace delivers it,
+//! fires timers, and kills and restarts processes. After each step it compares the messages, events
+//! and state of the process with those of the trace, byte by byte.
 //!
 //! Machines appear here only in encoded form, as the
 //! [`EncodedMachine`](quorate_checker::replay::EncodedMachine) of a node.

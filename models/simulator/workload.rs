@@ -1,4 +1,5 @@
-//! The calls that clients make of a registered protocol, and the check of their replies.
+//! The calls that clients make of a registered protocol, and the check of their replies. A
+//! *registered* protocol is one of your own, added with `program::register`.
 
 use std::error::Error;
 

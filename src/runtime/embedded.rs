@@ -209,10 +209,10 @@ impl From<JournalError> for StartError {
 /// the members that still have the old settings. An author exempts a setting from the label with
 /// `#[serde(skip)]`, as Raft does with its timeouts.
 ///
-/// To change a setting on which the members need not agree, call [`start`] with the label of the
-/// node's first start. Pass the name `format!("{name}/{}", P::VERSION)`, the parameters
-/// `&(first_protocol, members)`, and a [`Member`] with the changed protocol. Here `first_protocol`
-/// is the protocol with its original settings, and `members` is the
+/// To change a setting on which the members need not agree, keep the label of the node's first
+/// start by calling [`start`] directly. Pass the name `format!("{name}/{}", P::VERSION)`, the
+/// parameters `&(first_protocol, members)`, and a [`Member`] with the changed protocol. Here
+/// `first_protocol` is the protocol with its original settings, and `members` is the
 /// [`NodeSet`](quorate_machine::NodeSet) of all ids.
 ///
 /// # Errors
@@ -294,7 +294,8 @@ pub struct OpenedJournal<D> {
     pub roster: Roster,
 }
 
-/// Opens or creates the journal in the directory `data`, together with its roster.
+/// Opens or creates the journal in the directory `data`, together with its roster: the node's
+/// record of its peers' journals.
 ///
 /// # Errors
 ///

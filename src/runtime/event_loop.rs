@@ -5,6 +5,7 @@
 //!
 //! # The disk before the network
 //!
+//! A *batch* is a group of steps of the machine whose changes are persisted together.
 //! [`EventLoop::run_batch`] hands each batch to [`Flush`] as a [`Sealed`] value, whose outputs
 //! cannot be read before its changes are persisted. Only [`EventLoop::release`] sends messages, and
 //! only those of batches that [`Flush::finished`] returned as durable.
@@ -30,7 +31,8 @@ const DATAGRAMS_PER_BATCH_MAX: usize = 256;
 
 /// The interval at which a node that waits for its disk repeats a heartbeat.
 const REPEAT: Duration = Duration::from_millis(50);
-/// The age at which a heartbeat is no longer repeated: a node whose disk hangs has to be replaced.
+/// The age at which a heartbeat is no longer repeated, so that the other members eventually treat a
+/// node whose disk hangs as dead.
 const REPEAT_MAX: Duration = Duration::from_secs(2);
 
 /// The reason why a node stopped by itself. Every message that the node sent before depends only on
@@ -112,10 +114,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         Ok(event_loop)
     }
 
-    /// Runs one batch without blocking. Sends the outputs that have become durable; then takes
-    /// `calls`, the datagrams that wait and the timers that are due, each as a step, and submits
-    /// them to the disk together. Returns the events that have become durable, mostly those of
-    /// earlier batches.
+    /// Runs one batch without blocking, and returns the events that have become durable. Most of
+    /// these events come from earlier batches.
+    ///
+    /// First, the outputs that have become durable are sent. Then the machine takes one step for
+    /// each of `calls`, each received message and each timer that is due. The changes of all these
+    /// steps are submitted to the disk together.
     ///
     /// # Errors
     ///
@@ -272,8 +276,9 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         let transport = &mut self.io.transport;
         transport.advance(now);
         let outputs = self.io.flush.finished()?;
-        // A rejected member stops reporting new commits. Its count would otherwise grow past the
-        // count that it had before, and hide the loss.
+        // A member whose journal the others have rejected as outdated stops reporting new commits.
+        // Its commit count would otherwise grow past the count that it had before it lost data, and
+        // hide the loss.
         if !transport.is_rejected
             && let (Some(roster), Some(commits)) = (transport.roster_mut(), self.io.flush.commits())
         {

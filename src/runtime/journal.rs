@@ -40,19 +40,21 @@
 //! without state that others rely on. Faults in a segment before the last are always refused: the
 //! next segment begins only after the last record is acknowledged.
 //!
-//! To tell the two apart, records are *whitened*: each word of 8 bytes is XORed with a number
-//! derived from its offset. A written word is then zero with a probability of 2^-64, so a sector of
-//! zeros was never written. An invalid record counts as torn if both of these conditions hold:
+//! To tell a torn write from damage, records are *whitened*: each word of 8 bytes is XORed with a
+//! number derived from its offset. A written word is then zero with a probability of 2^-64, so a
+//! sector of zeros was never written. An invalid record counts as torn if both of these conditions
+//! hold:
 //!
-//! - One of its sectors is all zeros where the record is invalid.
+//! - A sector in the invalid part of the record is all zeros.
 //! - No valid record follows, as the next one is written only after this one is acknowledged.
 //!
 //! This relies on disks writing a sector of 512 bytes completely or not at all.
 //!
-//! The zeros are durable before a record overwrites them, and one word of them always remains. So
-//! no crash makes the last segment end within a record or right after one: such a file was cut
-//! short, and is refused. The zeros of a segment are trimmed once it has a successor. If that
-//! successor is lost, the segment therefore looks cut short, and is refused too.
+//! A truncated or missing file is detected too. The zeros ahead of the last record are durable
+//! before a record overwrites them, and at least one word of them always remains. So no crash makes
+//! the last segment end within a record or right after one: such a file was cut short, and is
+//! refused. The zeros of a segment are trimmed once it has a successor. If that successor is lost,
+//! the segment therefore looks cut short, and is refused too.
 //!
 //! Files are written under another name, flushed and renamed, so no snapshot and no header is ever
 //! torn.
@@ -98,7 +100,8 @@ pub use {
     flush::{CommitQueue, Group, PendingBatch, write_group},
 };
 
-/// A snapshot is due when the segments exceed this plus four times the last snapshot, in bytes.
+/// The least size of the segments at which a snapshot is due, in bytes. The actual threshold is
+/// this plus four times the size of the last snapshot.
 pub const GROWTH_BYTES_MIN: u64 = 1 << 20;
 /// The longest record that is encoded in memory and appended to a segment, in bytes. A longer one
 /// begins a new segment, which costs two more flushes but needs neither a buffer nor zeros.
@@ -153,7 +156,8 @@ pub struct Journal<S = Directory> {
     snapshot_bytes: u64,
     growth_bytes: u64,
     snapshot_running: bool,
-    /// Length of the segments when the last snapshot failed; 0 after one that succeeded.
+    /// The length of the segments when the last snapshot failed, or 0 if it succeeded. The next
+    /// attempt waits until the segments have grown well beyond this length.
     failed_at_bytes: u64,
     failed: bool,
     record: Vec<u8>,
@@ -170,8 +174,8 @@ pub struct Recovered<D, S = Directory> {
     pub torn_bytes: usize,
 }
 
-/// A snapshot that has yet to be written, which any thread may do. The journal keeps growing until
-/// a snapshot is written.
+/// A snapshot that has yet to be written. It may be written on any thread, and the journal keeps
+/// growing until then.
 #[must_use = "the journal grows until one is written"]
 #[derive(Debug)]
 pub struct Snapshot<D, S = Directory> {
@@ -425,7 +429,7 @@ struct Found<D> {
 }
 
 impl<D: Durable> Found<D> {
-    /// Reads the next file.
+    /// Reads the file `name`, which must be the journal's next file, and applies its records.
     fn read(
         &mut self,
         storage: &impl Storage,
@@ -491,7 +495,7 @@ impl<S: Storage> Journal<S> {
         Self::begin(storage, place, identity, 0)
     }
 
-    /// Creates a journal that continues after `commits`.
+    /// Creates a journal whose commit count starts at `commits` instead of 0.
     fn begin(
         mut storage: S,
         place: PathBuf,
@@ -507,7 +511,8 @@ impl<S: Storage> Journal<S> {
         Ok(Self::at(storage, place, identity, 1, extent, commits))
     }
 
-    /// A journal whose last segment has its last record end at `end`, in a file of `length`.
+    /// Builds a `Journal` that continues in the segment with the number `segment`. That segment's
+    /// last record ends at the offset `end`, and its file has `length` bytes.
     fn at(
         storage: S,
         place: PathBuf,
@@ -606,7 +611,8 @@ impl<S: Storage> Journal<S> {
         self.commits
     }
 
-    /// Length of the segments without the zeros ahead, in bytes.
+    /// The length of the segments in bytes, without the zeros that are written ahead of the
+    /// records.
     pub fn bytes(&self) -> u64 {
         self.earlier_bytes + self.end
     }
@@ -624,8 +630,9 @@ impl<S: Storage> Journal<S> {
         self.growth_bytes = bytes;
     }
 
-    /// Begins a new segment, and returns the snapshot that covers everything before it: `durable`,
-    /// the state after all commits. Commits may continue whether or not the snapshot is written.
+    /// Begins a new segment, and returns a snapshot of all earlier ones for the caller to write.
+    /// `durable` must be the state after all commits. Commits may continue whether or not the
+    /// snapshot is written.
     ///
     /// # Errors
     ///
@@ -705,9 +712,9 @@ impl<S: Storage> Journal<S> {
         Ok(())
     }
 
-    /// Runs `write`, unless an earlier write has failed. A failed flush may mark the pages as
-    /// clean, so that the next flush succeeds without writing them (Rebello et al., *Can
-    /// Applications Recover from fsync Failures?*, USENIX ATC 2020).
+    /// Runs `write`, unless an earlier write has failed. Retrying would be unsafe: a failed flush
+    /// may mark the pages as clean, so that the next flush succeeds without writing them (Rebello
+    /// et al., *Can Applications Recover from fsync Failures?*, USENIX ATC 2020).
     fn guarded(
         &mut self,
         write: impl FnOnce(&mut Self) -> io::Result<()>,
@@ -799,9 +806,11 @@ impl<D: Durable, S: Storage> Disk<D> for Journal<S> {
     }
 }
 
-/// Creates a segment that continues after `commits`. `first_record` may write a record at the
-/// offset that it is given, and returns the end of what it wrote. Returns the offset of the next
-/// record, and the segment's length.
+/// Creates the segment `number`, which follows the first `commits` commits. Returns the offset for
+/// the next record, and the length of the segment's file.
+///
+/// `first_record` may write a record at the offset that it is given, and returns the offset at
+/// which its output ends.
 fn begin_segment<S: Storage>(
     storage: &mut S,
     identity: &Identity,

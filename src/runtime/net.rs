@@ -6,13 +6,13 @@
 //! - A **session** is a QUIC connection (RFC 9000) between two members. It encrypts, and it
 //!   controls congestion (Cubic, RFC 9438). Short messages travel as unreliable datagrams
 //!   (RFC 9221), and each long one on a stream of its own.
-//! - A **plain datagram** has a short message, a header and a checksum: see [`Wire`].
+//! - A **plain datagram** consists of a header, short messages and a checksum: see [`Wire`].
 //!
 //! A transport [with keys](Transport::with_keys) uses sessions only, and members authenticate each
 //! other in the handshake (TLS 1.3 with raw public keys, RFC 7250). A transport without keys is for
-//! trusted networks. It sends plain datagrams, unless it has a long message for a member or has a
-//! [`Roster`]. In those cases it opens a session with a publicly known key, which gives no
-//! security.
+//! trusted networks. It sends plain datagrams, unless a message is too long for one datagram or the
+//! transport has a [`Roster`], which checks the other members' journals. In those cases it opens a
+//! session with a publicly known key, which gives no security.
 //!
 //! # Order
 //!

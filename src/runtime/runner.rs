@@ -46,8 +46,8 @@ pub enum Effect<M: Machine> {
     Event(M::Event),
 }
 
-/// The error of a machine that reached a state in which [`Machine::holds`] is false: a bug in the
-/// protocol. Nothing of the batch was persisted or sent, and the node must stop.
+/// The error when a machine reaches a state in which [`Machine::holds`] is false, which is a bug in
+/// the protocol. Nothing of the batch was persisted or sent, and the node must stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvariantViolation {
     /// `Debug` output of the machine and the violating state.
@@ -67,8 +67,9 @@ impl fmt::Display for InvariantViolation {
 impl std::error::Error for InvariantViolation {}
 
 impl<M: Machine> Runner<M> {
-    /// Boots the node from the durable state on its disk. As with any batch, persist the sealed
-    /// step and hand its outputs to [`Runner::release`].
+    /// Boots the node from the durable state on its disk. Returns the runner and the batch that
+    /// booting produced. As with any batch, persist it, and then hand its outputs to
+    /// [`Runner::release`].
     ///
     /// # Errors
     ///

@@ -6,7 +6,8 @@
 //! | `/healthz` | 200 if the event loop runs a batch within a second, else 503 |
 //! | `/readyz` | 200 if this member expects to serve a command, or names a leader; else 503 and why |
 //!
-//! Readiness counts only links that work in both directions: see [`quorate_runtime::net`].
+//! A member counts as reachable for `/readyz` only if the link to it works in both directions: see
+//! [`quorate_runtime::net`].
 //!
 //! The interface is read-only and has no authentication, so let it listen only where operators
 //! alone can reach it. Each connection carries one request. The request's head (its request line

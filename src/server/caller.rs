@@ -78,8 +78,9 @@ const ME: NodeId = NodeId(1);
 const INPUTS_PER_TURN_MAX: usize = 256;
 /// The pause between attempts of a client.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The age at which an idle client discards its session. The cluster may have forgotten the request
-/// ids of an older session, and would then refuse a command that carries one.
+/// The age at which an idle client discards its session: the token that holds its next request id.
+/// The cluster may have forgotten the request ids of an older session, and would then refuse a
+/// command that carries one.
 const SESSION_AGE_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of sessions of dropped clients that are kept for new clients to reuse.
 const SPARE_SESSIONS_MAX: usize = 64;
@@ -89,7 +90,7 @@ const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// A command for a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterRequest {
-    /// The client's id in the caller.
+    /// The id of the `Client` that sends the request.
     pub client: u64,
     /// The client's session token, as `SESSION` returned it, by which the cluster recognises a
     /// retry. This is `None` if retries need not be recognised.
@@ -166,8 +167,9 @@ pub enum Deduplication {
 }
 
 impl Deduplication {
-    /// True if a session holds nothing but request ids, so that clients can use it one after the
-    /// other. In other protocols it may also hold the versions that its client has seen.
+    /// True if a session holds nothing but request ids, so that it can be passed on from one client
+    /// to the next. In other protocols a session may also hold the versions that its client has
+    /// seen.
     fn shares_sessions(self) -> bool {
         matches!(self, Self::PerClient | Self::PerMember | Self::PerKey)
     }
@@ -208,9 +210,9 @@ impl Policy {
         // long timeout.
         let (attempts_max, wait_ms) = match deduplication {
             Deduplication::PerClient | Deduplication::PerKey => (4, half_ms.min(150)),
-            // A retry shows whether the first member is still waiting for other members. A command
-            // that must not be sent twice waits for its one attempt as long as all attempts
-            // together would take.
+            // Here a retry only shows whether the first member is still waiting for other members.
+            // A command that must not be sent twice gets a single attempt, and waits for it as long
+            // as all four attempts would take.
             Deduplication::PerMember | Deduplication::PerAgreedKey => (4, half_ms.min(500)),
             Deduplication::None => (1, half_ms),
         };
@@ -279,8 +281,9 @@ pub enum CallError {
     #[error(transparent)]
     Server(#[from] ServerError),
     /// The call was rejected before anything was sent, so it has no effect, and repeating it fails
-    /// again: the command is empty or needs a connection of its own, or the protocol has no
-    /// transactions. A command that a member does not support is a [`CallError::Server`] instead.
+    /// again. Either the command is empty, or it needs a connection of its own, or the call is a
+    /// transaction and the protocol has none. A command that a member does not support is a
+    /// [`CallError::Server`] instead.
     #[error("not sent: {0}")]
     Unsupported(#[from] Unsupported),
     /// The outcome is unknown: the command may have taken effect, or may do so later.
@@ -331,13 +334,15 @@ enum Command {
     Stop,
 }
 
-/// Calls one cluster for any number of clients, until it is dropped.
+/// A gateway to one cluster, which any number of clients share. Its thread runs until this value is
+/// dropped.
 #[derive(Debug)]
 pub struct Caller {
     commands: Sender<Command>,
     policy: Policy,
     router: Arc<Router>,
-    /// The sessions of dropped clients. A new session would cost a new connection.
+    /// The sessions of dropped clients, kept for reuse because a new session would cost a new
+    /// connection.
     spare_sessions: Mutex<Vec<ClusterSession>>,
 }
 
@@ -425,7 +430,7 @@ impl Drop for Caller {
 pub struct Client<'a> {
     caller: &'a Caller,
     tenant: Tenant,
-    /// The client's id in the machine.
+    /// The client's id in the retry machine.
     id: u64,
     serial: u64,
     /// The client's session at the cluster.
@@ -456,10 +461,11 @@ impl ClusterSession {
 }
 
 impl ClusterReply {
-    /// True if this reply is an error that says nothing about other attempts of the call, because
-    /// it may be due to the state of this member or this connection. `ERR` is not such an error: it
-    /// is either the recorded result for the request id, or a fault in the command for which every
-    /// attempt is rejected.
+    /// True if this reply is an error that may be due to the state of one member or one connection.
+    /// Such an error does not tell whether another attempt of the call took effect.
+    ///
+    /// `ERR` is not such an error. It is either the recorded result for the request id, or a fault
+    /// in the command for which every attempt is rejected.
     fn is_refusal(&self) -> bool {
         let Err(CallError::Server(error)) = self.value() else {
             return false;
@@ -478,7 +484,8 @@ impl ClusterReply {
 impl Drop for Client<'_> {
     fn drop(&mut self) {
         if self.caller.policy.deduplication.shares_sessions() {
-            // A client has a session only while no command has used its next request id.
+            // The session is safe to pass on, because a client holds one only while no command has
+            // used its next request id.
             let mut spare = locked(&self.caller.spare_sessions);
             if spare.len() < SPARE_SESSIONS_MAX {
                 spare.extend(self.session.take());
@@ -533,7 +540,7 @@ impl Client<'_> {
         }
         let checked = commands.iter().map(|it| command::checked(it.as_ref()));
         let transaction = Commands::Transaction(checked.collect::<Result<_, _>>()?);
-        // Without `WATCH`, no member aborts a transaction with nil.
+        // `EXEC` replies with nil only after `WATCH`, which a caller never sends.
         let Value::Array(replies) = self.execute(&transaction, timeout)? else {
             return Err(CallError::Unknown);
         };
@@ -559,8 +566,8 @@ impl Client<'_> {
                 }
             };
             match response {
-                // The member that knows the request id has not executed the command, and will not
-                // under that id. Retry with a new one, which may reach another member.
+                // The command was not executed under this request id, and never will be. So it is
+                // safe to retry with a new id, which may reach another member.
                 Err(CallError::NotDone(_) | CallError::Forgotten)
                     if matches!(retry, Retry::ByRequestId | Retry::ByRequestIdAtMember)
                         && until.is_none_or(|until| Instant::now() < until) => {}
@@ -657,8 +664,8 @@ impl Client<'_> {
     ) -> Result<ClusterReply, CallError> {
         self.serial += 1;
         let mut may_be_done = false;
-        // The error of the last attempt, if there was one. Any later attempt is a retry, and uses
-        // the budget.
+        // `attempted` is the error of the last attempt, if there was one. Any later attempt is a
+        // retry, and draws on the retry budget.
         let mut attempted = None;
         loop {
             let error = match self.once(request.clone(), attempted.is_some(), until) {
@@ -776,7 +783,7 @@ impl Waiting {
     }
 }
 
-/// The event loop: the machine, and the waiting clients.
+/// The caller's event loop, which runs the retry machine and answers the waiting clients.
 struct CallLoop {
     runner: Runner<CallerMachine>,
     started: Instant,
@@ -933,12 +940,13 @@ impl CallLoop {
         }
     }
 
-    /// The number of attempts that may have taken effect.
+    /// The number of attempts of this call that may have taken effect.
     fn open(&self, call_id: CallId) -> u32 {
         self.waiting.get(&call_id).map_or(0, |waiting| waiting.open)
     }
 
-    /// The error of a call without a reply.
+    /// Returns the error for a call that got no reply in time. If an attempt is still unanswered,
+    /// later attempts start at another member.
     fn timeout_error(&self, call_id: CallId) -> CallError {
         self.suspect(call_id);
         if self.open(call_id) == 0 {

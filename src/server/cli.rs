@@ -1,4 +1,7 @@
-//! The commands that run the members of any protocol, as a library.
+//! The subcommands of a server's command line, such as `serve`, `init` and `status`.
+//!
+//! They work with any protocol. They are in this library, so that both the `quorate` program and a
+//! program with a protocol of its own can offer them.
 
 use std::error::Error;
 use std::io::{self, Write as _};
@@ -67,8 +70,8 @@ Examples:
 
 static PROGRAM: OnceLock<&str> = OnceLock::new();
 
-/// Prepares the process for running commands. Error messages name the program as `program` from now
-/// on.
+/// Prepares the process for running a subcommand: sets the program name that error messages show,
+/// and installs a handler for SIGXFSZ.
 pub fn begin(program: &'static str) {
     PROGRAM.get_or_init(|| program);
     // By default, SIGXFSZ ends the process silently. With a handler, a write beyond `ulimit -f`
@@ -77,7 +80,7 @@ pub fn begin(program: &'static str) {
     let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default());
 }
 
-/// Puts the name of this program into the commands that a text suggests.
+/// Replaces `quorate` with this program's name in the command lines that `text` suggests.
 fn with_program(text: &str) -> String {
     let program = PROGRAM.get().unwrap_or(&"quorate");
     text.replace("  quorate ", &format!("  {program} "))
@@ -499,8 +502,8 @@ fn serve_as_process(
 ) -> Result<(), ServeError> {
     reload_on_hangup(&control.reload).map_err(ServeError::System)?;
     serve(settings, options, control, |ready: Ready| {
-        // The handlers are installed only now, so that a signal during a long recovery ends the
-        // process at once.
+        // The handlers are installed only now, so that a signal during a long replay of the journal
+        // ends the process at once.
         stop_on_signals(&control.stop)?;
         print(&ready.summary);
         Ok(())

@@ -1,11 +1,13 @@
 //! The wall clock of a member, and a guard against its steps (sudden jumps).
 //!
-//! One timestamp from the future pushes the hybrid clocks of all members forward. They keep working
-//! as logical clocks, but until real time has caught up, a write may lose to an earlier one that
-//! its coordinator has not seen. So a member whose clock steps far ahead of its monotonic clock
-//! refuses writes until the step is undone or has lasted for a minute. A clock that is wrong from
-//! the start is not noticed. Only `database` uses this guard. Members of `raft` and `pbft` compare
-//! their clocks instead: see [`quorate_protocols::values::wall_clock`].
+//! The `database` protocol orders writes by hybrid logical clocks, and one timestamp from the
+//! future pushes those clocks forward at all members. They keep working as logical clocks, but
+//! until real time has caught up, a write may lose to an earlier one that its coordinator has not
+//! seen. So a member whose clock steps far ahead of its monotonic clock refuses writes until the
+//! step is undone or has lasted for a minute. A clock that is wrong from the start is not noticed.
+//!
+//! Only `database` uses this guard. Members of `raft` and `pbft` compare their clocks instead: see
+//! [`quorate_protocols::values::wall_clock`].
 
 use std::cell::Cell;
 use std::sync::LazyLock;
@@ -14,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The largest step that is accepted at once, in milliseconds.
 const STEP_MS_MAX: i128 = 120_000;
-/// The time after which a larger step counts as a correction.
+/// The time for which a larger step must last before it is accepted as a correction of the clock.
 const PROBATION: Duration = Duration::from_secs(60);
 
 /// The error injected into this process's clock, in milliseconds.
@@ -31,8 +33,8 @@ pub(super) fn set_error(ms: i64) {
     ERROR_MS.store(ms, Ordering::Relaxed);
 }
 
-/// Runs `action` with this thread's time stopped at `ms` milliseconds, and its clock `error_ms`
-/// ahead of that; for simulations.
+/// Runs `action` under a simulated clock. On this thread, the monotonic clock then reads `ms`
+/// milliseconds, and the wall clock reads `ms + error_ms`.
 pub fn with_clock_at<T>(ms: u64, error_ms: i64, action: impl FnOnce() -> T) -> T {
     let before = SIMULATED.replace(Some((ms, error_ms)));
     let result = action();
@@ -53,7 +55,8 @@ pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The lead of the clock over a monotonic one, in milliseconds.
+/// The wall clock minus the monotonic clock, in milliseconds. This changes when the wall clock
+/// steps.
 fn lead() -> i128 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     let monotonic = SIMULATED
@@ -68,7 +71,8 @@ pub(super) struct StepGuard {
     /// The last [`lead`] that was accepted. A large step back is not accepted at once either, so
     /// undoing it soon afterwards does not count as a step ahead.
     believed: i128,
-    /// The lead after a large step, and the end of its probation.
+    /// After a large step that is not accepted yet: the new lead, and the uptime at which it will
+    /// be accepted.
     doubted: Option<(i128, Duration)>,
 }
 
@@ -80,8 +84,8 @@ impl StepGuard {
         }
     }
 
-    /// Reads the clock. A probation begins with the first reading after a step. `uptime` is
-    /// monotonic.
+    /// Reads the clock, and accepts a step that is small or has lasted for `PROBATION`. That period
+    /// begins with the first reading after the step. `uptime` is the monotonic time.
     pub(super) fn sample(&mut self, uptime: Duration) {
         let lead = lead();
         let is_near = |other: i128| (lead - other).abs() <= STEP_MS_MAX;

@@ -1,8 +1,10 @@
-//! Keeps wrong clocks out of the log of `raft` and `pbft`, whose keys expire by the times in it.
+//! Keeps the times of wrong clocks out of the replicated log of `raft` and `pbft`. Those times
+//! decide when keys expire.
 //!
-//! The rules are those of [`Comparison`]. This file sends its messages, as notes of the transport,
-//! and logs its verdicts. Only `quorate serve` has the guard: the simulator and Maelstrom run
-//! members without it.
+//! Members probe each other's clocks, and [`Comparison`] judges from the answers whether this
+//! member's clock can be trusted. This file sends the probes and answers as *notes*, which are
+//! short datagrams that bypass the machine, and logs the verdicts. Only `quorate serve` has the
+//! guard: the simulator and Maelstrom run members without it.
 
 use std::time::Duration;
 
@@ -97,14 +99,14 @@ impl ClockGuard {
         self.verdict = verdict;
     }
 
-    /// The time to put into the batches that the member accepts now. This is the same reading of
-    /// the clock that was judged, so a step of the clock after the verdict cannot slip into the
-    /// log.
+    /// The timestamp for the batches of transactions that the member accepts now, or the reason to
+    /// doubt the clock. This is the same reading of the clock that was judged, so a step of the
+    /// clock after the verdict cannot slip into the log.
     pub(crate) fn stamp(&self) -> Result<u64, Doubt> {
         self.verdict.map(|()| self.clock)
     }
 
-    /// True if the member may accept a message that proposes this time.
+    /// True if the member may accept a message that proposes this timestamp for the log.
     pub(crate) fn admits(&self, proposal: Proposal) -> bool {
         (self.comparison).admits(proposal, self.clock, self.uptime, self.witnesses)
     }

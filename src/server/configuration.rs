@@ -77,7 +77,8 @@ pub(crate) const UNRESOLVED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::U
 const SNAPSHOT_ENTRIES: u32 = 10_000;
 /// The default of [`Settings::clock_tolerance_ms`].
 const CLOCK_TOLERANCE_MS: u32 = 1_000;
-/// The least [`Settings::clock_tolerance_ms`]. Clocks are compared in whole milliseconds.
+/// The least [`Settings::clock_tolerance_ms`]. Clocks are compared in whole milliseconds, which is
+/// too coarse for a smaller tolerance.
 const CLOCK_TOLERANCE_MS_MIN: u32 = 10;
 
 /// The least [`Settings::quota_bytes`]. A smaller number is most likely meant in another unit.
@@ -129,10 +130,10 @@ pub struct Settings {
     pub insecure: Option<bool>,
     /// The number of log entries between Raft's snapshots. The default is 10,000.
     pub snapshot_entries: Option<u32>,
-    /// The bytes of keys, values, deadlines and remembered replies beyond which `raft` and `pbft`
-    /// refuse writes with `OOM`: 2 GiB by default, and at least 1 MiB. The leader puts its own
-    /// setting into the log, and all members obey the log. A member needs several times as much
-    /// memory: see "Capacity" in quorate's book.
+    /// The storage quota of `raft` and `pbft`, in bytes, beyond which they refuse writes with
+    /// `OOM`. It counts keys, values, deadlines and remembered replies. The default is 2 GiB, and
+    /// the minimum is 1 MiB. The leader puts its own setting into the log, and all members obey the
+    /// log. A member needs several times as much memory: see "Capacity" in quorate's book.
     pub quota_bytes: Option<u64>,
     /// Lets Raft's leader answer reads under a lease, without contacting a quorum. This is the
     /// maximum time by which a clock may fall behind during `election_ms`, in milliseconds. If a
@@ -142,8 +143,8 @@ pub struct Settings {
     pub lease_drift_ms: Option<u32>,
     /// With `raft` and `pbft`, the largest difference between two members' clocks that counts as
     /// agreement, in milliseconds. A member whose clock differs more refuses commands. A key can
-    /// expire twice this much too early, because two clocks may lie on either side of a third. Too
-    /// small a value makes members refuse needlessly.
+    /// expire early by up to twice this tolerance, because two clocks may lie on either side of a
+    /// third. Too small a value makes members refuse needlessly.
     pub clock_tolerance_ms: Option<u32>,
     /// The timeouts that differ from the protocol's defaults, by name, in milliseconds.
     pub timeouts: Option<BTreeMap<String, u32>>,
@@ -233,12 +234,12 @@ impl Cluster {
     }
 
     /// True if the cluster has more than 64 members. Their ids are then consecutive, and the
-    /// sessions between them are opened on demand.
+    /// connections between them are opened on demand.
     pub fn is_large(&self) -> bool {
         self.members.len() as u64 > MEMBERS_MAX
     }
 
-    /// The cluster as operators reach it: with their password in place of the clients'.
+    /// Returns a copy whose `password` is the operators' password, for connecting as an operator.
     #[must_use]
     pub fn for_operators(&self) -> Self {
         Self {
@@ -370,7 +371,7 @@ pub enum ConfigurationError {
          support"
     )]
     NoSpares(&'static str),
-    /// In this protocol, this part of the settings never changes.
+    /// The protocol (first field) cannot change this part of its settings (second field).
     #[error("{0} cannot change its {1}: move to a new cluster with `quorate export` and `import`")]
     Unchangeable(&'static str, &'static str),
     /// A host name that this node is to listen on does not resolve.

@@ -1,5 +1,5 @@
 //! Synchronous commits on the thread of the event loop, for nodes that have only one thread: nodes
-//! under Maelstrom, in replayed traces and in tests. A served member uses the runtime's `Writer`
+//! under Maelstrom, in replayed traces and in tests. `quorate serve` uses the runtime's `Writer`
 //! instead, which has a thread of its own.
 
 use quorate_machine::{Durable, Machine, Output, Sealed};

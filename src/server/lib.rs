@@ -95,7 +95,8 @@ fn single_threaded_runtime() -> std::io::Result<tokio::runtime::Runtime> {
         .build()
 }
 
-/// Locks a mutex even if a thread panicked while it held the lock: for data without invariants.
+/// Locks a mutex even if a thread panicked while it held the lock. Use this only for data that a
+/// panic cannot leave inconsistent.
 fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

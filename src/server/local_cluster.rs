@@ -1,8 +1,8 @@
 //! Clusters whose members are child processes of this process.
 //!
-//! The demonstrations, the simulator's nemesis, the tests and the benchmarks all start their
-//! members with this module. It is part of the server because the `quorate` command needs it for
-//! its demonstrations, and must not depend on the simulator or the checker.
+//! The demonstrations, the simulator's fault-injection tests, the other tests and the benchmarks
+//! all start their members with this module. It is part of the server because the `quorate` command
+//! needs it for its demonstrations, and must not depend on the simulator or the checker.
 //!
 //! No member outlives its parent. Dropping a [`LocalCluster`] kills the members, and if the parent
 //! is killed, each member stops because its standard input ends.
@@ -159,7 +159,8 @@ pub struct LocalCluster {
     pub cluster: Cluster,
     /// The members' settings files, by id.
     pub settings: Vec<PathBuf>,
-    /// The recordings of all starts so far. Starts are recorded only while this is `Some`.
+    /// The files in which the members have recorded their inputs and outputs, one for each start of
+    /// a member. Members are started with `--record` only while this is `Some`.
     pub recordings: Option<Vec<PathBuf>>,
     program: PathBuf,
     /// The directory of the logs and the recordings.

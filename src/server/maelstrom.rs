@@ -181,7 +181,7 @@ pub struct Options {
         default_value = "raft"
     )]
     protocol: ServedProtocol,
-    /// Factor of all timeouts: 1 for each 40 ms of Maelstrom's --latency
+    /// Multiply all timeouts by this: 1 for each 40 ms of Maelstrom's --latency
     #[arg(long, value_name = "NUMBER", default_value = "1")]
     timer_factor: std::num::NonZeroU32,
     /// Directory for journals, needed if nodes are killed; use a new one for each test

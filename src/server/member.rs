@@ -1,4 +1,8 @@
 //! A member that serves clients: an event loop and a request table, on any socket, disk and clock.
+//!
+//! "Batch" has two meanings here. A batch *of the event loop* is a group of the machine's steps
+//! that are persisted together. A `Batch` *of transactions* is a client command that enters the
+//! replicated log with a timestamp.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,10 +28,11 @@ use quorate_runtime::net::{Chaos, MEMBERS_MAX, Socket};
 use quorate_runtime::{EventLoop, Io, Stop};
 use std::sync::mpsc::SyncSender;
 
-/// The size of one page of a fetch or an export, in bytes. A fetched page fits in one reply even in
-/// hexadecimal.
+/// The size of one page, in bytes, when `FETCH` or `EXPORT` sends state to an operator. A page of
+/// `FETCH` fits in one reply even in hexadecimal.
 const PAGE_BYTES: usize = 30_000;
-/// The longest time for which a batch waits for the member's first comparison of clocks.
+/// The longest time for which a batch of transactions waits until the member has first compared its
+/// clock with the other members' clocks.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A member of a cluster.
@@ -38,7 +43,7 @@ pub struct Member<M: Served, F, S> {
     changes: ChangeLog,
     /// The copy of the state that each connection is exporting, by connection.
     exports: BTreeMap<u64, State<M>>,
-    /// The bytes that each connection has yet to fetch.
+    /// For each connection with a `FETCH` in progress, the bytes that it has not been sent yet.
     fetches: BTreeMap<u64, std::vec::IntoIter<u8>>,
     /// A request that may run only when all earlier batches are durable: a step of `quorate
     /// replace`, or the start of an export. All other input waits behind it.
@@ -47,7 +52,8 @@ pub struct Member<M: Served, F, S> {
     held: Vec<Held>,
 }
 
-/// A batch of transactions that waits until the member has compared its clock.
+/// A batch of transactions that waits until the member has compared its clock with the other
+/// members' clocks.
 struct Held {
     until: Duration,
     connection: u64,
@@ -125,8 +131,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         })
     }
 
-    /// Makes the member refuse batches while its clock differs from the clocks of the others by
-    /// more than `tolerance_ms`, if the protocol puts times into a log.
+    /// Makes the member refuse transactions while its clock differs from the clocks of the others
+    /// by more than `tolerance_ms`. This has no effect unless the protocol puts timestamps into its
+    /// log.
     pub(crate) fn comparing_clocks(mut self, tolerance_ms: u32) -> Self {
         let node = self.event_loop.node_id();
         let witnesses = self.event_loop.machine().clock_witnesses(self.state());
@@ -140,8 +147,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.wakes_at().into_iter().chain(probe).min()
     }
 
-    /// Runs one batch without blocking. Takes no requests while too many batches wait for the disk.
-    /// Returns the faults that a client asked to inject, if any.
+    /// Runs one batch of the event loop without blocking. Takes no requests while too many batches
+    /// wait for the disk. Returns the faults that a client asked to inject, if any.
     ///
     /// Inputs are recorded with the time `now`. Replies are recorded with the later time that
     /// `clock` returns, because clients may send further requests while the batch runs.
@@ -209,7 +216,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 .is_none_or(|(guard, it)| guard.admits(it))
         };
         let events = self.event_loop.run_batch_admitting(now, calls, admits)?;
-        // Probes are answered at once, because their round trip adds to the tolerance.
+        // Clock probes from other members are answered at once, because any delay makes the
+        // comparison of clocks less precise.
         if self.event_loop.io().transport.has_notes() && self.compare_clocks(&clock) {
             self.event_loop.io_mut().transport.flush();
         }
@@ -233,8 +241,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.restart(now)
     }
 
-    /// Exchanges probes with the others, and judges the clock. Returns false if the member has no
-    /// clock guard.
+    /// Exchanges clock probes with the other members, and judges whether this member's clock can be
+    /// trusted. Returns false if the member has no clock guard.
     fn compare_clocks(&mut self, uptime: impl Fn() -> Duration) -> bool {
         let witnesses = self.event_loop.machine().clock_witnesses(self.state());
         let (Some(guard), Some(witnesses)) = (&mut self.clock_guard, witnesses) else {
@@ -244,19 +252,20 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         true
     }
 
-    /// The reason why the member's clock must not enter the log now, if there is one.
+    /// The reason why the member's clock cannot be trusted for timestamps now, if there is one.
     fn clock_doubt(&self) -> Option<Doubt> {
         self.clock_guard.as_ref()?.stamp().err()
     }
 
-    /// Gives a batch the time that the guard has judged, and calls the machine. Other commands
-    /// carry no time.
+    /// Turns a command into a call of the machine. A batch of transactions first gets a timestamp
+    /// from the clock guard; while the guard doubts the clock, the batch is held back or refused
+    /// instead. Other commands carry no timestamp.
     fn stamp_and_call(&mut self, now: Duration, mut held: Held) -> Result<Option<M::Call>, Stop> {
         if let (Some(guard), Command::Batch(batch)) = (&self.clock_guard, &mut held.command) {
             match guard.stamp() {
                 Ok(time) => batch.now = time,
-                // Only the leader sets the quota, so its wrong clock must not prevent that. The
-                // time 0 is harmless, because no key expires then.
+                // Only the leader sets the quota, so a leader must be able to do that even with a
+                // wrong clock. The timestamp 0 is harmless, because it makes no key expire.
                 Err(_) if only_sets_quota(batch) => batch.now = 0,
                 Err(Doubt::Uncompared) if now < held.until => {
                     self.held.push(held);
@@ -365,7 +374,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.io().transport.roster()
     }
 
-    /// The reason why this member takes no part, by the reports of the others.
+    /// The reason why this member must take no part, judging by the other members' reports. Returns
+    /// `None` if it may take part.
     pub(crate) fn exclusion(&self) -> Option<Exclusion> {
         let me = self.event_loop.node_id();
         let roster = self.roster()?;
@@ -380,8 +390,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         (!reported?.nodes.contains(me)).then_some(Exclusion::Removed(me))
     }
 
-    /// The reason why a command would not be served now. Without a roster, all members count as
-    /// reachable.
+    /// The reason why a command would not be served now, if there is one. If the transport has no
+    /// roster, which tracks who is reachable, all members count as reachable.
     fn unreadiness(&self) -> Option<String> {
         let all = || (0..MEMBERS_MAX).map(NodeId).collect::<NodeSet>();
         let reachable = self.roster().map_or_else(all, Roster::reachable);
@@ -396,8 +406,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             .or_else(|| self.clock_doubt().map(|doubt| doubt.to_string()))
     }
 
-    /// True if the reachable members are a quorum without `absent`. A member of a large cluster
-    /// does not know which members are reachable, and assumes that a quorum is.
+    /// True if the reachable members are a quorum without `absent`. In a cluster of more than 64, a
+    /// member does not know which members are reachable, and assumes that they form a quorum.
     fn has_quorum_without(&self, absent: NodeSet) -> bool {
         let is_on_demand = self.event_loop.io().transport.is_on_demand();
         self.roster()
@@ -408,15 +418,15 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             })
     }
 
-    /// True if this member reaches a quorum, but none without these nodes.
+    /// True if this member reaches a quorum now, but would not without `nodes`.
     pub(crate) fn depends_on(&self, nodes: NodeSet) -> bool {
         self.has_quorum_without(NodeSet::EMPTY) && !self.has_quorum_without(nodes)
     }
 
-    /// Refuses to add a node that rejects the current journal of some member, because that
-    /// rejection would silence the member once the node has joined. Only a protocol with a
-    /// [membership](crate::served::Operated::membership) keeps such a node running outside the
-    /// cluster.
+    /// Returns a refusal if `command` would add a node that rejects the current journal of some
+    /// member as outdated. Once the node had joined, its rejection would exclude that member. This
+    /// can only happen in a protocol with a [membership](crate::served::Operated::membership) that
+    /// changes, where nodes run outside the cluster.
     fn refusal_to_add(&self, command: &Command) -> Option<Answer> {
         let Command::Members(MemberChange::AddLearner(node)) = command else {
             return None;
@@ -445,8 +455,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn forget(&mut self, node: NodeId) -> Value {
         let me = self.event_loop.node_id();
         let machine = self.event_loop.machine();
-        // A spare counts no votes, so it may always forget a journal. It is then like a new node
-        // that never saw the old journal.
+        // A spare (a node outside the membership) counts no votes, so it may always forget a
+        // journal. It is then like a new node that never saw the old journal.
         let is_spare =
             M::membership(self.state()).is_some_and(|it| it.is_committed && !it.nodes.contains(me));
         if is_spare || machine.tolerates_empty_disk(self.state(), node) {
@@ -733,7 +743,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         format!("# {}\r\n", M::NAME) + &lines.chain(stored_lines).collect::<String>()
     }
 
-    /// The items that the machine keeps besides live data.
+    /// The counts of the items that the machine keeps besides live data, such as tombstones.
     fn stored(&self) -> Vec<Stored> {
         self.event_loop.machine().stored(self.state())
     }

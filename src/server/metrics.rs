@@ -148,7 +148,7 @@ pub(crate) struct Scrape<'a> {
     /// `None` if the member has no disk.
     pub(crate) journal: Option<JournalStatistics>,
     pub(crate) calls_waiting: usize,
-    /// The names and values that `INFO` shows of the protocol's state.
+    /// The protocol's state, as the names and values that `INFO` shows.
     pub(crate) states: &'a [(&'static str, String)],
     pub(crate) stored: &'a [Stored],
     pub(crate) uncollected: usize,

@@ -1,9 +1,10 @@
 //! Projects a batch of transactions onto commands on single keys. Recordings need this form,
 //! because `check-history` checks each key separately.
 //!
-//! Bytes are escaped. A deadline becomes a deletion that is never answered, and so may take effect
-//! at any later time. Lengths, times, watches and lists of keys are left out. A replay does not use
-//! the projection: the recording also has the batch itself, as an input of the machine.
+//! Keys and values are escaped to ASCII. A key's expiry is recorded as a deletion that is never
+//! answered, and so may take effect at any later time. Steps that concern lengths, expiry times,
+//! watches or lists of keys are left out. A replay does not use the projection: the recording also
+//! has the batch itself, as an input of the machine.
 
 use quorate_machine::CallId;
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Outcome, Step};

@@ -48,7 +48,7 @@ pub fn settings(recording: &Recording) -> Result<Settings, RecordingError> {
         .map_err(|error| RecordingError::Settings(error.message().to_string()))
 }
 
-/// Begins a recording in a new file, of a member that was started at `started`.
+/// Creates a file and begins a recording in it. `started` is the time at which the member started.
 ///
 /// # Errors
 ///
@@ -128,7 +128,8 @@ impl Recording {
         self.entry_from(0..)
     }
 
-    /// Reads the next request, reply or outputs. Other entries are skipped.
+    /// Reads the next entry that is a request, a reply or a list of outputs. Other entries are
+    /// skipped.
     ///
     /// # Errors
     ///
@@ -139,7 +140,7 @@ impl Recording {
         self.entry_from(2..)
     }
 
-    /// Reads the next entry whose variant has one of these indices.
+    /// Reads the next entry whose enum variant has an index in `variants`, and skips the others.
     fn entry_from<M: Machine, C: DeserializeOwned, A: DeserializeOwned>(
         &mut self,
         variants: impl RangeBounds<u8>,

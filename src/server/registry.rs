@@ -25,7 +25,7 @@ pub enum ServedProtocol {
     Raft,
     /// Practical Byzantine fault tolerance.
     Pbft,
-    /// The strong store.
+    /// The strongly consistent key-value store.
     Store,
     /// The CAP store, configured for consistency.
     CapCp,
@@ -47,7 +47,7 @@ pub enum ServedProtocol {
     Registered(Key),
 }
 
-/// The position of a protocol in the registry.
+/// The position of a protocol in the list of those that the program has registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(usize);
 
@@ -175,11 +175,14 @@ impl ServedProtocol {
             | Self::Causal
             | Self::Database => 1..=64,
             Self::Gossip => 1..=1_000,
-            // Enough for one Byzantine member; few enough for a new-view message to fit its limit.
+            // Four members tolerate one Byzantine member. With more than 25, a new-view message
+            // would exceed its size limit.
             Self::Pbft => 4..=25,
-            // A store and a cache; a log and a batcher.
+            // Each needs two roles: a store and a cache, or a log and a member that sends it
+            // batches.
             Self::Cache | Self::Log => 2..=64,
-            // A worker, the lease authority and the resource.
+            // The protocol needs at least a worker, the lease authority, and the resource that the
+            // lease protects.
             Self::Membership => 3..=1_000,
             Self::Registered(Key(at)) => locked(&REGISTERED)[at].members.clone(),
         }

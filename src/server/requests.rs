@@ -38,7 +38,8 @@ pub struct Request {
 pub enum RequestKind {
     /// A client's command.
     Command(Command),
-    /// Returns the session as text. If a key is given, the next command is about that key.
+    /// Returns the connection's session as a text token, with a request id for the next command.
+    /// Where request ids are per key, the field names that command's key.
     Session(Option<String>),
     /// Restores a session from its text.
     Resume(String),
@@ -50,13 +51,14 @@ pub enum RequestKind {
     Metrics,
     /// Replies with an error unless a command would be served.
     Ready,
-    /// Admits the next journal of this member, if the protocol tolerates an empty one.
+    /// Forgets the given member's journal, so that the member can return with a new, empty one.
+    /// This is refused unless the protocol tolerates an empty journal.
     Forget(NodeId),
     /// Fences the given member, so that only its journal with the given number is admitted, and
     /// restarts the machine.
     Fence(NodeId, u64),
-    /// Begins to fetch this member's durable state. The fields must match those of the last `Fence`
-    /// for the member that is being replaced.
+    /// Begins to fetch this member's durable state, for rebuilding the disk of the given member.
+    /// The member and the journal number must be those of the last `Fence` for it.
     FetchDisk(NodeId, u64),
     /// Begins to fetch the request ids of the state that is being exported.
     FetchRequests,
@@ -67,7 +69,8 @@ pub enum RequestKind {
     Export(Option<Bytes>),
     /// Injects faults into this node's datagrams.
     Chaos(Chaos),
-    /// Gives up the connection's calls: its client has been answered without their outcome.
+    /// Abandons the connection's calls, because its client has already been answered without their
+    /// outcome.
     GaveUp,
     /// Ends the connection's session.
     Disconnected,
@@ -134,8 +137,9 @@ impl<M: Served> RequestTable<M> {
         }
     }
 
-    /// Looks for steps of the clock. Call this in every batch, so that the probation after a step
-    /// runs even while nobody writes.
+    /// Checks whether the wall clock has jumped. After a jump, writes are refused until the new
+    /// time has lasted for a while. Call this in every batch, so that this wait passes even while
+    /// nobody writes.
     pub fn watch_clock(&mut self, now: Duration) {
         if M::STAMPS_WRITES {
             self.clock.sample(now);
@@ -190,8 +194,8 @@ impl<M: Served> RequestTable<M> {
         }
     }
 
-    /// The answer that an event of the machine gives, if its call still waits for one. `state` is
-    /// the state now.
+    /// Returns the client's answer for an event of the machine, if the event answers a call that is
+    /// still waiting. `state` is the machine's current state.
     pub(crate) fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
         let call_id = M::call_id(&event)?;
         let waiting = self.waiting.remove(&call_id)?;
@@ -226,8 +230,8 @@ impl<M: Served> RequestTable<M> {
         self.next
     }
 
-    /// The client's session as hexadecimal text, with what this node's state adds to it. If a key
-    /// is given, the next command is about that key.
+    /// Assigns a request id to the client's next command, and returns the client's session as a
+    /// hexadecimal token. Where request ids are per key, `key` is that command's key.
     pub fn session_token(
         &mut self,
         connection: u64,

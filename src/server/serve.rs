@@ -131,19 +131,20 @@ pub(crate) struct Control {
     wake: Arc<Notify>,
 }
 
-/// The report that a member has recovered its journal, and is about to serve clients.
+/// The report that a member has read its journal, and is about to serve clients.
 #[derive(Debug)]
 pub(crate) struct Ready {
     /// One line for the operator, with the member's addresses, journal and status.
     pub summary: String,
     clients: LocalClients,
-    /// The one thread that [`serve`] does not wait for, as a name service may hold it up.
+    /// The thread that reloads settings. It is the only thread that [`serve`] does not wait for,
+    /// because a slow DNS lookup may hold it up.
     reloader: JoinHandle<()>,
 }
 
-/// Runs a member on this thread until [`Control::stop`] is set. `source` reads its settings: at the
-/// start, and again at [`Control::reload`], for the addresses and keys of the other members.
-/// `on_ready` is called once, before the first client is served.
+/// Runs a member on this thread until [`Control::stop`] is set. `source` is called for the settings
+/// at the start, and again whenever [`Control::reload`] is set, for new addresses and keys of the
+/// other members. `on_ready` is called once, before the first client is served.
 ///
 /// # Errors
 ///
@@ -151,7 +152,7 @@ pub(crate) struct Ready {
 ///
 /// # Panics
 ///
-/// In a task of a tokio runtime: use [`start`] there.
+/// If called in a task of a tokio runtime. Use [`start`] there.
 pub(crate) fn serve(
     source: impl Fn() -> Result<Settings, ConfigurationError> + Send + Sync + 'static,
     options: &ServeOptions,
@@ -304,7 +305,7 @@ impl Serving<'_> {
         tasks.block_on(&runtime, serving)
     }
 
-    /// Joins the other members, opens the client port, and runs the event loop to its end.
+    /// Connects to the other members, opens the client port, and runs the event loop to its end.
     async fn drive<M: Served>(
         &self,
         mut driver: Driver<M>,
@@ -327,7 +328,8 @@ impl Serving<'_> {
             reloader,
         };
         (self.on_ready)(ready).map_err(ServeError::System)?;
-        // As a task, the loop queues behind the connections that were woken before it.
+        // The loop is spawned as a task, so that it runs after the connections that were woken
+        // before it, and their commands form one batch.
         match spawn_local(driver.run()).await {
             Ok(outcome) => outcome.map_err(stopped),
             Err(failure) => resume_unwind(failure.into_panic()),

@@ -105,9 +105,9 @@ pub trait Served: Operated {
     fn configured(cluster: &Cluster, local: &LocalMember) -> Result<Self, ConfigurationError> {
         Self::machine_with_keys(cluster, local)?.with_timeouts(cluster)
     }
-    /// Returns the boot count in the durable state, for a protocol whose members ignore requests
-    /// with a lower boot count than they have seen before. On a new disk, the server sets the count
-    /// to the current time in milliseconds, so that it exceeds the count of a lost disk.
+    /// Returns the boot count in the durable state, if the protocol's members ignore requests with
+    /// a lower boot count than they have seen before. On a new disk, the server sets the count to
+    /// the current time in milliseconds, so that it exceeds the count of a lost disk.
     fn boots<'a>(&self, _: &'a mut Self::Durable) -> Option<&'a mut u64> {
         None
     }
@@ -151,8 +151,9 @@ pub trait Served: Operated {
     fn call_id(event: &Self::Event) -> Option<u64>;
     /// Translates an event into the client's answer, and updates the client's session.
     fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
-    /// The position and description of a command that the node executed, where all members execute
-    /// one order of commands. Positions only grow until the node restarts.
+    /// If the event reports that the node executed a command, returns that command's position and
+    /// description. This is for protocols whose members all execute commands in the same order.
+    /// Positions only grow until the node restarts.
     fn executed(_: &Self::Event) -> Option<(u64, String)> {
         None
     }
@@ -172,18 +173,21 @@ pub trait Served: Operated {
     /// a while after its clock has jumped far ahead.
     const STAMPS_WRITES: bool = false;
 
-    /// The members with which this one compares its clock, if the times of batches enter a log.
+    /// The members with which this one compares its clock, or `None` if the protocol puts no
+    /// timestamps into a replicated log.
     fn clock_witnesses(&self, _: &State<Self>) -> Option<Witnesses> {
         None
     }
 
-    /// The latest timestamp among the requests that the machine has not executed yet, and would
-    /// keep waiting for until it restarts.
+    /// The latest timestamp among the requests that the machine has accepted but not executed yet.
+    /// If the clocks are set back to well before it, the server restarts the machine, which would
+    /// otherwise keep waiting for that request.
     fn latest_awaited_time(_: &State<Self>) -> Option<u64> {
         None
     }
 
-    /// The time that a message would put into the log, if its sender may be Byzantine.
+    /// The timestamp that a message would put into the log, for protocols in which the sender may
+    /// be Byzantine. The server drops the message if the timestamp is too far in the future.
     fn proposal(&self, _: &State<Self>, _: &Self::Message) -> Option<Proposal> {
         None
     }
@@ -197,13 +201,13 @@ pub trait Served: Operated {
     /// The node's state as operators see it, in `INFO` and the metrics.
     fn status(state: &State<Self>) -> Vec<(&'static str, String)>;
 
-    /// The node's view of who leads, for the log, if the protocol has leaders. Runs after every
-    /// batch, so it must take constant time.
+    /// The node's view of who leads, if the protocol has leaders. The server logs each change. This
+    /// is called after every batch, so it must take constant time.
     fn leadership(&self, _: &State<Self>) -> Option<Leadership> {
         None
     }
 
-    /// A description of the members, for the log, if they can change. Runs ten times a second, and
+    /// A description of the membership, if it can change. This is called ten times a second, and
     /// each change of the text is logged.
     fn describe_members(_: &State<Self>) -> Option<String> {
         None
@@ -219,7 +223,7 @@ pub trait Served: Operated {
         Vec::new()
     }
 
-    /// The identity of `node` in the cluster.
+    /// The labels that `node` puts on its datagrams and its journal.
     fn identity(cluster: &Cluster, node: NodeId) -> Identity {
         let parameters = Self::cluster_parameters(cluster);
         Identity {
@@ -295,7 +299,7 @@ impl Stored {
     }
 }
 
-/// The keys of a keyspace that keep the stamp of a watch.
+/// Counts the keys for which a keyspace keeps a version stamp because of `WATCH`.
 fn stored_watches(keyspace: &Keyspace) -> Stored {
     let bound = usize::try_from(WATCHES_MAX).unwrap_or(usize::MAX);
     Stored::at_most("watches", keyspace.watches(), bound)
@@ -435,7 +439,7 @@ pub enum Answer {
     Forgotten,
     /// Items of a log.
     Items(Vec<String>),
-    /// The verdicts of the transactions that were executed.
+    /// The result of each transaction of a batch that was executed.
     Batch(std::sync::Arc<[Verdict]>),
 }
 
@@ -448,9 +452,9 @@ pub trait ServedVisitor {
     fn visit<M: Served>(self) -> Self::Output;
 }
 
-/// Returns function pointers that are specialised for the machine of a protocol. For a built-in
-/// protocol, the visitor provides them. For a registered protocol, they must have been
-/// [attached](ServedProtocol::attach).
+/// Returns the output of `visitor` for a protocol's machine, which is typically a function pointer.
+/// For a built-in protocol, the visitor is run. For a registered protocol, the output must have
+/// been [attached](ServedProtocol::attach) when the protocol was registered.
 #[doc(hidden)] // For the simulator.
 pub fn functions<V: ServedVisitor<Output: Copy + 'static>>(
     protocol: ServedProtocol,

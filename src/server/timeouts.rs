@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use quorate_protocols::timeouts::Timeout;
 
-/// The default of `command_ms`. redis-py sends a command again after five seconds without a reply.
+/// The default of `command_ms`. It is below five seconds, after which redis-py sends an unanswered
+/// command again.
 const COMMAND_MS: u32 = 3_000;
 const COMMAND_NAME: &str = "command_ms";
 

@@ -174,7 +174,7 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
     assert_eq!(refuted.count(), matrix::REFUTED.len());
 }
 
-/// Rendering fails if a bug names no seeded bug.
+/// Rendering fails if a real bug names no seeded bug.
 #[test]
 fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
     let html = fs::read_to_string(SITE.join("bugs.html")).unwrap();

@@ -1,4 +1,6 @@
-//! Audits the reductions that a world declares, and lists what its verdict rests on.
+//! Audits the reductions that a world declares, and lists the assumptions on which the world's
+//! verdict depends. To *audit* a reduction is to test, in some or all states, the conditions that
+//! make it sound.
 
 use super::{Check, Expected, Size};
 use crate::engine::{Options, Stop, Workers, check_dropped, ignore_progress, search_with};
@@ -11,21 +13,22 @@ use crate::world::property::{Kind, Property};
 /// Limits on the number of states that an audit examines.
 #[derive(Clone, Copy)]
 pub(super) struct Budget {
-    /// The most states, in breadth-first order, in which the dropping of obsolete messages is
-    /// audited.
+    /// The maximum number of states, taken in breadth-first order, in which the dropping of
+    /// obsolete messages is audited.
     pub(super) dropped: usize,
     /// The number of states, on random walks, in which symmetry is audited.
     pub(super) symmetric: usize,
 }
 
 impl Check {
-    /// Tests the rules that a verdict depends on, more thoroughly than an ordinary check does.
+    /// Tests the rules that a verdict depends on, such as determinism and the soundness of
+    /// reductions, more thoroughly than an ordinary check does.
     ///
     /// The dropping of obsolete messages is audited in up to `states_max` states, and symmetry in
     /// `states_max / 100` states. In addition, `states_max / 100` steps are
-    /// [sampled](Options::samples) during a search of up to `states_max / 10` states. Returns one
-    /// line for each assumption behind this world's verdict, which says how far the assumption was
-    /// tested.
+    /// [sampled](Options::samples) and tested in depth, during a search of up to `states_max / 10`
+    /// states. Returns one line for each assumption behind this world's verdict, which says how far
+    /// the assumption was tested.
     ///
     /// # Errors
     ///

@@ -1,4 +1,5 @@
-//! Repeats a check with stateright's own search, and compares the result with the engine's.
+//! Repeats a check with stateright's own search, and compares the result with that of quorate's own
+//! search, which is called *the engine* here.
 
 use super::{Check, Engine, Expected, Report, Settings, Size};
 use crate::engine::{Subsumption, Verdict, Watch, ignore_progress};
@@ -19,15 +20,15 @@ pub enum Confirmation {
 }
 
 /// The same world without the reductions that only the engine has. Obsolete messages are still
-/// dropped: that is part of the world's transitions, and so of its `stateright::Model`.
+/// dropped: the dropping is part of the world's transitions, so stateright gets that reduction too.
 fn unreduced(world: AnyWorld) -> AnyWorld {
     world.without_symmetry().without_fusion()
 }
 
 impl Check {
     /// An upper bound on the number of transitions that stateright takes in this world, which it
-    /// searches without symmetry. Returns `None` if the world fuses steps, or has no pinned counts
-    /// from a search of all states.
+    /// searches without symmetry. Returns `None` if the world fuses steps, or if the check does not
+    /// record the counts of a search of all states.
     pub fn transitions_for_stateright(&self) -> Option<usize> {
         let Expected::Holds(Size::States { generated, .. }) = self.expected else {
             return None;
@@ -37,8 +38,8 @@ impl Check {
     }
 
     /// Uses stateright to verify every `always` and `sometimes` property, on one thread. The report
-    /// has a mismatch unless stateright's verdict and counts equal the engine's, and are as
-    /// expected.
+    /// has a mismatch if stateright's verdict or counts differ from the engine's, or from those
+    /// that the check expects.
     ///
     /// # Errors
     ///
@@ -51,11 +52,11 @@ impl Check {
 
     /// Runs the check with stateright's breadth-first search, on the threads of `settings`.
     ///
-    /// The engine searches the same world first, without symmetry, fusion and subsumption. That
-    /// costs about a tenth more time, and provides what stateright lacks: the tests of the
-    /// [rules](crate::error::Rule), `eventually` properties, and a shortest trace. The report has a
-    /// mismatch unless both searches agree on the verdict and, for a world that holds, on the
-    /// counts.
+    /// The engine searches the same world first, without symmetry, fusion and subsumption. The
+    /// extra search adds about a tenth to the time, and provides what stateright lacks: the tests
+    /// of the [rules](crate::error::Rule), `eventually` properties, and a shortest trace. The
+    /// report has a mismatch unless both searches agree on the verdict and, for a world that holds,
+    /// on the counts.
     ///
     /// # Errors
     ///

@@ -1,5 +1,5 @@
-//! Traces on request: a path to an example or a violation of any property, or a run in which all
-//! calls succeed.
+//! Finds the traces that the command `trace` prints: a path that violates a property, a path that
+//! reaches a `sometimes` property, or a run in which all calls return.
 //!
 //! A passing verdict does not show that anything useful happens in a world. These traces do.
 
@@ -55,8 +55,9 @@ impl Check {
     /// return without a crash. Among such runs, it chooses one that ends with the most `sometimes`
     /// properties true. Returns `None` if the first million states contain no such run.
     ///
-    /// A counterexample that is too deep for a breadth-first search is not a shortest one, and says
-    /// so. A [deep](Check::deep) world is not searched for a counterexample.
+    /// If a violation lies too deep for a breadth-first search, the trace may not be a shortest
+    /// one, and its text says so. A [deep](Check::deep) world that is known to hold is not searched
+    /// for a counterexample.
     ///
     /// # Errors
     ///
@@ -149,7 +150,8 @@ fn goal(world: &AnyWorld, wishes: &[Condition], count: usize) -> Condition {
     Condition::Of(scope, Arc::new(is_reached))
 }
 
-/// The same world with these `sometimes` properties, all of one name, and no others.
+/// Returns a copy of `world` whose only properties are the `goals`, each as a `sometimes` property
+/// called `name`.
 fn with_goals(world: &AnyWorld, name: &'static str, goals: Vec<Condition>) -> AnyWorld {
     let mut world = world.clone().only(&[]);
     for goal in goals {

@@ -9,9 +9,9 @@ use crate::check::{Expected, Size};
 use crate::engine::Progress;
 use crate::rules::watchdog::resident_megabytes;
 
-/// The time before the first line of progress where standard error is not a terminal.
+/// The time before the first line of progress is printed, if standard error is not a terminal.
 const FIRST_LINE: Duration = Duration::from_secs(3);
-/// The longest time between two such lines.
+/// The longest time between two lines of progress, if standard error is not a terminal.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The time between two updates on a terminal.
 const REFRESH: Duration = Duration::from_millis(100);
@@ -33,14 +33,14 @@ pub(super) fn of_walks(world: &str, walks: usize) -> ProgressBar {
 
 /// The progress of one search: a bar on a terminal, and otherwise plain lines at growing intervals.
 pub(super) struct Display<'a> {
-    /// The one bar of the command, so that whoever prints can suspend it.
+    /// The bar that all searches of the command share, so that any code that prints can suspend it.
     bar: &'a ProgressBar,
     world: String,
-    /// The pinned number of states, if there is one.
+    /// The number of states that the check expects, if it is known.
     total: Option<usize>,
     /// The time since the start of the search at which the next update is due.
     due: Duration,
-    /// The time since the start of the search at the last call.
+    /// The search's elapsed time at the last call of `update`.
     last: Option<Duration>,
 }
 
@@ -76,7 +76,7 @@ impl<'a> Display<'a> {
         if now < self.due {
             return;
         }
-        // Without its reductions a world has more states than are pinned.
+        // A search without reductions can exceed the expected number. Then no total is shown.
         let total = self.total.filter(|total| progress.unique <= *total);
         let states = thousands(progress.unique);
         let depth = progress.depth;

@@ -1,5 +1,9 @@
 //! The maximal sets of messages of each core, shared by all workers.
 //!
+//! The *core* of a state is its nodes, its environment and the messages to Byzantine nodes. A state
+//! *subsumes* another if it has the same core and all of the other's messages. The *antichain* of a
+//! core holds the sets of messages of its known states that no other known state subsumes.
+//!
 //! [`crate::reductions::subsumption`] explains how the search uses these sets. Here a core is a
 //! fingerprint, and a message is a number that all workers agree on. Many cores have the same sets,
 //! so a set is stored once for each worker that finds it, and a core with one set takes only a slot
@@ -26,7 +30,8 @@ const CHAIN: u32 = 1 << 31;
 /// The size of [`Antichains::shrunk`] in words.
 const FILTER_WORDS: usize = 1 << 15;
 
-/// The members of a set among 64 consecutive message numbers. A set is its nonzero words, in order.
+/// One word of a sparse bit set of messages, which covers the 64 message numbers from `index * 64`.
+/// A set is stored as its nonzero words, in order.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Word {
     index: u32,
@@ -62,7 +67,8 @@ pub(super) struct Key([u32; 3]);
 #[repr(align(16))]
 struct Slot {
     key: Key,
-    /// The number of the only set of the core, or [`CHAIN`] and an index.
+    /// The number of the core's only set of messages, or an index in `Shard::chains` that is marked
+    /// with [`CHAIN`].
     value: u32,
 }
 
@@ -137,7 +143,8 @@ impl Antichains {
         self.shrunk[scale(hash, FILTER_WORDS)].fetch_or(1 << (hash % 64), Relaxed);
     }
 
-    /// False if [`Self::note_shrunk`] was never called with this hash.
+    /// True if [`Self::note_shrunk`] may have been called with this hash. False positives are
+    /// possible, false negatives are not.
     pub(super) fn may_have_shrunk(&self, hash: u64) -> bool {
         self.shrunk[scale(hash, FILTER_WORDS)].load(Relaxed) >> (hash % 64) & 1 != 0
     }
@@ -185,7 +192,8 @@ impl Antichains {
         Ok(())
     }
 
-    /// Adds a piece that [`Self::save`] wrote. The pieces must come in their order.
+    /// Adds a piece that [`Self::save`] wrote. The pieces must come in the order in which they were
+    /// written. `cores_in_all` is the number of cores in all pieces together.
     pub(super) fn load(&self, record: Record, cores_in_all: usize) {
         match record {
             Record::Messages(numbers) => lock(&self.numbers).extend(numbers),
@@ -262,7 +270,8 @@ impl Shard {
         CHAIN | short(self.chains.len() - 1)
     }
 
-    /// Adds a set to the antichain in a slot, and removes the `smaller` ones, which are distinct.
+    /// Adds a set to the antichain in a slot, and removes the `smaller` sets from it. `smaller`
+    /// must have no duplicates.
     fn replace(&mut self, at: usize, smaller: &[u32], set: u32) {
         let value = self.slots[at].value;
         if value & CHAIN != 0 {
@@ -280,8 +289,9 @@ impl Shard {
 
 /// The messages of the states of a batch.
 ///
-/// A state has several *images* of its messages if several permutations lead to its canonical core.
-/// Up to symmetry they are all the same state, and the antichain holds only the first.
+/// With symmetry, a state is permuted so that its core becomes canonical. If several permutations
+/// do that, each gives its own *image* of the state's messages. Up to symmetry they are all the
+/// same state, so the antichain holds only the first image.
 pub(super) trait Images {
     /// The number of images of the state at an index; at least one.
     fn count(&self, state: usize) -> usize;
@@ -298,7 +308,8 @@ pub(super) trait Images {
 pub(super) struct Comparer {
     /// The indices of the states of a batch, by the shard of their core.
     by_shard: [Vec<usize>; SHARDS],
-    /// A set with a word for every 64 numbers. All words are zero between two uses.
+    /// A dense bit set of the messages that are being compared. All words are zero between two
+    /// uses.
     dense: Vec<u64>,
     /// The numbers of the sets that this worker has stored, by their 64-bit hashes.
     stored: Cache<u32, 5>,
@@ -306,7 +317,7 @@ pub(super) struct Comparer {
 
 impl Comparer {
     /// Compares states with the antichains of their `cores`, and adds those that none subsumes.
-    /// Returns the standing of each. The states are taken shard by shard, so that each lock is
+    /// Returns the result for each state. The states are taken shard by shard, so that each lock is
     /// taken once and the cache misses overlap.
     pub(super) fn offer(
         &mut self,
@@ -379,8 +390,9 @@ impl Comparer {
         }
     }
 
-    /// The standing of the dense set if one of the `known` sets contains it. Otherwise the sets
-    /// that the dense one contains are added to `smaller`.
+    /// Compares the messages in `dense` with the `known` sets. Returns `Subsumed` or `Present` if a
+    /// known set contains them all. Otherwise returns `None`, and adds to `smaller` the known sets
+    /// that are subsets of `dense`.
     #[inline]
     fn compare(
         &self,
@@ -407,7 +419,8 @@ impl Comparer {
         None
     }
 
-    /// The number of the first image of a state among the shared sets.
+    /// Stores the first image of a state's messages as a shared set, and returns the set's number.
+    /// A set that this worker has stored recently is reused.
     #[inline]
     fn store(&mut self, shared: &Antichains, images: &mut impl Images, state: usize) -> u32 {
         let hash = images.hash(state);

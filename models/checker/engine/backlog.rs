@@ -1,4 +1,7 @@
-//! The states that wait in a search by subsumption, by rank.
+//! The states that wait to be expanded in a search by subsumption, ordered by rank.
+//!
+//! Such a search skips a state if another one has the same *core* (nodes and environment) and more
+//! messages. A state that no other covers in this way is *maximal*.
 //!
 //! The result of the search does not depend on the order of the states, but its cost does. If a
 //! core is expanded before its largest set of messages is known, all that follows the core is
@@ -8,8 +11,8 @@
 //!
 //! Ranks approximate that order. The *rank* of a node is the length of the longest chain of its own
 //! steps that is known to lead to it, and the rank of a state is the sum over its nodes. Each round
-//! expands the waiting states of the least rank. In the same world this order expands 1.2 times as
-//! many states as are maximal.
+//! expands the waiting states of the least rank. In the world above, this order expands 1.2 times
+//! as many states as are maximal.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +55,8 @@ impl Backlog {
         self.levels.remove(&rank)
     }
 
-    /// All waiting states, ready to be read.
+    /// Returns the waiting states of each rank, after sealing their levels so that all states can
+    /// be read.
     pub(super) fn levels(&mut self) -> impl Iterator<Item = &Level> {
         self.levels.values_mut().for_each(Level::seal);
         self.levels.values()

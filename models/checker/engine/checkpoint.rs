@@ -1,18 +1,19 @@
 //! Checkpoints: the last complete level on disk, from which a search resumes.
 //!
-//! After each level, each worker writes `LEVEL-WORKER.keys`, the keys of its new states, and
-//! `LEVEL-WORKER.states`, the states themselves. When all are durable, `manifest` is replaced by a
-//! rename, and the states of the level before are removed. A search that is killed at any moment
-//! loses one level at most.
+//! After each level, each worker writes `LEVEL-WORKER.keys`, the keys (fingerprints) of its new
+//! states, and `LEVEL-WORKER.states`, the states themselves. When all are durable, `manifest` is
+//! replaced by a rename, and the states of the level before are removed. A search that is killed at
+//! any moment loses one level at most.
 //!
-//! A search by subsumption removes states from its antichains, so it cannot append to what it wrote
-//! before. It writes all waiting states, and the first worker writes all antichains instead of
-//! keys. Only the last such level is kept.
+//! A search by subsumption keeps its visited states in *antichains*, from which it also removes
+//! states, so it cannot append to what it wrote before. Instead, each checkpoint has all waiting
+//! states, and the first worker writes all antichains into its file of keys. Only the last such
+//! checkpoint is kept.
 //!
 //! In a distributed search each process has its own folder, with the keys that it owns and the
-//! states that wait there. The processes commit a level in two phases: each writes `manifest.new`,
-//! and none renames it before all have written theirs. So after a crash, the last level that any
-//! process has committed is committed or prepared at every other.
+//! states that wait there. The processes commit a level in two phases: each *prepares* the level by
+//! writing `manifest.new`, and none renames that file before all have written theirs. So after a
+//! crash, the last level that any process has committed is committed or prepared at every other.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
@@ -46,7 +47,8 @@ struct Manifest {
     identity: u64,
     /// The addresses of the processes; none for a single process.
     hosts: Vec<String>,
-    /// The process that wrote this part. Any other process owns other keys.
+    /// The index of the process that wrote this manifest. Each process owns different keys, so no
+    /// other process can resume from these files.
     process: usize,
     stamp: Stamp,
     /// The number of workers of each level; zero for a level that is not kept.
@@ -56,7 +58,8 @@ struct Manifest {
     share: Share,
 }
 
-/// A saved level, and the run that saved it: each run divides the waiting states differently.
+/// Identifies a saved level by its depth and by the run that saved it. Each run divides the waiting
+/// states among the processes differently, so files from different runs must not be mixed.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Stamp {
     depth: usize,
@@ -81,8 +84,8 @@ struct Share {
 
 pub(super) struct Checkpoint {
     folder: PathBuf,
-    /// A hash of the program and the world: properties are code, and may have changed in another
-    /// build.
+    /// A hash of the executable and the world. The executable counts because properties are code,
+    /// which may differ in another build.
     identity: u64,
     hosts: Option<Hosts>,
     subsumes: bool,
@@ -100,8 +103,8 @@ pub(super) fn build() -> Result<u64, SearchError> {
     })
 }
 
-/// Hashes a file block by block. A program can be larger than its share of a search, so reading it
-/// whole would set the peak memory of the process.
+/// Hashes a file block by block. An executable can be larger than the memory that the search needs,
+/// so reading it whole would raise the peak memory of the process.
 fn hash_file(path: &Path) -> io::Result<u64> {
     const BLOCK_BYTES: u64 = 1 << 16;
     let file = File::open(path)?;
@@ -122,10 +125,11 @@ pub(super) fn hash_of(world: &AnyWorld) -> u64 {
     fingerprint(&(world.name(), world.initial(), &world.scripts, rules))
 }
 
-/// The level from which all processes resume, given what each has kept.
+/// The level from which all processes resume, given the levels that each has saved. `None` if the
+/// search must start from the beginning.
 pub(super) fn last_level(all: &[Kept]) -> Option<Stamp> {
     let committed = all.iter().filter_map(|kept| kept.committed);
-    // The initial state is written again, so a kill may have damaged its files.
+    // Level 0 is never resumed: a new search overwrites its files, so a kill may have damaged them.
     (committed.filter(|stamp| stamp.depth > 0)).max_by_key(|stamp| stamp.depth)
 }
 
@@ -329,7 +333,8 @@ impl Checkpoint {
         Ok(())
     }
 
-    /// Writes the manifest of the level that `count` workers have saved, with `waiting` states.
+    /// Writes `manifest.new` for the level that the `count` workers of this process have saved.
+    /// `waiting` is the number of unexpanded states in their files.
     pub(super) fn prepare(
         &self,
         run: u64,
@@ -404,7 +409,7 @@ impl Checkpoint {
     }
 }
 
-/// The keys by which the set of visited states knows these states.
+/// The keys under which the states of `chunk` are stored in the set of visited states.
 fn keys_of(chunk: &Chunk, space: &Space<'_>, symmetry: &mut Symmetry) -> Vec<Key> {
     let mut vectors = StateVectors::default();
     for vector in chunk.vectors() {
@@ -433,7 +438,7 @@ fn load_visited(path: &Path, search: &Search<'_>, cores: usize) -> io::Result<us
     Ok(visited)
 }
 
-/// The level and the worker of each file.
+/// Lists the level and the worker of each saved file, given the number of workers of each level.
 fn files(workers: &[usize]) -> impl Iterator<Item = (usize, usize)> {
     workers
         .iter()

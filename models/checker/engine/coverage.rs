@@ -1,7 +1,7 @@
 //! Coverage: the number of transitions by kind of event.
 //!
-//! Only transitions that change the state count. A fault that is offered but never changes anything
-//! is inert, and properties checked under it would hold vacuously.
+//! Only transitions that change the state count. A count of zero thus reveals a fault that is
+//! enabled but never has an effect, under which properties would hold vacuously.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -38,8 +38,9 @@ const OUTSIDE: u32 = u32::MAX;
 /// Marks a state that Tarjan's algorithm has not visited yet.
 const UNSEEN: u32 = u32::MAX;
 
-/// A lasso that violates a property: indices of actions among those offered, along the path and
-/// once around the cycle.
+/// Finds a lasso that violates the property with this index. Returns the path into the cycle and
+/// one round of the cycle. Each action is given by its index among the actions enabled at that
+/// point.
 pub(super) fn lasso(space: &mut Space<'_>, property: usize) -> Option<Vec<usize>> {
     let graph = Graph::new(space, property);
     let entry = |component: &Vec<u32>| {
@@ -63,7 +64,8 @@ pub(super) fn lasso(space: &mut Space<'_>, property: usize) -> Option<Vec<usize>
     Some(retrace(space, &graph, &steps))
 }
 
-/// The action of a step in an environment, which leads to the state `next`.
+/// Identifies the action behind a transition, which takes `step` from a state with this
+/// `environment` to the state `next`.
 fn action(space: &Space<'_>, environment: u32, step: u32, next: &StateVector) -> ActionId {
     let environment = space.environments.get(environment);
     if step == NONE {
@@ -280,7 +282,8 @@ impl Graph {
         (kind, self.edges.iter().position(|(it, _)| *it == action))
     }
 
-    /// A cycle through `entry` in a fair component that neglects no action that requires fairness.
+    /// Builds a cycle through `entry` within a fair component. Each action that requires fairness
+    /// is either taken or disabled somewhere on the cycle.
     fn fair_cycle(&self, entry: u32, component: &[u32]) -> Vec<(ActionId, u32)> {
         let members: BTreeSet<u32> = component.iter().copied().collect();
         let mut postponed = self.enabled(entry);
@@ -348,7 +351,7 @@ fn misses(space: &Space<'_>, property: usize, vector: &StateVector) -> bool {
         .holds(&space.view(vector))
 }
 
-/// The indices of these steps among the actions that the world offers.
+/// Replays `steps`, and returns the index of each among the actions enabled at that point.
 fn retrace(space: &mut Space<'_>, graph: &Graph, steps: &[(ActionId, u32)]) -> Vec<usize> {
     let mut path = Vec::with_capacity(steps.len());
     for (action, to) in steps {

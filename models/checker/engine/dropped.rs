@@ -1,11 +1,11 @@
-//! The obligations of dropping obsolete messages, checked in the world that drops them.
+//! Checks that dropping obsolete messages is sound, by searching the reduced world that drops them.
 //!
-//! With every message kept, all but the smallest worlds have too many states. But in each state the
-//! obligations ask only whether each message that *may have been dropped on the way to it* is still
-//! obsolete, and changes nothing. So each state of the reduced world gets the union of those
-//! messages over all paths, as in a data-flow analysis, and is expanded again when its set grows.
-//! By induction on paths, the world that keeps all messages then reaches the same states, apart
-//! from the dropped messages.
+//! Searching with every message kept would be simpler, but all but the smallest worlds then have
+//! too many states. Soundness needs only two *obligations* in each state: every message that *may
+//! have been dropped on the way to it* is still obsolete, and would change nothing if it were
+//! delivered. So each state of the reduced world gets the union of those messages over all paths,
+//! as in a data-flow analysis, and is expanded again when its set grows. By induction on paths, the
+//! world that keeps all messages then reaches the same states, apart from the dropped messages.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -133,7 +133,8 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, Obliga
 }
 
 impl Space<'_> {
-    /// The messages that were dropped while the nodes booted, and in the prefix of the world.
+    /// The messages that were dropped while the nodes booted, and during the fixed run that leads
+    /// to the world's initial state.
     fn dropped_before(&mut self, initial: &StateVector) -> Messages {
         let (_, prefix) = self.interner.world.begin();
         let whole = self.interner.world.clone().with_obsolete();
@@ -189,8 +190,9 @@ impl Space<'_> {
         dropped
     }
 
-    /// Checks the dropped messages in the state that was just expanded, and adds those that are
-    /// sent and dropped without any other change.
+    /// Checks the obligations for the `dropped` messages in `vector`, which must be the state that
+    /// was expanded last. A step whose only effect is to send obsolete messages has no successor,
+    /// so its messages are added to `dropped` here.
     fn audit(
         &mut self,
         vector: &StateVector,

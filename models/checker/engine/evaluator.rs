@@ -4,6 +4,10 @@
 //! those. So a property is evaluated once for each *core*: the nodes and the environment. Once the
 //! property has read the messages, it is evaluated in every state. Sets of properties are bit sets,
 //! indexed by the position of the property in the world.
+//!
+//! A property is *decided* once a state violates it, or is an example of it in the case of a
+//! `sometimes`. Until then it is *open*. A *recovery* is the fair run, once faults end, that checks
+//! a `recovers` property from one state.
 
 use super::interned::Interned;
 use super::memo::Cache;
@@ -23,20 +27,25 @@ pub(super) struct Evaluator<'w> {
     properties: &'w [Property],
     /// Undecided properties.
     open: u64,
-    /// Properties of the environment alone, of the nodes alone, of the core, and of the whole
-    /// state.
+    /// The properties that read only the environment.
     of_environment: u64,
+    /// The properties that read only the nodes.
     of_nodes: u64,
+    /// The properties that are evaluated once for each core.
     of_core: u64,
+    /// The properties that are evaluated in every state.
     of_state: u64,
+    /// The `always_one_value` properties, each with its index.
     of_pairs: Vec<(usize, PairSets<'w>)>,
-    /// The properties whose conditions have read the messages of a state. `always_one_value`
-    /// is not among them: more messages have more pairs, so a maximal state shows every violation.
+    /// The properties whose conditions have read the messages of a state, which can rule out a
+    /// search by subsumption. `always_one_value` is never among them: more messages only add
+    /// key-value pairs, so the states with the most messages show every violation.
     pub(super) read_messages: u64,
-    /// Evaluated cores, each with the permutation that sorts it, or [`NONE`] if the signatures of
-    /// two nodes tie.
+    /// The cores that have been evaluated. Each maps to the permutation that makes it canonical
+    /// under symmetry, or to [`NONE`] if the core alone does not determine one.
     cores: Cache<u32, 5>,
-    /// Evaluated cores and lists of nodes, up to symmetry.
+    /// The canonical hashes of the cores, and of the nodes alone, that have been evaluated. A
+    /// permutation of one of them need not be evaluated again.
     classes: Cache,
     recoveries: Vec<(usize, Recoveries<'w>)>,
     recovering: Option<Recovering<'w>>,
@@ -44,8 +53,9 @@ pub(super) struct Evaluator<'w> {
     pending: Vec<Pending>,
 }
 
-/// A recovery that delivers messages and awaits its cache lookup. `recovery` and `vector` are the
-/// indices of the recovery and of its starting state.
+/// A recovery that delivers the messages in flight, and whose cache lookup is deferred until the
+/// end of the batch. `recovery` is an index in `Evaluator::recoveries`, and `vector` is the index
+/// of the starting state in the batch.
 struct Pending {
     recovery: usize,
     vector: usize,
@@ -54,7 +64,8 @@ struct Pending {
 }
 
 impl<'w> Evaluator<'w> {
-    /// An evaluator of all properties. If `exact`, only recoveries are remembered by hashes.
+    /// Creates an evaluator of all properties of `world`. If `exact`, no evaluation is skipped
+    /// because of a matching hash, except for recoveries.
     pub(super) fn new(world: &'w AnyWorld, exact: bool) -> Self {
         let mut new = Self {
             properties: world.properties(),
@@ -256,8 +267,8 @@ impl<'w> Evaluator<'w> {
 struct PairSets<'w> {
     pairs: &'w Pairs,
     numbers: Interned<[AnyValue; 2]>,
-    /// The pairs of each node and message, a bit for each. The last bit stands for all further
-    /// pairs.
+    /// For each node and each message, the bit set of its key-value pairs, by their `numbers`. Bit
+    /// 127 stands for all pairs numbered 127 or higher.
     of_parts: [Vec<u128>; 2],
     seen: Cache,
 }
@@ -272,7 +283,8 @@ impl<'w> PairSets<'w> {
         }
     }
 
-    /// False if an earlier state had the same pairs.
+    /// Records the set of key-value pairs in a state. Returns false if an earlier state is known to
+    /// have had the same set.
     fn is_new(&mut self, space: &Space<'_>, vector: &StateVector) -> bool {
         let VectorParts {
             nodes, envelopes, ..

@@ -1,10 +1,11 @@
 //! Exchange of states between workers, each of which is an engine of its own.
 //!
 //! Each engine numbers nodes, messages and environments on its own. A state is sent as a vector of
-//! the sender's numbers. Before the first use of a number, the sender defines it by its origin: the
-//! step, the node and the input. The receiver computes the same step. Steps are pure functions, so
-//! both get the same content, and machines and ghosts need no encoding. The content hash of each
-//! part is sent along once and must agree, which detects a step that is not deterministic.
+//! the sender's numbers. Before the first use of a number, the sender defines it by saying how that
+//! *part* of a state was computed, for example by the step of a certain node on a certain input.
+//! The receiver repeats the computation. Steps are pure functions, so both get the same content,
+//! and neither the states of machines nor history variables have to be serialized. The content hash
+//! of each part is sent along once and must agree, which detects a step that is not deterministic.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +30,7 @@ struct PartHash {
     hash: u64,
 }
 
-/// The origin of parts, in the sender's numbers.
+/// A computation that the receiver repeats to obtain new parts. All numbers are the sender's.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Definition {
     /// The initial state: nodes, environment, messages in the order of their content.
@@ -75,7 +76,7 @@ enum Definition {
 pub(super) struct Encoder {
     parts: [NumberSet; KINDS],
     observations: NumberSet,
-    /// The parts whose hashes were sent. They are among `parts`.
+    /// The parts whose hashes have been sent: a subset of `parts`.
     hashed: [NumberSet; KINDS],
     /// Definitions that were not sent yet.
     definitions: Vec<Definition>,

@@ -1,5 +1,8 @@
-//! The successors of a state: its messages are read once, and then the [moves](super::moves) of
-//! each node are made.
+//! Computes the successors of a state: reads its messages once, and then applies the
+//! [moves](super::moves) of each node.
+//!
+//! A node's moves are cached by its *view*: its own state, the messages that concern it, and the
+//! enabled calls and faults. Each successor is recorded as a *difference* from its source state.
 //!
 //! The loops that run for every message and every move are short, so that their variables stay in
 //! registers, and seldom branch on the data, because such branches are often mispredicted.
@@ -135,7 +138,8 @@ impl Space<'_> {
         }
     }
 
-    /// Adds the forged messages to the views.
+    /// Finds the messages that the Byzantine nodes can forge, and adds them to their receivers'
+    /// views.
     #[inline(never)]
     fn forge(&mut self, vector: &StateVector, source: &mut Source) {
         source.forgeries.clear();
@@ -151,7 +155,8 @@ impl Space<'_> {
         }
     }
 
-    /// Makes the moves of all nodes.
+    /// Finds the moves of all nodes, from the cache where possible, and adds their successors to
+    /// `sink`. `DROPS` is true if the world drops obsolete messages.
     #[inline]
     fn make_moves<const DROPS: bool>(&mut self, vector: &StateVector, sink: &mut Successors) {
         let places = 0..self.node_count;
@@ -248,7 +253,8 @@ impl Space<'_> {
         }
     }
 
-    /// Adds the differences of the cuts of the network, or of their healing.
+    /// Adds a successor for each cut of the network that may begin. If `heals`, a cut is in effect,
+    /// and the only successor is the one in which it heals.
     #[inline(never)]
     fn expand_cuts(&mut self, vector: &StateVector, heals: bool, sink: &mut Successors) {
         let before = vector[self.node_count];

@@ -1,14 +1,18 @@
 //! Fused steps: an invisible step is deferred until a visible one depends on it.
 //!
-//! A step that sends nothing and emits no event changes its node alone, so no other node can tell
-//! when it happens. The network forgets nothing, so the message is still there later. Such a step
-//! is fused with the first step of its node that would differ without it: the votes of a quorum and
-//! the decision are one step, and votes that influence no message and no event are never counted.
+//! A step is *invisible* if it sends nothing and emits no event. Such a step changes its node
+//! alone, so no other node can tell when it happens. The network forgets nothing, so a message that
+//! triggers the step can still be delivered later. The step is therefore fused with the first step
+//! of its node that would differ without it. For example, receiving a quorum of votes and
+//! announcing the decision become one step, and votes that influence no message and no event are
+//! never counted.
 //!
 //! Invisible steps are *right movers* (Lipton, "Reduction", CACM 18(12), 1975). For quorums the
 //! idea is that of Bokor, Kinder, Serafini and Suri ("Efficient model checking of fault-tolerant
 //! distributed protocols", DSN 2011), who need a second version of each protocol; here the steps
 //! are found automatically.
+//!
+//! The *reach* of a node is the set of states that it can get to by invisible steps alone.
 //!
 //! Nothing is deferred while the network may still be cut, since a cut could block a deferred
 //! message.
@@ -33,8 +37,9 @@ impl Space<'_> {
         )
     }
 
-    /// The index of the reach of the node at `place`, and the list of its fused steps, without
-    /// calls and crashes.
+    /// Finds the reach of the node at `place`. Returns its index in `fusion.reaches`, and the list
+    /// of the node's fused steps on messages, timers and restarts. `outcomes` handles calls and
+    /// crashes.
     pub(super) fn reach(
         &mut self,
         vector: &StateVector,
@@ -124,7 +129,8 @@ impl Space<'_> {
             && covers(other, one)
     }
 
-    /// The list of the fused steps of a reach on a call or a crash.
+    /// The list of the fused steps that the states of `reach` take on `input`, which is a call or a
+    /// crash.
     pub(super) fn outcomes(&mut self, reach: u32, input: Input) -> u32 {
         let known = self.fusion.outcomes.get(reach, input.key());
         known.unwrap_or_else(|| {
@@ -139,8 +145,9 @@ impl Space<'_> {
         })
     }
 
-    /// Keeps the `steps` that depend on all invisible steps before them. Of several steps with the
-    /// same effect, only the first is kept.
+    /// Returns those `steps` that need the invisible steps leading up to them. Each entry of
+    /// `steps` is the index of a state in `reach`, and a step from that state. Of several steps
+    /// with the same effect, only the first is kept.
     fn needed_steps(&mut self, reach: u32, steps: &[(u32, u32)]) -> Vec<u32> {
         let mut kept: Vec<u32> = Vec::new();
         for (at, step) in steps {
@@ -155,8 +162,9 @@ impl Space<'_> {
         kept
     }
 
-    /// True if the last invisible step before `step` could equally be taken after `step`. The
-    /// search then finds an equivalent step without that invisible step.
+    /// True if the last invisible step before `step` could equally be taken after `step`. In that
+    /// case `step` is redundant, because the search finds an equivalent step that comes before the
+    /// invisible one. `at` is the index in `reach` of the state from which `step` is taken.
     fn could_follow(&mut self, reach: u32, at: u32, step: u32) -> bool {
         let after = self.stepped(step).after;
         let (node, input) = self.cause(step);
@@ -183,8 +191,8 @@ impl Space<'_> {
         })
     }
 
-    /// The step of `other` on the same input that `node` takes, if `other` can take that input. A
-    /// timer is given by its index at a node, so its index is translated.
+    /// The step that the node state `other` takes on `input`, if it can take one. `input` was meant
+    /// for `node`: a timer is identified by its index at a node, so that index is translated.
     fn step_like(&mut self, node: u32, input: Input, other: u32) -> Option<u32> {
         let statuses = (&self.nodes.get(node).status, &self.nodes.get(other).status);
         let input = match (input, statuses) {

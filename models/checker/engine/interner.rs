@@ -1,7 +1,12 @@
-//! Maps the numbers of the engine to content, and back.
+//! Maps the numbers with which the engine works to the values that they stand for, and back.
 //!
 //! Each distinct step, observation and fact is computed here once. Nodes, messages, environments
 //! and timers are numbered separately, from zero, in the order in which they were found.
+//!
+//! The *parts* of a state are its nodes, its messages and its *environment*: the clients, the
+//! history variables (the *ghost*) and the adversary's faults. The *image* of a part is that part
+//! with its node ids permuted. A *recovery* is the fair run, once faults end, that checks a
+//! `recovers` property.
 
 use std::cell::OnceCell;
 
@@ -56,17 +61,18 @@ struct Sent {
     to: usize,
 }
 
-/// The observable part of a step: its events, and a failure.
+/// The observable part of a step: the events that it emits, and the failure of the machine, if any.
 struct Observation {
     node: NodeId,
     events: Vec<AnyValue>,
     failure: Option<Shared<Failure>>,
 }
 
-/// The content of all numbers of one search.
+/// The values behind all numbers that one worker uses.
 pub(super) struct Interner<'w> {
     pub(super) world: &'w AnyWorld,
-    /// Tests the steps, if a verdict will rest on them.
+    /// Tests that steps obey the checker's rules, such as determinism and symmetry. `None` if no
+    /// verdict relies on those tests, as in a search that expects a violation.
     pub(super) inspector: Option<Inspector<'w>>,
     nodes: Interned<Placed>,
     envelopes: Interned<Sent>,
@@ -222,7 +228,9 @@ impl<'w> Interner<'w> {
         nodes.iter().map(|node| self.node_content(*node)).collect()
     }
 
-    /// A call by its number: the scripts are numbered one after the other, then the probes.
+    /// Returns the call with this number. The calls of the clients' scripts are numbered first,
+    /// script by script. The probes follow: the calls that recoveries make after reaching their
+    /// goals.
     fn call(&self, call: u32) -> &'w AnyValue {
         let mut calls = self
             .world
@@ -233,7 +241,8 @@ impl<'w> Interner<'w> {
         calls.nth(call as usize).expect("a call of this world")
     }
 
-    /// The bit set of the properties that read only the environment and that `environment` decides.
+    /// The bit set of the properties that read only the environment, and for which `environment` is
+    /// a counterexample (or an example, for a `sometimes`).
     fn decides(&self, environment: &Environment) -> u64 {
         let parts = Parts::new(Vec::new(), Vec::new(), environment);
         let mut decided = 0;
@@ -269,7 +278,7 @@ impl<'w> Interner<'w> {
         }
     }
 
-    /// The fixed facts of the world.
+    /// Collects the settings of the world that the search reads.
     pub(super) fn rules(&self) -> Rules {
         if let Err(error) = self.world.validate_reductions() {
             raise(error);
@@ -358,7 +367,8 @@ impl<'w> Interner<'w> {
         }
     }
 
-    /// Sorts messages by content: by receiver, by sender, by position, by message.
+    /// Sorts messages by content: first by receiver, then by sender, by position in the queue, and
+    /// by payload.
     pub(super) fn sort(&self, envelopes: &mut [u32]) {
         envelopes.sort_unstable_by_key(|envelope| self.ranks[*envelope as usize]);
     }
@@ -668,8 +678,9 @@ impl<'w> Interner<'w> {
 
     // Traces.
 
-    /// Replays a path of action indices. Returns the actions offered at its end, each with its
-    /// successor state, or with `None` if the action changes nothing.
+    /// Replays `path`, in which each index selects one of the actions enabled at that point.
+    /// Returns the actions enabled at its end, each with its successor state, or with `None` if the
+    /// action changes nothing.
     pub(super) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<StateNumbers>)> {
         let (taken, _) = &self.path;
         if !path.starts_with(taken) {
@@ -691,7 +702,8 @@ impl<'w> Interner<'w> {
         offers
     }
 
-    /// The name of an input, for the coverage. A timer is given by its number.
+    /// The name of an input in the coverage report. Here `Input::Timer` holds the timer's interned
+    /// number, not its index at a node.
     pub(super) fn name(&self, input: Input) -> String {
         let named = |kind: &str, value: &AnyValue| kind_of(kind, value);
         match input {
@@ -706,14 +718,15 @@ impl<'w> Interner<'w> {
         }
     }
 
-    /// The names of all calls, for the coverage.
+    /// The names of all scripted calls in the coverage report.
     pub(super) fn calls(&self) -> Vec<String> {
         let calls = self.world.scripts.iter().flatten();
         calls.map(|call| kind_of("call", call)).collect()
     }
 }
 
-/// The kind of an action in the coverage, such as `deliver Vote`, or `deliver` alone for a tuple.
+/// The name of an action in the coverage report, such as `deliver Vote`. If `value` has no name, as
+/// with a tuple, the result is the verb alone.
 fn kind_of(verb: &str, value: &AnyValue) -> String {
     format!("{verb} {}", variant(value)).trim_end().to_owned()
 }
@@ -733,14 +746,15 @@ pub(super) fn not_replayable(world: &AnyWorld) -> ! {
     )))
 }
 
-/// The content hash of an environment: that of a state without nodes and messages.
+/// The content hash of an environment: the hash of a state that has this environment, no nodes and
+/// no messages.
 fn fingerprint_of(environment: &Environment) -> u64 {
     let nodes: &[AnyNode] = &[];
     let no_messages: Vec<Shared<AnyEnvelope>> = Vec::new();
     fingerprint(&(nodes, fingerprint(&no_messages), environment))
 }
 
-/// A state in numbers. Messages are in the order of their content.
+/// A state, as the numbers of its parts. Messages are sorted by content.
 #[derive(Clone, Debug)]
 pub(super) struct StateNumbers {
     pub(super) nodes: Vec<u32>,
@@ -760,7 +774,7 @@ pub(super) enum NodeStatus {
 #[derive(Clone, Copy)]
 pub(super) struct SetTimer {
     pub(super) number: u32,
-    /// True if the timer may fire before the recovery.
+    /// True if the timer may fire during the search. Otherwise it fires only in recoveries.
     pub(super) may_fire: bool,
 }
 
@@ -772,7 +786,8 @@ pub(super) struct EnvironmentFacts {
     pub(super) has_failed: bool,
     /// True if the world assumes that this environment is unreachable.
     pub(super) is_excluded: bool,
-    /// The bit set of the properties that this environment decides on its own.
+    /// The bit set of the properties that read only the environment, and for which this environment
+    /// is a counterexample (or an example, for a `sometimes`).
     pub(super) decides: u64,
 }
 
@@ -787,7 +802,7 @@ pub(super) struct Effects {
     pub(super) observation: u32,
 }
 
-/// The fixed facts of a world.
+/// The settings of a world that the search reads. They are the same in every state.
 #[derive(Debug)]
 pub(super) struct Rules {
     /// The number of nodes. In a state vector the environment follows them, then the messages.

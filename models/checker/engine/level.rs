@@ -1,4 +1,4 @@
-//! The states of one level, packed, in memory and on disk.
+//! The states of one level of the search, packed into bytes and kept in memory or on disk.
 
 use std::collections::VecDeque;
 use std::fs::File;

@@ -38,8 +38,8 @@ pub(super) fn scale(hash: u64, len: usize) -> usize {
     low((u128::from(hash) * len as u128) >> 64) as usize
 }
 
-/// One cache line of a [`Memo`]: the second numbers of up to eight pairs, and their values. A line
-/// fills from the front.
+/// One cache line of a [`Memo`], with up to eight entries whose keys `(a, b)` have the same `a`.
+/// The first array holds each `b`, and the second holds the values. A line fills from the front.
 #[derive(Clone, Copy)]
 #[repr(align(64))]
 struct Line([u32; 8], [u32; 8]);
@@ -47,8 +47,8 @@ struct Line([u32; 8], [u32; 8]);
 /// Marks an empty slot. No pair has this value as its second number.
 const EMPTY: u32 = u32::MAX - 1;
 
-/// A map from pairs of numbers to numbers. Each first number has a few cache lines of its own, of
-/// which a lookup reads one.
+/// A map from pairs of numbers `(a, b)` to numbers. Each `a` has a row of cache lines of its own,
+/// and a hash of `b` selects the one line that a lookup reads.
 #[derive(Default)]
 pub(super) struct Memo(Vec<Box<[Line]>>);
 
@@ -123,8 +123,8 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
         }
     }
 
-    /// Finds a value without branches, which would be mispredicted and keep cache misses from
-    /// overlapping.
+    /// Looks up the value for `hash`. The lookup avoids branches, which would be mispredicted and
+    /// keep cache misses from overlapping.
     #[inline]
     pub(super) fn get(&self, hash: u64) -> Option<V> {
         let Bucket(keys, values) = &self.buckets[scale(hash, self.buckets.len())];

@@ -9,13 +9,15 @@ use crate::error::SearchError;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Message {
-    /// Asks the owner of these keys which of them are new.
+    /// Asks which of these state fingerprints have not been visited yet. The receiver's process
+    /// owns them (see `partition.rs`).
     Query(Vec<Key>),
-    /// Answers the oldest open query, with the indices of the new keys.
+    /// Answers the oldest unanswered `Query`, with the indices of the new keys.
     New(Vec<usize>),
-    /// Hands states and their keys to the owner of their cores, in a search by subsumption.
+    /// In a search by subsumption, hands states and their fingerprints to the process that is
+    /// responsible for comparing and expanding them.
     Offer(Vec<Key>, Parcel),
-    /// Answers the oldest open offer.
+    /// Acknowledges the oldest unanswered `Offer`.
     Taken,
     /// Asks for states to expand.
     Idle,

@@ -3,6 +3,8 @@
 //!
 //! The moves depend only on the *view* of the node: its own state, the messages that it can
 //! receive, the messages that it alone keeps from being obsolete, and the enabled calls and faults.
+//! A message is obsolete, and is dropped, once both its sender and its receiver consider it so.
+//!
 //! Consecutively expanded states share most of their views, so the moves of recent views are
 //! cached.
 
@@ -16,8 +18,9 @@ use super::numbers::{Fingerprint, Input, NONE, StateVector, VectorParts, select,
 use super::space::{Space, StepEntry};
 use crate::world::state::Adversary;
 
-/// The maximum number of cached views. `MOVES` is the approximate limit on their moves.
+/// The maximum number of cached views.
 const VIEWS: usize = 1 << 13;
+/// The number of cached moves beyond which the cache is cleared.
 const MOVES: usize = 1 << 14;
 
 /// An index that no node has.
@@ -49,18 +52,20 @@ impl Default for Source {
     }
 }
 
-/// A step that a node can take, or [`NONE`] for a cut, its healing or a reset.
+/// A transition: a step of one node, or a change of the network (a cut, its healing, or a
+/// connection reset). For a change of the network, `step` is [`NONE`].
 #[derive(Clone, Copy, Default)]
 pub(super) struct Move {
-    /// The change of the fingerprint by the new node and the messages that are dropped.
+    /// The amount by which the state's fingerprint changes when the node is replaced and the
+    /// dropped messages are removed. Sent messages and the environment are not included.
     pub(super) change: Fingerprint,
     pub(super) step: u32,
     pub(super) after: u32,
     /// The number of its input in [`Space::inputs`].
     pub(super) input: u32,
-    /// The key of the call or the crash for [`Space::after_action`], and the observation. Each may
-    /// be [`NONE`].
+    /// The key of the move's call, crash or reset for [`Space::after_action`], or [`NONE`].
     pub(super) action: u32,
+    /// The number of the step's observation (its events and its failure, if any), or `NONE`.
     pub(super) observation: u32,
     /// The offset of this move's messages in [`Moves::messages`]: first `sent_len` messages that
     /// the move may add, then `dropped_len` messages that it drops.
@@ -73,7 +78,7 @@ pub(super) struct Move {
 }
 
 impl Move {
-    /// A move that takes a step, without its messages and the change of the fingerprint.
+    /// Creates a move that takes `step`. Its messages and its `change` are left empty.
     pub(super) fn of_step(step: u32, entry: &StepEntry, action: u32, changes: bool) -> Self {
         Self {
             step,
@@ -87,7 +92,8 @@ impl Move {
         }
     }
 
-    /// A move in which the `first` node, like all others, stays as it is.
+    /// Creates a move in which no node changes. Every move replaces one node, so this one replaces
+    /// node 0 by its current state, `first`.
     pub(super) fn without_step(first: u32, action: u32) -> Self {
         Self {
             step: NONE,
@@ -124,10 +130,11 @@ pub(super) struct Moves {
     messages: Vec<u32>,
     /// The most messages that a move sends.
     pub(super) sent_max: usize,
-    /// Buffers for one view. `steps` has each step with its action, `inbox` the messages to the
-    /// node, and `kept` the messages that only this node keeps from being obsolete.
+    /// A buffer for the steps of one view, each with the key of its action.
     pub(super) steps: Vec<(u32, u32)>,
+    /// A buffer for the messages to the node.
     inbox: Vec<u32>,
+    /// A buffer for the messages that only this node keeps from being obsolete.
     kept: Vec<u32>,
 }
 
@@ -144,12 +151,14 @@ impl Moves {
         }
     }
 
-    /// Adds a move without a step, in which the first node stays as it is, and returns its index.
+    /// Adds a move in which no node changes, and returns its index. `first` is the current state of
+    /// node 0.
     pub(super) fn stay(&mut self, first: u32) -> u32 {
         self.push(Move::without_step(first, NONE), &[])
     }
 
-    /// Adds a move that belongs to no view and drops these messages, and returns its index.
+    /// Adds a move that drops the messages `dropped`, and returns its index. The move is not cached
+    /// under any view.
     #[inline]
     pub(super) fn push(&mut self, made: Move, dropped: &[u32]) -> u32 {
         self.list.push(Move {
@@ -294,8 +303,9 @@ impl Space<'_> {
         append(&mut moves.chosen, count, bounds)
     }
 
-    /// Finds the steps of the node at `place`, each with its action: on messages, timers, restarts,
-    /// calls and a crash.
+    /// Fills `moves.steps` with the steps that the node at `place` can take: on messages, timers,
+    /// restarts, calls and a crash. Each step comes with the key of its call or crash, or with
+    /// `NONE`.
     #[inline(never)]
     pub(super) fn find_steps(
         &mut self,
@@ -399,7 +409,7 @@ impl Space<'_> {
         })
     }
 
-    /// The list of the steps on these inputs that change something.
+    /// The list of the steps of `node` on `inputs`, without the steps that change nothing.
     fn list_steps(&mut self, node: u32, inputs: Vec<Input>) -> u32 {
         let steps = inputs
             .into_iter()

@@ -95,7 +95,7 @@ pub trait Connector: Sync {
     fn connect(&self, hosts: &Hosts, deliver: Deliver) -> Result<Box<dyn Link>, NetworkError>;
 }
 
-/// The receiver of the events of a [`Link`]. It does not block.
+/// The callback that receives the events of a [`Link`]. The callback does not block.
 pub type Deliver = Box<dyn FnMut(Event) + Send>;
 
 /// The connections of one process. No method blocks. Dropping the link ends the connections.
@@ -103,7 +103,8 @@ pub trait Link: Send + Sync {
     /// Sends bytes to another process. They arrive in the order of sending.
     fn send(&self, process: usize, bytes: Vec<u8>);
 
-    /// Contributes to the next [`Event::Gathered`] of all processes.
+    /// Enters a barrier of all processes. Once every process has entered it, each receives an
+    /// [`Event::Gathered`] that includes `share`.
     fn gather(&self, share: Vec<u8>);
 
     /// Tells the other processes why this one cannot continue.
@@ -124,7 +125,8 @@ pub enum Event {
 
 const AGAIN: &str = "Start all processes again: with --checkpoint DIR, the same commands resume.";
 
-/// The reason why processes cannot search together. Each `process` is a [name](Hosts::name).
+/// The reason why processes cannot search together. The `process` field of a variant holds the
+/// [name](Hosts::name) of the process concerned.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum NetworkError {

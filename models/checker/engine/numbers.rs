@@ -1,4 +1,7 @@
-//! Inputs, actions and kinds of parts, in the numbers of the engine.
+//! The basic types and hash functions of the engine.
+//!
+//! The engine represents each *part* of a state (a node, a message or the environment) by a number,
+//! which `interner.rs` assigns.
 
 use quorate_machine::NodeSet;
 use serde::{Deserialize, Serialize};
@@ -46,7 +49,8 @@ pub(super) fn only_if(condition: bool, fingerprint: Fingerprint) -> Fingerprint 
     u128::from(low(fingerprint >> 64) & mask) << 64 | u128::from(low(fingerprint) & mask)
 }
 
-/// Writes the messages that pass a test into a buffer, without a branch, and returns them.
+/// Copies into `buffer` the `envelopes` for which `passes` yields true, and returns them. The loop
+/// does not branch on `passes`, which would often be mispredicted.
 #[inline]
 pub(super) fn select<'b>(
     buffer: &'b mut Vec<u32>,
@@ -135,7 +139,7 @@ impl Input {
     }
 }
 
-/// An action in the numbers of the engine, for fairness.
+/// The identity of an action, by which the liveness check decides whether a run is fair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ActionId {
     /// A message arrives.

@@ -7,8 +7,9 @@ use super::numbers::bits;
 /// The maximum number of words in a row. Each word covers 32 messages.
 const WIDTH_MAX: usize = 256;
 
-/// A row for each node, with two bits for each of the first messages: whether the answer is known,
-/// and the answer.
+/// A bit matrix with a row for each node state and a column for each message, up to `WIDTH_MAX`
+/// words per row. Each cell has two bits: the upper one is set if the answer is known, and the
+/// lower one if the node considers the message obsolete.
 #[derive(Default)]
 pub(super) struct Obsolescence {
     words: Vec<u64>,

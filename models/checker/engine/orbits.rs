@@ -1,10 +1,15 @@
-//! Keys of states under a small group of permutations, without a search for the canonical one.
+//! Symmetry reduction for small permutation groups: a key that all permutations of a state share,
+//! computed without searching for a canonical one.
 //!
-//! Each part has the fingerprints of all its images side by side, so their sums are the
-//! fingerprints of all images of a state. The sum of the squares of their hashes is the same for
-//! every image, and its middle bits are the key. Without the hashing, the sum of squares would
-//! depend on only pairs of parts, and could not tell a ring of messages from one in the other
-//! direction.
+//! An *image* of a state, or of one of its parts (a node, a message or the environment), is the
+//! result of permuting its node ids. All its images together are its *orbit*. Each part stores the
+//! fingerprints of all its images in an array. Adding the arrays of a state's parts, element by
+//! element, gives the fingerprints of all images of the state.
+//!
+//! To get the key, each of those fingerprints is hashed and squared, the squares are added, and the
+//! middle bits of the sum are taken. The sum ignores order, so it is the same for every image.
+//! Without the hashing, the sum of squares would depend on only pairs of parts, and could not tell
+//! a ring of messages from one in the other direction.
 
 use std::ops::{AddAssign, SubAssign};
 
@@ -54,7 +59,7 @@ impl Images {
 pub(super) struct Orbits {
     /// All permutations, the identity first.
     group: Vec<Permutation>,
-    /// For each permutation, the index of each other one applied after it.
+    /// `products[a][b]` is the index in `group` of the permutation that applies `a` and then `b`.
     products: Vec<Vec<usize>>,
     images: [Vec<Images>; KINDS],
     /// Maps the fingerprint of an image to the first known part of its orbit, and to the index in
@@ -85,7 +90,8 @@ impl Orbits {
         self.images[kind][part as usize].0[at]
     }
 
-    /// Computes the images of new parts, once for each orbit.
+    /// Computes the images of the parts that were interned since the last call. Only the first part
+    /// of each orbit is actually permuted; the others reuse its fingerprints.
     pub(super) fn learn(&mut self, interner: &Interner<'_>) {
         let size = self.group.len();
         for (kind, all) in self.images.iter_mut().enumerate() {
@@ -114,7 +120,7 @@ impl Orbits {
         &self.images[kind]
     }
 
-    /// The images of nodes and messages together.
+    /// The sum of the images of these nodes and messages.
     #[inline(never)]
     pub(super) fn images(&self, nodes: &[u32], envelopes: &[u32]) -> Images {
         let mut sum = Images::default();

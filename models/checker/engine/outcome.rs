@@ -1,4 +1,8 @@
 //! The options of a search, and its results.
+//!
+//! A search *by subsumption* skips a state if another one has the same *core* (its nodes, its
+//! environment and the messages to Byzantine nodes) and more messages. The states that remain are
+//! *maximal*. A *recovery* is the fair run, once faults end, that checks a `recovers` property.
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -27,8 +31,9 @@ pub enum Stop {
     AtUnexpectedViolation,
 }
 
-/// The choice of a [search by subsumption](crate::reductions::subsumption). A world with an
-/// [`Obstacle`] is never searched that way.
+/// Whether to [search by subsumption](crate::reductions::subsumption), which skips a state if
+/// another one differs from it only by having more messages. A world with an [`Obstacle`] is never
+/// searched that way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Subsumption {
     /// Visit every state.
@@ -46,7 +51,8 @@ pub enum Subsumption {
 /// [`Subsumption::IfLarge`] visits every state of a world that has at most this many.
 pub const SMALL: usize = 100_000;
 
-/// The most permutations of symmetric nodes with which states are subsumed: those of six nodes.
+/// The largest number of permutations of symmetric nodes for which subsumption is used. Six
+/// interchangeable nodes have this many.
 pub(super) const PERMUTATIONS_MAX: usize = 720;
 
 /// A seeded bug in the search by subsumption.
@@ -69,13 +75,14 @@ pub enum SubsumptionBug {
 pub enum Obstacle {
     /// The search is [exact](Options::exact).
     Exact,
-    /// The world has fused steps.
+    /// The world fuses invisible steps with later ones (`World::fuse_invisible_steps`).
     Fused,
     /// The world has more than 720 permutations of its symmetric nodes.
     Permutations,
     /// The world has this `eventually` property.
     Eventually(&'static str),
-    /// This property, or the condition of this recovery, has read the messages of a state.
+    /// The property with this name has read the messages of a state. For a `recovers` property, its
+    /// `when` condition has read them.
     Property(&'static str),
     /// The boundary has read the messages of a state.
     Boundary,
@@ -86,11 +93,12 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// The reason why more messages in flight may allow fewer steps on the network of a world.
+    /// The obstacle that the network of `world` poses, if any. Subsumption is unsound if more
+    /// messages in flight can disable a step.
     ///
-    /// A network that delivers at most once has no such reason if it has a capacity: a further copy
-    /// need never arrive, and a full link prevents no step. Copies are numbered from 0, so a state
-    /// with fewer copies has a subset of the envelopes.
+    /// A network that delivers at most once is no obstacle if its links have a capacity: an extra
+    /// copy of a message need never arrive, and a full link prevents no step. Copies are numbered
+    /// from 0, so a state with fewer copies has a subset of the envelopes.
     pub(crate) fn of_network(world: &AnyWorld) -> Option<Self> {
         if world.faults.network.is_ordered() {
             return Some(Self::OrderedLinks);
@@ -135,23 +143,24 @@ pub struct Subsumed {
 pub struct Options {
     /// The condition under which the search stops early.
     pub stop: Stop,
-    /// The choice of a search by subsumption. By default every state is visited.
+    /// Whether to search by subsumption. By default every state is visited.
     pub subsumption: Subsumption,
     /// Keep whole state vectors instead of fingerprints, so that no two states are confused.
     pub exact: bool,
-    /// Stop after finding about this number of states, maximal or not. If some were not expanded,
-    /// the world is BOUNDED.
+    /// Stop after finding about this number of states, including those that subsumption skips. If
+    /// states are left unexpanded and no violation was found, the verdict is BOUNDED.
     pub states_max: Option<usize>,
     /// Bytes of memory for states that wait to be expanded; 256 MB by default. Further states spill
     /// to temporary files. The set of visited states stays in memory.
     pub memory: Option<usize>,
     /// Report the violated property and the number of steps, but no trace.
     pub without_trace: bool,
-    /// The number of distinct steps, counted from the first, that each worker computes again to
-    /// test [determinism](crate::error::Rule::Deterministic) and symmetry. One in 1,024 of the
-    /// later steps is tested whatever this number is. A test costs as much as 20 to 100 steps. With
-    /// 5,000 samples or more, all remaining steps are computed twice. With fewer, a proportional
-    /// share of the remaining steps is.
+    /// The effort spent on testing [determinism](crate::error::Rule::Deterministic) and symmetry.
+    /// Each worker fully tests its first `samples` distinct steps, and one in 1,024 of the later
+    /// ones. A full test costs as much as 20 to 100 steps.
+    ///
+    /// The other steps get a cheaper test, in which they are computed twice. With 5,000 samples or
+    /// more, all of them get it, and with fewer, a proportional share does.
     pub samples: usize,
 }
 
@@ -175,10 +184,10 @@ pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 
 /// The result of a search.
 ///
-/// After a search by subsumption, the counts in `subsumed` and which properties were decided are
-/// facts about the world. The other numbers measure the work, and vary with its order. If a
-/// recovery fails only from states that are not maximal, the order also determines whether that
-/// failure is found.
+/// After a search by subsumption, the counts in `subsumed` and the set of properties with an
+/// example or a counterexample depend only on the world. The other numbers measure the work done,
+/// and vary with the order of the search. There is one exception: if a recovery fails only from
+/// states that are not maximal, the order determines whether that failure is found.
 #[derive(Debug)]
 pub struct Outcome {
     /// The size of the world, if it was searched by subsumption.
@@ -200,8 +209,9 @@ pub struct Outcome {
     pub elapsed: Duration,
     /// Numbers of distinct nodes, messages, environments and steps.
     pub sizes: Sizes,
-    /// Transitions by kind of event, including the kinds that never changed a state. An invisible
-    /// step of a fused world counts once for each worker that computes it.
+    /// Transitions by kind of event, including the kinds that never changed a state. In a world
+    /// that fuses invisible steps, each worker counts such a step when it computes it, not in every
+    /// state.
     pub coverage: Vec<TransitionCount>,
     /// Size of the set of visited states, in bytes.
     pub bytes: usize,
@@ -223,8 +233,8 @@ pub struct Finding {
     /// Kind of the property.
     pub kind: Kind,
     /// Length of a shortest path to a counterexample, or to an example of a `sometimes`, if there
-    /// is one. A fused step may stand for several. With subsumption this is the round that decided
-    /// the property.
+    /// is one. A fused step may count as one although it stands for several actions. With
+    /// subsumption this is instead the round in which the state was found.
     pub steps: Option<usize>,
 }
 
@@ -248,8 +258,8 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// The verdict of a search that found a `violated` property and left a `sometimes` property
-    /// `unreached`, if it did either.
+    /// Computes the verdict of a search. `violated` names a violated property, and `unreached`
+    /// names a `sometimes` property without an example, if there are such properties.
     pub(crate) fn new(
         violated: Option<&'static str>,
         unreached: Option<&'static str>,
@@ -275,8 +285,8 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// An upper bound on the probability that two of `unique` states share a fingerprint, or two of
-/// their `parts` a 64-bit hash.
+/// An upper bound on the probability that two of `unique` states share a fingerprint, or that two
+/// of `parts` distinct nodes, messages and other parts of states share a 64-bit hash.
 #[expect(clippy::cast_precision_loss, reason = "a bound for people")]
 pub fn collision(unique: usize, parts: usize) -> f64 {
     let unique = unique as f64;
@@ -297,7 +307,8 @@ pub(super) struct Tally {
     pub(super) is_halted: bool,
     pub(super) sizes: Sizes,
     pub(super) coverage: Vec<TransitionCount>,
-    /// The level at which each property was decided.
+    /// For each property, the level of its first counterexample, or of its first example in the
+    /// case of a `sometimes`.
     pub(super) decided: Vec<Option<usize>>,
     /// The properties that have read the messages of a state, a bit for the index of each.
     pub(super) read_messages: u64,

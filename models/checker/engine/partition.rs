@@ -1,11 +1,13 @@
 //! The division of the states among processes, and the batches that the processes send each other.
 //!
-//! In a breadth-first search each *key* has an owner. The worker that finds a state keeps it, and
-//! asks the owner whether the key is new. So only nine bytes cross the network, and the state
-//! stays beside its siblings, on which the caches of the expansion depend.
+//! In a breadth-first search each *key* (the fingerprint of a state) is owned by one process. The
+//! worker that finds a state keeps it, and asks the owner whether the key is new. So only nine
+//! bytes cross the network, and the state is expanded together with the other successors of its
+//! parent. Those are similar to it, which keeps the worker's caches effective.
 //!
-//! In a search by subsumption each *core* has an owner, since all states with one core must be
-//! compared. A state is sent to that owner, which compares it, evaluates it and expands it.
+//! In a search by subsumption each *core* (the nodes and the environment of a state) has an owner,
+//! since all states with one core must be compared. A state is sent to that owner, which compares
+//! it, evaluates it and expands it.
 
 use std::collections::VecDeque;
 
@@ -15,20 +17,20 @@ use super::numbers::{Fingerprint, StateVector, low, mix};
 use super::state_vectors::StateVectors;
 use super::table::{Key, Table, key_of};
 
-/// The states in a batch for one other process, if there are few processes. A message costs
-/// several system calls and switches of threads, which a batch must outweigh.
+/// The maximum number of states in a batch for one other process. A message costs several system
+/// calls and thread switches, so batches must be large to pay for them.
 const BATCH_MAX: usize = 4096;
 /// The minimum batch size. Batches shrink towards this size as the number of processes grows,
 /// because they would otherwise take too much memory.
 const BATCH_MIN: usize = 256;
 
-/// One worker's knowledge of which process owns what, with its batches for the other processes.
+/// Decides which process owns a state, and holds one worker's batches for the other processes.
 pub(super) struct Partition {
     /// The index of this process among all `count` processes.
     pub(super) process: usize,
     count: usize,
     batch_len: usize,
-    /// The candidates since the last queries were sent.
+    /// The states found since the last queries were sent.
     filling: Candidates,
     /// The keys to ask each process about.
     keys: Vec<Vec<Key>>,
@@ -36,12 +38,14 @@ pub(super) struct Partition {
     asked: VecDeque<Candidates>,
     /// The states for each process, in a search by subsumption.
     offers: Vec<Offer>,
-    /// The keys that this worker has added to the table since the last checkpoint, if any is kept.
+    /// The keys that this worker has added to the table since the last checkpoint, or `None` if no
+    /// checkpoint needs them.
     pub(super) added: Option<Vec<Key>>,
 }
 
-/// States in the order in which they were found. States already known to be new wait here too,
-/// because queueing them earlier would separate them from their siblings.
+/// A batch of states that wait for their owners to say whether they are new, in the order in which
+/// they were found. New states that this process owns wait here too, because queueing them earlier
+/// would separate them from the other successors of their parents.
 #[derive(Default)]
 pub(super) struct Candidates {
     pub(super) vectors: StateVectors,
@@ -85,7 +89,8 @@ impl Partition {
         }
     }
 
-    /// The owner of a key, by bits that the table does not use.
+    /// The process that owns a key. The choice depends on the highest bits of the fingerprint,
+    /// which the table does not use, so each process's keys still spread evenly over its table.
     fn owner_of_key(&self, key: Fingerprint) -> usize {
         scale(low(key >> 64), self.count)
     }
@@ -96,7 +101,7 @@ impl Partition {
         scale(mix(1, class), self.count)
     }
 
-    /// Adds keys of this process to the table, and returns the indices of the new ones.
+    /// Adds keys that this process owns to the table, and returns the indices of the new ones.
     pub(super) fn insert(&mut self, table: &Table, keys: &[Fingerprint]) -> Vec<usize> {
         let new = table.insert(keys);
         if let Some(added) = &mut self.added {
@@ -106,7 +111,8 @@ impl Partition {
     }
 
     /// Adds the states with these keys to the candidates, except those that this process owns and
-    /// has visited. `build` appends the state at an index.
+    /// has visited. `build(at, numbers)` must append the state with the key `keys[at]` to
+    /// `numbers`.
     pub(super) fn propose(
         &mut self,
         table: &Table,
@@ -136,7 +142,8 @@ impl Partition {
         }
     }
 
-    /// The keys to ask each process about, if there are enough of them or the level `ends`.
+    /// Takes the keys to ask each process about. Returns nothing until a full batch has
+    /// accumulated, unless `ends` says that the level is ending.
     pub(super) fn take_queries(&mut self, ends: bool) -> Vec<Vec<Key>> {
         let len = self.filling.is_new.len();
         if len == 0 || !ends && len < self.batch_len * self.count {
@@ -147,8 +154,8 @@ impl Partition {
         self.keys.iter_mut().map(std::mem::take).collect()
     }
 
-    /// Notes the answer to the oldest open query to a process. Returns `None` if the answer matches
-    /// no query.
+    /// Records the answer to the oldest unanswered query to `process`. `new` holds the indices of
+    /// the new keys within that query. Returns `None` if the answer matches no query.
     pub(super) fn note_answer(&mut self, process: usize, new: &[usize]) -> Option<()> {
         let candidates = (self.asked.iter_mut()).find(|it| it.open[process].is_some())?;
         let indices = candidates.open[process].take()?;
@@ -170,7 +177,8 @@ impl Partition {
         self.offers[owner].states.push(vector);
     }
 
-    /// The states for a process, if there are enough of them or the round `ends`.
+    /// Takes the states that were set aside for `process`. Returns `None` until a full batch has
+    /// accumulated, unless `ends` says that the round is ending.
     pub(super) fn take_offer(&mut self, process: usize, ends: bool) -> Option<Offer> {
         let least = if ends { 1 } else { self.batch_len };
         let offer = &mut self.offers[process];

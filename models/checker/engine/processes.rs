@@ -33,10 +33,12 @@ struct Router {
     failure: Option<SearchError>,
 }
 
-/// Everything that the processes of a search must agree on, and what each could resume from.
+/// Everything that the processes of a search must agree on, and the checkpoint levels from which
+/// the sender could resume.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Greeting {
-    /// A hash of the program: properties and machines are code.
+    /// A hash of the executable. Properties and machines are code, so only the same build is sure
+    /// to check the same thing.
     pub(super) build: u64,
     pub(super) hosts: Vec<String>,
     pub(super) threads: usize,
@@ -89,7 +91,7 @@ impl Processes {
         router.failure.clone().map_or(Ok(()), Err)
     }
 
-    /// The sums over the other processes, as of their last messages.
+    /// The total of found states and of memory over the other processes, as of their last messages.
     pub(super) fn status_of_others(&self) -> Status {
         let mut sum = Status::default();
         for status in &lock(&self.router).statuses {

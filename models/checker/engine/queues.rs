@@ -1,8 +1,9 @@
-//! The successors of a state on a network with queues. [`crate::world::network`] is the definition.
+//! The successors of a state on a network with queues. [`crate::world::network`] defines such
+//! networks; this file is a faster implementation of that definition.
 //!
-//! The messages that a step adds to such a network depend on the lengths of the queues, which are
-//! not part of a node's view. So the moves are built again for each state, from steps that are
-//! computed only once.
+//! Each message carries its position in its queue, so the messages that a step adds depend on the
+//! lengths of the queues. The cache in `moves.rs` does not take those lengths into account. So the
+//! moves are built again for each state, although each step is still computed only once.
 
 use smallvec::SmallVec;
 
@@ -28,7 +29,8 @@ struct Change {
 }
 
 impl Space<'_> {
-    /// Adds the differences of the steps of all nodes, and of the resets of links.
+    /// Adds to `sink` the successors of `vector` by the steps of all nodes, and by resets of links.
+    /// Each successor is stored as its difference from `vector`.
     #[inline(never)]
     pub(super) fn make_queued_moves(&mut self, vector: &StateVector, sink: &mut Successors) {
         let (core, envelopes) = vector.split_at(self.node_count + 1);
@@ -54,7 +56,8 @@ impl Space<'_> {
             }
         }
         for place in 0..self.node_count {
-            // The core has no messages, so these are all steps except the deliveries.
+            // `core` is the state without its messages, so this finds all steps except the
+            // deliveries from queues.
             self.find_steps(core, place, &sink.source, &mut sink.moves);
             for at in 0..sink.moves.steps.len() {
                 self.take_step(vector, &queued, sink.moves.steps[at], None, sink);
@@ -68,7 +71,8 @@ impl Space<'_> {
         }
     }
 
-    /// True if a queue is longer than the search follows without a declared capacity.
+    /// True if a queue exceeds the length limit that applies when the world declares no link
+    /// capacity. The search treats such a state as outside the boundary.
     pub(super) fn overflows(&self, vector: &StateVector) -> bool {
         self.interner.world.queue_boundary().is_some_and(|longest| {
             let mut envelopes = self.parts(vector).envelopes.iter();
@@ -76,7 +80,8 @@ impl Space<'_> {
         })
     }
 
-    /// A key that exactly the messages of one queue share.
+    /// A number that identifies the queue of a message. Ordered links have a queue for each sender
+    /// and receiver. Otherwise each distinct message has a queue, which holds its copies.
     fn queue_of(&mut self, envelope: u32) -> u32 {
         if self.rules.network.is_ordered() {
             let (from, to) = self.ends(envelope);
@@ -86,8 +91,9 @@ impl Space<'_> {
         }
     }
 
-    /// Adds the difference of a step with its action, unless it changes nothing or must wait for
-    /// room. `advanced` is the queue whose first message the step receives.
+    /// Adds to `sink` the successor by `step`, unless the step changes nothing or sends on an
+    /// ordered link that is full. `action` is the key of the step's call or crash, or `NONE`. If
+    /// the step is a delivery, `advanced` is the queue whose first message it receives.
     fn take_step(
         &mut self,
         vector: &StateVector,
@@ -126,7 +132,8 @@ impl Space<'_> {
         self.add_difference(vector, made, &change, sink);
     }
 
-    /// Adds the messages of a step to `change`. Returns false if the step must wait for room.
+    /// Adds the messages that `step` sends to `change`. Returns false if the step is not enabled,
+    /// because it sends on an ordered link that is full.
     fn enqueue(
         &mut self,
         step: u32,
@@ -161,7 +168,8 @@ impl Space<'_> {
         true
     }
 
-    /// Adds the differences of resets, one for each message that can be the first lost one.
+    /// Adds to `sink` the successors by resets of links. A reset loses the tail of a queue, so
+    /// there is one successor for each message at which that tail can begin.
     fn reset_links(&mut self, vector: &StateVector, queued: &[Queued], sink: &mut Successors) {
         let adversary = self.environments.get(vector[self.node_count]).adversary;
         for first in queued {

@@ -1,11 +1,17 @@
-//! Recoveries in the numbers of the engine.
+//! The engine's fast check of `recovers` properties.
 //!
-//! The schedule is that of [`crate::world::recovery`], which is the test oracle. A recovery is
-//! deterministic, so its result is remembered at its start and before each timer, and most
-//! recoveries soon join another one. Two states have the same recovery if the arrival of their
-//! messages leaves the same nodes, and sends and emits the same messages and events. No time has
-//! passed at that point, so the nodes determine which timers are due when. The remaining faults
-//! never matter.
+//! A *recovery* is one fair run that starts in a reachable state once faults end, and that must
+//! reach a *goal* within a limit. Its *plan* may ask for more: that it succeeds with some nodes
+//! permanently down, that the goal then stays true, or that a new call, the *probe*, then succeeds.
+//! The *history* is the part of the environment that a recovery tracks.
+//!
+//! [`crate::world::recovery`] defines the schedule, and tests compare this implementation with it.
+//! A recovery is deterministic, so its result is cached at its start and before each timer fires,
+//! and most recoveries soon reach a point whose result is known.
+//!
+//! Two states have the same recovery if delivering their messages in flight leads to the same
+//! nodes, and sends and emits the same messages and events. No time has passed at that point, so
+//! the nodes determine which timers are due when. The remaining fault budget never matters.
 //!
 //! The less a goal reads, the more recoveries share a result. The history, and the state of
 //! permanently failed nodes, distinguish recoveries only if the goal reads them. A goal is
@@ -33,15 +39,19 @@ use crate::world::state::{Client, Parts};
 /// recoveries exceed the bounds of the world.
 pub(super) struct Recovering<'w> {
     space: Space<'w>,
-    /// The numbers of the parts of the searched space, by permutation and kind, or [`NONE`].
+    /// Indexed by permutation, kind of part, and a part's number in the searched space: the number
+    /// of the permuted part in `space`, or [`NONE`] until it is imported.
     imported: Vec<[Vec<u32>; KINDS]>,
-    /// Buffers: a start, the messages to one node, and the [key](Arrivals::key) of each node.
+    /// A buffer for the nodes and the environment from which a recovery starts.
     start: Vec<u32>,
+    /// A buffer for the messages to one node.
     inbox: Vec<u32>,
+    /// A buffer for the [key](Arrivals::key) of each node.
     keys: Vec<u64>,
 }
 
-/// The start of a recovery: a permutation of a searched state.
+/// The state from which a recovery starts: the searched state `vector`, with its node ids renamed
+/// by `permutation`.
 pub(super) struct Start<'a, 'w> {
     pub(super) searched: &'a Space<'w>,
     pub(super) symmetry: &'a mut Symmetry,
@@ -50,9 +60,10 @@ pub(super) struct Start<'a, 'w> {
 }
 
 impl<'a, 'w> Start<'a, 'w> {
-    /// Starts from the canonical image of a state. Recoveries break ties by node id, so the result
-    /// would otherwise depend on which image the search found first. `sorting` is the permutation
-    /// that sorts its core, or [`NONE`].
+    /// Starts from the canonical permutation of a state. Recoveries break ties by node id, so the
+    /// result would otherwise depend on which permutation the search found first. `sorting` is the
+    /// canonical permutation if the nodes and the environment alone determine it, and otherwise
+    /// [`NONE`].
     #[inline]
     pub(super) fn new(
         searched: &'a Space<'w>,
@@ -84,7 +95,8 @@ impl<'w> Recovering<'w> {
         }
     }
 
-    /// The number of the image of a part of the searched space.
+    /// Applies the permutation of `start` to a part of the searched space, and returns the number
+    /// of the result in `self.space`.
     #[inline]
     fn import(&mut self, start: &mut Start<'_, '_>, kind: usize, part: u32) -> u32 {
         let known = self.imported.get(start.permutation as usize);
@@ -113,8 +125,8 @@ impl<'w> Recovering<'w> {
         number
     }
 
-    /// The arrivals at the node that is at `place` in the searched state. Appends their steps to
-    /// `steps`.
+    /// Delivers the messages in flight to the node at index `place` of the searched state, and
+    /// returns a summary of the result. Appends the steps that have an effect to `steps`.
     #[inline(never)]
     fn arrive(
         &mut self,
@@ -191,39 +203,42 @@ struct Arrivals {
 /// The number of [`Arrivals`] that are kept.
 const ARRIVALS: usize = 1 << 14;
 
-/// A goal, and the known recoveries towards it.
+/// Runs the recoveries towards one goal, and caches their results.
 pub(super) struct Recoveries<'w> {
     limit: Within,
     property: &'w Property,
     /// The hashes of the cases known to succeed: starts, starts with failed nodes, and probe calls.
     good: Cache,
-    /// The cost of the timers that fire before the goal, by the hash of an intermediate state of a
-    /// recovery.
+    /// Maps the hash of an intermediate state of a recovery to the remaining cost of reaching the
+    /// goal: a number of timers or of nanoseconds, depending on `limit`.
     known: Cache<u64, 4>,
     /// Whether the goal is reached, by the hash of the nodes and the history.
     reached: Cache<bool, 7>,
-    /// The hash of the value that must stay the same, by the hash of the nodes and the history.
+    /// Maps the hash of the nodes and the history to the hash of the value that must stay the same
+    /// after the goal is reached.
     values: Cache<u64, 4>,
     schedule: Schedule<'w>,
     /// The intermediate states of the current recovery: the cost up to each state, and its hash.
     path: Vec<(u64, u64)>,
-    /// Recent arrivals by their keys, and their steps.
+    /// A direct-mapped cache of recent `Arrivals`, whose steps are stored in `steps`.
     arrivals: Vec<Arrivals>,
     steps: Vec<u32>,
-    /// The range in `steps` for each node of the start. `failures` has the sets of nodes to fail,
-    /// and is empty if any node has a step.
+    /// For each node of the current start, the range of its arrivals in `steps`.
     bounds: Vec<[u32; 2]>,
+    /// The sets of nodes whose permanent failure is tried from the current start. Such a failure
+    /// loses all messages in flight, so this is empty if any of those messages has an effect.
     failures: &'w [NodeSet],
 }
 
 /// The part of the environment that the goal looks at.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum History {
-    /// The clients, by number. The schedule itself depends on them.
+    /// Only the state of the clients, as its interned number. The clients are tracked even if the
+    /// goal ignores them, because they make calls.
     Clients(u32),
-    /// An environment without further faults.
+    /// The whole environment, with its remaining fault budget removed.
     Environment(u32),
-    /// Only whether the recovery's new call has been served.
+    /// Only whether the probe has succeeded.
     Probe { is_served: bool },
 }
 
@@ -249,9 +264,9 @@ struct Schedule<'w> {
     /// The timers that are set, in no particular order.
     due: Vec<DueTimer>,
     failed: bool,
-    /// The bit set of the nodes that are permanently down. `sees_down` is true once a goal has read
-    /// more than the running nodes.
+    /// The bit set of the nodes that are permanently down.
     down: u64,
+    /// True once a goal has read more than the running nodes.
     sees_down: bool,
     attempts: Attempts,
 }
@@ -315,8 +330,9 @@ impl<'w> Recoveries<'w> {
         hash.is_some_and(|hash| self.remembering(hash, |this| this.run(recovering, start)))
     }
 
-    /// True if all recoveries from a start on ordered links succeed. The messages in flight arrive
-    /// in each of them, so no result can be shared among the states of one core.
+    /// True if all recoveries from `start` succeed, on a network with ordered links. There the
+    /// messages in flight always arrive, so states that differ only in their messages cannot share
+    /// a result.
     #[inline(never)]
     pub(super) fn succeed_in_order(
         &mut self,
@@ -354,7 +370,9 @@ impl<'w> Recoveries<'w> {
         self.good.get(hash).is_some()
     }
 
-    /// Finds the arrivals of a start, and returns its hash, unless a machine has failed.
+    /// Delivers the messages in flight in `start`, and returns the hash under which the recovery's
+    /// result is cached. Returns `None` if a machine has already failed in `start`, so that no
+    /// recovery can succeed.
     #[inline]
     pub(super) fn prepare(
         &mut self,
@@ -457,7 +475,8 @@ impl<'w> Recoveries<'w> {
         self.is_good(hash) || is_good(self).then(|| self.good.insert(hash, ())).is_some()
     }
 
-    /// True if the schedule reaches its goal in time, and the new call is served then.
+    /// Runs the schedule from its current state. Returns true if it reaches the goal within the
+    /// limit and, where the plan asks for it, the goal stays true and the probe succeeds.
     fn follow(&mut self, space: &mut Space<'_>) -> bool {
         let first = self.path.len();
         let budget = self.limit.budget();
@@ -523,8 +542,8 @@ impl<'w> Recoveries<'w> {
         })
     }
 
-    /// Continues after the goal is reached, to check that the goal holds and the value is unchanged
-    /// throughout the steadiness period.
+    /// Keeps running after the goal is reached, to check that throughout `steadiness.period` the
+    /// goal stays true and `steadiness.value` does not change.
     fn watch(&mut self, space: &mut Space<'_>, steadiness: &Steadiness) -> Watched {
         let first = self.value(space, steadiness);
         let mut kept = 0;
@@ -557,7 +576,8 @@ impl<'w> Recoveries<'w> {
         })
     }
 
-    /// True if the running nodes serve the probe's call.
+    /// Makes the probe's call at each of its contacts in turn. Returns true if the call succeeds
+    /// within the limit.
     fn serves(&mut self, space: &mut Space<'_>, probe: &Probe) -> bool {
         self.schedule.history = WAITING;
         self.remembering(self.schedule.hash(), |this| {
@@ -645,7 +665,7 @@ impl Schedule<'_> {
         }
     }
 
-    /// The clients, if they make calls.
+    /// The clients, or an empty slice if they make no calls in this phase of the recovery.
     fn callers<'s>(&self, space: &'s Space<'_>) -> &'s [Client] {
         match self.history {
             History::Clients(clients) if self.plan.has_calls => space.clients(clients),
@@ -666,8 +686,8 @@ impl Schedule<'_> {
         self.look(space, |parts| goal.holds(parts))
     }
 
-    /// Evaluates a user's `function` on the nodes and the history, and notes whether it may have
-    /// read nodes that are down.
+    /// Evaluates a user's `function` on the nodes and the history, and records in `sees_down`
+    /// whether it may have read nodes that are down.
     fn look<T>(&mut self, space: &Space<'_>, function: impl FnOnce(&Parts<'_>) -> T) -> T {
         let interner = &space.interner;
         let environment = match self.history {
@@ -697,9 +717,10 @@ impl Schedule<'_> {
         })
     }
 
-    /// Hashes the parts of a start that matter if the `failing` nodes fail. If a goal first reads
-    /// failed nodes during this very recovery, the result is cached under a hash that is never
-    /// computed again, so it cannot be reused wrongly.
+    /// Hashes the current nodes and history as a cache key for the recovery in which the `failing`
+    /// nodes are permanently down. The states of those nodes are left out until a goal reads them.
+    /// If a goal first reads failed nodes during this very recovery, the result is cached under a
+    /// hash that is never computed again, so it cannot be reused wrongly.
     fn hash_without(&self, space: &Space<'_>, failing: NodeSet) -> u64 {
         let words = (0..).zip(&self.nodes).map(|(id, node)| {
             match (failing.contains(NodeId(id)), self.sees_down) {
@@ -711,7 +732,7 @@ impl Schedule<'_> {
         words.fold(mix(mix(0, 1), self.history.word()), mix)
     }
 
-    /// Gives an input to a node, if it can happen there.
+    /// Gives `input` to the node at `place`. Does nothing if the node cannot take that input.
     fn step(&mut self, space: &mut Space<'_>, place: usize, input: Input) {
         if let Some(step) = space.step(self.nodes[place], input) {
             self.apply(space, step);
@@ -766,8 +787,8 @@ impl Schedule<'_> {
         }
     }
 
-    /// Delivers messages and makes calls until none is left. False after a failure, or if
-    /// deliveries never end.
+    /// Delivers messages and makes calls until none is left. Returns false if a machine fails, or
+    /// if that takes more than `DELIVERIES_MAX` steps.
     fn settle(&mut self, space: &mut Space<'_>) -> bool {
         let mut delivered = 0;
         for _ in 0..DELIVERIES_MAX {

@@ -1,8 +1,12 @@
 //! Shortest traces, found backwards through the levels.
 //!
-//! Of the states that decide a property, and of the predecessors of each state, the one with the
-//! least canonical fingerprint is taken. So a trace depends on the world alone, not on the order in
-//! which states were visited.
+//! A state *decides* a property if it is a counterexample, or an example of a `sometimes`. A trace
+//! ends in the deciding state with the least canonical fingerprint, and each step back takes the
+//! predecessor with the least one. So a trace depends on the world alone, not on the order in which
+//! states were visited.
+//!
+//! A trace is returned as a list of indices, each of which selects one of the actions enabled at
+//! that point.
 //!
 //! A world may be too large for a breadth-first search to reach its violation.
 //! [`Search::long_trace`] then goes back through the states that a search by subsumption has
@@ -19,9 +23,9 @@ use super::successors::Successors;
 use crate::error::SearchError;
 
 impl Search<'_> {
-    /// A shortest trace to a state that decides a property, if there is one: indices of actions
-    /// among those offered. `steps` is its length, if known. The search is repeated, unless its
-    /// levels were kept and it stopped at the level of that state.
+    /// Returns a shortest trace to a state that decides `property`, if there is one. `steps` is the
+    /// trace's length, if known. The search is repeated from the start, unless its levels were kept
+    /// and it stopped at the level of that state.
     pub(super) fn trace(
         &mut self,
         property: usize,
@@ -74,8 +78,9 @@ impl Search<'_> {
     }
 
     /// Searches by subsumption from the start, and returns a path to the first state that violates
-    /// the property at an index. The path is not a shortest one. This search must be new. Returns
-    /// `None` if no expanded state violates the property, or if `watch` halts the search.
+    /// the property with the index `property`. The path need not be a shortest one. `self` must not
+    /// have searched before. Returns `None` if no expanded state violates the property, or if
+    /// `watch` halts the search.
     pub(super) fn long_trace(
         &mut self,
         property: usize,
@@ -133,7 +138,8 @@ impl Search<'_> {
         Ok(Some(path))
     }
 
-    /// True if a state decides the property at an index, which the evaluator was asked for.
+    /// True if `vector` decides `property`. The evaluator must have been restricted to that
+    /// property with `ask`.
     fn decides(&mut self, property: usize, vector: &StateVector) -> bool {
         let decides = (self.evaluator).decide(&self.space, &mut self.symmetry, &[vector]) != 0;
         if decides {
@@ -143,7 +149,8 @@ impl Search<'_> {
         decides
     }
 
-    /// True if `later` follows from `vector` by one step, or by taking all steps that only send.
+    /// True if `later` follows from `vector` by one step, or by taking together the steps whose
+    /// only effect is to send messages.
     fn leads_to(
         &mut self,
         vector: &StateVector,
@@ -161,8 +168,9 @@ impl Search<'_> {
             .any(|next| (0..next.len()).any(|at| self.space.fingerprint(next.get(at).0) == wanted))
     }
 
-    /// The index of an action after `path` that leads to the `wanted` state, or that sends only
-    /// some of its messages, and the state after that action. `path` ends in the `current` state.
+    /// Finds an action that leads from `current`, the state at the end of `path`, towards `wanted`.
+    /// The action reaches either `wanted`, or a state that only lacks some of its messages. Returns
+    /// the action's index and the state after it.
     fn step_towards(
         &mut self,
         path: &[usize],
@@ -219,7 +227,8 @@ impl Search<'_> {
         })
     }
 
-    /// The state with the least key that passes a cheap test and a costly one.
+    /// Returns the state of `level` with the least canonical fingerprint among those that pass both
+    /// tests. `costly` runs only on a state that passes `cheap` and would be the least so far.
     fn least(
         &mut self,
         level: &Level,

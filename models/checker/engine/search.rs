@@ -1,5 +1,10 @@
 //! The search of one worker: expand a chunk of the level, look its successors up, keep the new
 //! ones.
+//!
+//! A search *by subsumption* skips a state if a known state has the same *core* (its nodes, its
+//! environment and the messages to Byzantine nodes) and more messages. The states that remain are
+//! *maximal*. They are stored in the shared antichains, and expanded in rounds, lowest *rank* first
+//! (see `backlog.rs`).
 
 use std::sync::Arc;
 
@@ -31,7 +36,7 @@ pub(super) struct Search<'w> {
     pub(super) table: Arc<Table>,
     /// Replaces `table` in an exact search: the visited states in full, and their indices by key.
     pub(super) exact: Option<(StateVectors, HashTable<u32>)>,
-    /// Whether states are within the boundary.
+    /// Caches whether a state is within the world's boundary, by the state's key.
     within: Cache<bool, 7>,
     successors: Successors,
     /// States that wait to be looked up.
@@ -66,9 +71,9 @@ fn successors(is_exact: bool, space: &Space<'_>) -> Successors {
 }
 
 impl<'w> Search<'w> {
-    /// The search of one worker, before it has any state. `threads` workers share the memory that
-    /// `options` allows. If `options` asks for subsumption, the caller must have checked that the
-    /// world has no fused steps, no `eventually` property and not too many permutations.
+    /// Creates the search of one worker, without any states. `threads` workers share the memory
+    /// that `options` allows. If `options` asks for subsumption, the caller must have checked that
+    /// the world has no fused steps, no `eventually` property and not too many permutations.
     pub(super) fn new(world: &'w AnyWorld, options: Options, threads: usize) -> Self {
         let mut space = Space::new(world);
         if !world.expects_violation {
@@ -150,14 +155,15 @@ impl<'w> Search<'w> {
         self.cut_off();
     }
 
-    /// Notes states that are being expanded, if they are kept for a trace.
+    /// Appends `sources` to the last level of `expanded`, if expanded states are kept for a trace.
     fn record(&mut self, sources: &[&StateVector]) {
         if let Some([.., last]) = self.expanded.as_deref_mut() {
             sources.iter().for_each(|vector| last.push(vector));
         }
     }
 
-    /// Expands those of the states that are still maximal and still of this round's rank.
+    /// Expands the `sources` that are still maximal. A state whose rank has risen beyond this
+    /// round's rank goes back into the backlog instead.
     fn expand_maximal(&mut self, mut sources: Vec<&StateVector>) {
         for later in sources.extract_if(.., |vector| self.rank < self.space.rank(vector)) {
             self.backlog.push(self.space.rank(later), later);
@@ -172,8 +178,10 @@ impl<'w> Search<'w> {
         }
     }
 
-    /// Returns the results of the steps that only send, for the states that have such steps. The
-    /// other states are saturated: their properties are evaluated, and their successors are kept.
+    /// Expands `sources` in a search by subsumption. If a state has steps whose only effect is to
+    /// send messages, only those steps are taken, and the resulting state is returned to be
+    /// expanded in its place. For every other state, the properties are evaluated and the new
+    /// successors are queued.
     fn saturate_or_expand(&mut self, sources: &[&StateVector]) -> StateVectors {
         self.tally.generated += self.space.expand(sources, &mut self.successors);
         self.record(sources);
@@ -202,7 +210,8 @@ impl<'w> Search<'w> {
     }
 
     /// Keeps the new states whose cores this process owns, and sets the others aside for their
-    /// owners. The messages to Byzantine nodes play no part here, which only makes classes larger.
+    /// owners. The choice of the owner ignores the messages to Byzantine nodes. That is harmless,
+    /// because states with the same core still have the same owner.
     fn distribute(&mut self, vectors: &StateVectors) {
         let Some(partition) = &mut self.partition else {
             return;
@@ -229,7 +238,8 @@ impl<'w> Search<'w> {
         self.keep_batch(&(0..self.batch.len()).collect::<Vec<_>>());
     }
 
-    /// Adds to the antichains the states that no known one subsumes, and returns those.
+    /// Adds to the antichains the states that no known state subsumes, and returns the added
+    /// states.
     fn add_maximal<'v>(&mut self, mut vectors: Vec<&'v StateVector>) -> Vec<&'v StateVector> {
         if let Some(subsumer) = &mut self.subsumer {
             let standings = subsumer.offer(&self.space, &mut self.symmetry, &vectors);
@@ -329,8 +339,8 @@ impl<'w> Search<'w> {
         }
     }
 
-    /// Counts the waiting states. With subsumption, all of them are in the backlog afterwards:
-    /// also those of a round that was halted, and those that came from a checkpoint.
+    /// Counts the states that wait to be expanded. With subsumption, first moves them all into the
+    /// backlog, including the rest of a halted round and the states loaded from a checkpoint.
     pub(super) fn count_waiting(&mut self) -> Result<(), SearchError> {
         if self.subsumer.is_some() {
             for level in [&mut self.level, &mut self.next] {

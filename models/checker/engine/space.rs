@@ -1,15 +1,22 @@
-//! The state space of a world, in numbers.
+//! The state space of a world, with each part of a state represented by a number.
 //!
-//! Nodes (state, timers, unflushed writes), messages and environments (clients, ghost, adversary)
-//! are interned: there are few distinct ones, however many states there are. A state is a
-//! [`StateVector`] of their numbers.
+//! A state has three kinds of *parts*: nodes (each with its timers and unflushed writes), messages,
+//! and one *environment* (the clients, the history variables or *ghost*, and the adversary's
+//! faults). Parts are interned: there are few distinct ones, however many states there are. A state
+//! is a [`StateVector`] of their numbers. In this file, `node` is the number of a node's state, and
+//! `place` is the node's index in the world.
 //!
 //! A step depends only on the node and its input, so it is computed once for each such pair. The
-//! fingerprint of a state is the sum of the fingerprints of its parts, so that of a successor takes
-//! a few additions, before the successor exists.
+//! fingerprint of a state is the sum of the fingerprints of its parts, so a successor's fingerprint
+//! takes only a few additions, and is known before the successor is built. The *observation* of a
+//! step is what the environment sees of it: the events that it emits, and the failure of the
+//! machine, if any.
 //!
 //! Numbers may differ from run to run. Fingerprints depend on content alone and are the same in
 //! every run, thread and process.
+//!
+//! A *recovery* is the fair run, once faults end, that checks a `recovers` property. Recoveries run
+//! in a `Space` of their own.
 
 use std::cmp::Ordering;
 
@@ -62,18 +69,19 @@ const IDLE: u32 = 1 << 30;
 /// Marks a message that is obsolete for its sender as soon as it is sent.
 pub(super) const DONE_WITH: u32 = 1 << 31;
 
-/// The key of a reset for [`Space::after_action`]. No crash has this key, since no node has this
-/// index.
+/// The key of a connection reset for [`Space::after_action`]. The key of a crash is the node's
+/// index, and no node has this index, so the two cannot be confused.
 pub(super) const RESET: u32 = 255;
 
-/// A node, with memos that are empty until they are needed.
+/// The cached facts about one state of a node.
 pub(super) struct NodeEntry {
     pub(super) status: NodeStatus,
-    /// The list of its steps that need no message and no call, or [`NONE`].
+    /// The list of the node's steps that need no message and no call (timers and restarts), or
+    /// [`NONE`] until that list is first needed.
     pub(super) own_steps: u32,
 }
 
-/// The facts about a message that expansions read.
+/// The facts about a message that are read whenever a state is expanded.
 #[derive(Clone, Copy)]
 pub(super) struct EnvelopeEntry {
     pub(super) fingerprint: Fingerprint,
@@ -81,26 +89,29 @@ pub(super) struct EnvelopeEntry {
     pub(super) to: u8,
     /// The position in its queue, on a network with queues.
     pub(super) position: u32,
-    /// The value of the space's clock when a state with this message was last expanded.
+    /// The value of `Space::clock` when a state with this message was last expanded. If it equals
+    /// the clock, the message is in the state that is being expanded now.
     pub(super) seen: u64,
 }
 
-/// The origin of a part, from which another engine can compute it.
+/// The way in which a part was first found. Another worker can repeat that computation to obtain
+/// the same part, so parts never have to be serialized.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Origin {
     /// The initial state.
     Initial,
-    /// A step.
+    /// The step with this number produced the part.
     Step(u32),
-    /// Forged messages.
+    /// The part is in the set of forged messages with this number.
     Forged(u32),
-    /// The same message at another position in its queue.
+    /// The part is this message, moved to another position in its queue.
     Moved(u32),
-    /// The previous environment, and the step whose events it observed.
+    /// The part is the environment that follows this environment when it observes this step.
     AfterObservation(u32, u32),
-    /// The previous environment, and the key of a call, a crash or a reset.
+    /// The part is the environment that follows this environment after the call, crash or reset
+    /// with this key.
     AfterAction(u32, u32),
-    /// The environment before a cut began or healed.
+    /// The part is the environment that follows this environment when a cut begins or heals.
     AfterCut(u32),
 }
 
@@ -121,7 +132,7 @@ pub(super) struct StepEntry {
     pub(super) input: u32,
 }
 
-/// An environment.
+/// The cached facts about an environment.
 pub(super) struct EnvironmentEntry {
     /// The number under which the state of the clients is interned.
     clients: u32,
@@ -130,9 +141,11 @@ pub(super) struct EnvironmentEntry {
     is_excluded: bool,
     /// The calls that are possible next: the client, and the number of the call.
     pub(super) calls: Box<[(u32, u32)]>,
-    /// The fingerprint of `calls` and of the faults, as far as the moves of nodes depend on them.
+    /// A hash of everything in this environment that decides which steps nodes can take: `calls`,
+    /// whether crashes and cuts remain in the budget, and the current cut.
     pub(super) offers: u64,
-    /// The bit set of the properties that this environment decides on its own.
+    /// The bit set of the properties that read only the environment, and for which this environment
+    /// is a counterexample (or an example, for a `sometimes`).
     decides: u64,
     /// The environments after each cut, or after healing, once they are needed.
     pub(super) cuts: Option<Box<[u32]>>,
@@ -199,8 +212,9 @@ pub(super) struct Space<'w> {
     observations: Vec<u32>,
     /// The number of the first call of each script.
     script_starts: Vec<u32>,
-    /// The step of a node on an input, perhaps marked with [`STUTTERS`], or [`NONE`] if it is
-    /// impossible. In a recovery an [idle](IDLE) delivery counts as impossible, to save its entry.
+    /// Maps a node and an input to their step, perhaps marked with [`STUTTERS`], or to [`NONE`] if
+    /// the step is impossible. In a recovery an [idle](IDLE) delivery is recorded as impossible,
+    /// which saves its entry in `stepped`.
     steps: Memo,
     /// Whether a node considers a message obsolete.
     pub(super) obsolete: Obsolescence,
@@ -208,15 +222,17 @@ pub(super) struct Space<'w> {
     /// The node before each step, and its input.
     pub(super) causes: Vec<(u32, Input)>,
     /// The distinct inputs. Here a timer is identified by its interned number, not by its index at
-    /// a node. `fired` counts how often each input changed a state.
+    /// a node.
+    ///
+    /// The next field, `fired`, counts how often each of these inputs changed a state.
     pub(super) inputs: Interned<Input>,
     pub(super) fired: Vec<u64>,
-    /// The number of a message at another position in its queue.
+    /// Maps a message and a position in its queue to the number of the message at that position.
     moved: Memo,
     after_action: Memo,
     after_observation: Memo,
     client_observations: Memo,
-    /// The list of the steps of a node on a set of forged messages.
+    /// Maps a node and a set of forged messages to the list of the node's steps on those messages.
     pub(super) deceptions: Memo,
     /// Messages that Byzantine nodes can forge.
     pub(super) forgeries: Interned<Forgeries>,
@@ -227,11 +243,13 @@ pub(super) struct Space<'w> {
     /// The number of transitions in which a link was reset.
     pub(super) resets: u64,
     pub(super) fusion: Fusion,
-    /// The images of all parts, if a search has few permutations.
+    /// The fingerprints of all parts under every permutation of the symmetric nodes. Present only
+    /// if there are few such permutations.
     pub(super) orbits: Option<Orbits>,
     /// Advances with each state that is expanded.
     pub(super) clock: u64,
-    /// The [rank](super::backlog) of each node.
+    /// The [rank](super::backlog) of each node state: the length of the longest known chain of
+    /// steps that leads to it.
     ranks: Vec<u32>,
 }
 
@@ -246,15 +264,15 @@ pub(super) struct Forgeries {
 
 /// Numbers of distinct parts of the states of a world, and of distinct steps.
 ///
-/// With several workers, the largest number of any worker: each one computes the parts that it
-/// needs.
+/// Each worker computes only the parts that it needs. With several workers, each count is the
+/// largest among the workers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sizes {
     /// Nodes, with their timers and disks.
     pub nodes: usize,
     /// Messages.
     pub messages: usize,
-    /// Environments: clients, ghost and adversary.
+    /// Environments: the clients, history variables and fault budget of a state.
     pub environments: usize,
     /// Steps of nodes.
     pub steps: usize,
@@ -335,7 +353,8 @@ impl<'w> Space<'w> {
 
     // Parts.
 
-    /// Registers the parts that are new, with their origin.
+    /// Adds an entry for each part that the interner has numbered since the last call, and records
+    /// `origin` as the origin of those parts.
     pub(super) fn register(&mut self, origin: Origin) {
         if let Some(orbits) = &mut self.orbits {
             orbits.learn(&self.interner);
@@ -391,7 +410,8 @@ impl<'w> Space<'w> {
         }
     }
 
-    /// True if no steps are fused.
+    /// True if each transition is a single step, so that no invisible steps are fused with later
+    /// ones.
     pub(super) fn takes_single_steps(&self) -> bool {
         self.rules.steps == Steps::Single
     }
@@ -421,8 +441,9 @@ impl<'w> Space<'w> {
         (vector, fingerprint)
     }
 
-    /// Replays a path of action indices. Returns the actions offered at its end, each with its
-    /// successor state, or with `None` if the action changes nothing.
+    /// Replays `path`, in which each index selects one of the actions enabled at that point.
+    /// Returns the actions enabled at its end, each with its successor state, or with `None` if the
+    /// action changes nothing.
     pub(super) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<Fingerprinted>)> {
         let offers = self.interner.offers(path).into_iter();
         self.register(Origin::Initial);
@@ -468,7 +489,7 @@ impl<'w> Space<'w> {
         })
     }
 
-    /// The timers that a node has set, in the order of their content.
+    /// The timers that a node has set, sorted by their values.
     pub(super) fn timers(&self, node: u32) -> &[SetTimer] {
         match &self.nodes.get(node).status {
             NodeStatus::Up(timers) => timers,
@@ -496,7 +517,7 @@ impl<'w> Space<'w> {
         }
     }
 
-    /// The number of the image of a part.
+    /// Renames the nodes in a part by `permutation`, and returns the number of the result.
     pub(super) fn image(&mut self, kind: usize, part: u32, permutation: &Permutation) -> u32 {
         let image = self.interner.image(kind, part, permutation);
         self.register(Origin::Initial);
@@ -566,12 +587,13 @@ impl<'w> Space<'w> {
         self.environments.get(environment).is_excluded
     }
 
-    /// True if a machine has failed. Such a state has no successors.
+    /// True if a machine has failed, for example by a panic. Such a state has no successors.
     pub(super) fn has_failed(&self, environment: u32) -> bool {
         self.environments.get(environment).has_failed
     }
 
-    /// The bit set of the properties that `environment` decides on its own.
+    /// The bit set of the properties that read only the environment, and for which `environment` is
+    /// a counterexample (or an example, for a `sometimes`).
     pub(super) fn decides(&self, environment: u32) -> u64 {
         self.environments.get(environment).decides
     }
@@ -684,8 +706,10 @@ impl<'w> Space<'w> {
         step
     }
 
-    /// Returns false if the message is always obsolete at both ends right after `sender` sends it.
-    /// Marks the message with `DONE_WITH` if it is obsolete for the sender.
+    /// Returns false if the message `marked` never has to be added to a state, because it is
+    /// obsolete for both its sender and its receiver as soon as it is sent. `sender` is the sending
+    /// node after the step. Also sets the `DONE_WITH` bit in `marked` if the message is obsolete
+    /// for the sender.
     fn may_be_added(&mut self, sender: u32, marked: &mut u32) -> bool {
         let envelope = *marked;
         let (from, to) = self.ends(*marked);
@@ -748,7 +772,7 @@ impl<'w> Space<'w> {
         self.clients.put(fingerprint(&next), next)
     }
 
-    /// The number of the new call of a recovery.
+    /// The number of the call of `probe`, which a recovery makes after it has reached its goal.
     pub(super) fn probe_number(&self, probe: &Probe) -> u32 {
         self.rules.scripts.iter().sum::<u32>() + short(probe.call)
     }
@@ -835,7 +859,9 @@ impl<'w> Space<'w> {
         after
     }
 
-    /// The number of the image of a part of the searched space, in the space of its recoveries.
+    /// Copies a part of the `searched` space into this space, in which recoveries run, and returns
+    /// its number here. The nodes in the part are renamed by `permutation`. For a node, `hash` is
+    /// the content hash after renaming.
     pub(super) fn import(
         &mut self,
         searched: &Space<'_>,
@@ -877,7 +903,7 @@ impl<'w> Space<'w> {
     }
 
     /// The number that identifies the set of messages that a Byzantine node can forge in a state.
-    /// `view` is the fingerprint of its view.
+    /// `view` is a hash of that node and the messages to it, under which the result is cached.
     #[inline]
     pub(super) fn forgeries_in(
         &mut self,
@@ -924,13 +950,15 @@ impl<'w> Space<'w> {
     }
 }
 
-/// Memo of invisible steps.
+/// The caches for fusing *invisible* steps, which send and emit nothing, with the later step that
+/// depends on them (see `fusion.rs`).
 #[derive(Default)]
 pub(super) struct Fusion {
     /// Maps a node and the list of the messages that it can receive to an index in `reaches`.
     pub(super) known: Memo,
     pub(super) reaches: Vec<Reach>,
-    /// The list of the fused steps of a reach on a call or a crash.
+    /// Maps an index in `reaches` and a call or a crash to the list of the fused steps on that
+    /// input.
     pub(super) outcomes: Memo,
 }
 

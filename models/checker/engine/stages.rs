@@ -1,4 +1,7 @@
 //! The searches that make up one check: of all states, by subsumption, and for a trace.
+//!
+//! A search by subsumption skips each state for which another state differs only by having more
+//! messages. An *obstacle* is a feature of the world that rules out such a search.
 
 use std::ops::ControlFlow;
 use std::time::Instant;
@@ -17,8 +20,8 @@ use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::property::Kind;
 
-/// The states that a breadth-first search may visit to find a shortest trace to a violation that a
-/// search by subsumption has found.
+/// The maximum number of states that a breadth-first search may visit to find a shortest trace to a
+/// violation that a search by subsumption has found.
 const TRACE_STATES_MAX: usize = 3_000_000;
 
 /// Checks a world in the way that `options` asks for.
@@ -90,7 +93,7 @@ impl Stages<'_, '_> {
         self.options.stop != Stop::Never && violated(outcome).is_some()
     }
 
-    /// The reason against subsumption that is known before any state is seen, if there is one.
+    /// The obstacle to subsumption that is known before the search begins, if there is one.
     fn known_obstacle(&self) -> Option<Obstacle> {
         let world = self.world;
         let mut properties = world.properties().iter();
@@ -142,8 +145,9 @@ impl Stages<'_, '_> {
         Ok(tally.outcome(self.world.properties(), started.elapsed(), search.bytes()))
     }
 
-    /// Adds a trace to the outcome of a search by subsumption that found the property at an index
-    /// violated. The trace is a shortest one if a breadth-first search finds a violation soon.
+    /// Adds a trace to the outcome of a search by subsumption that found a violation of the
+    /// property with the index `property`. The trace is a shortest one if a breadth-first search
+    /// finds a violation within `TRACE_STATES_MAX` states.
     fn add_trace(&mut self, mut outcome: Outcome, property: usize) -> Result<Outcome, SearchError> {
         let world = self.world;
         let first = self.first_states(TRACE_STATES_MAX, Stop::AtUnexpectedViolation)?;
@@ -238,8 +242,8 @@ fn breadth_first(
     Ok(outcome)
 }
 
-/// Converts a path of indices into actions. Each index selects among the actions that the world
-/// offers after the previous ones.
+/// Converts a path of indices into actions. Each index selects among the actions that are enabled
+/// after the previous ones.
 pub(super) fn actions(world: &AnyWorld, path: &[usize]) -> Vec<Action> {
     let mut state = world.initial();
     let mut actions = Vec::with_capacity(path.len());

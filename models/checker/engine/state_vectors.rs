@@ -6,7 +6,8 @@ use super::numbers::{Fingerprint, StateVector};
 #[derive(Default)]
 pub(super) struct StateVectors {
     pub(super) numbers: Vec<u32>,
-    /// The start of each vector in `numbers`. The last one may still be changed.
+    /// The start of each vector in `numbers`. The last vector runs to the end of `numbers`, so
+    /// appending to `numbers` extends it.
     starts: Vec<usize>,
     pub(super) fingerprints: Vec<Fingerprint>,
 }

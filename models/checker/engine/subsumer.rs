@@ -1,5 +1,10 @@
 //! One worker's role in a [search by subsumption](crate::reductions::subsumption): it turns states
 //! into canonical cores and sets of messages for the shared [`Antichains`].
+//!
+//! The *core* of a state is its nodes, its environment and the messages to Byzantine nodes. A state
+//! *subsumes* another if it has the same core and all of the other's messages. With symmetry, node
+//! ids are permuted so that the core becomes canonical, and the messages are permuted with it; the
+//! result is called an *image*.
 
 use std::sync::Arc;
 
@@ -14,7 +19,8 @@ pub(super) struct Subsumer {
     pub(super) antichains: Arc<Antichains>,
     pub(super) bug: Option<SubsumptionBug>,
     comparer: Comparer,
-    /// The shared number of the image of each message, by permutation, or [`NONE`].
+    /// Indexed by permutation and then by message: the number by which all workers know the
+    /// permuted message, or [`NONE`] until it is needed.
     numbers: Vec<Vec<u32>>,
 }
 
@@ -26,10 +32,11 @@ struct Batch<'a, 'w> {
     numbers: &'a mut Vec<Vec<u32>>,
     /// The messages of each state.
     messages: Vec<&'a [u32]>,
-    /// The permutations that lead to the canonical cores, and where those of each state start.
+    /// For each state in turn, the permutations that make its core canonical.
     permutations: Vec<u32>,
+    /// The offset in `permutations` at which each state's permutations start.
     starts: Vec<usize>,
-    /// The image that was asked for last.
+    /// A buffer for the result of `Images::numbers`.
     image: Vec<u32>,
 }
 
@@ -41,7 +48,8 @@ impl Subsumer {
         }
     }
 
-    /// Compares states with the known ones of their cores, and adds those that none subsumes.
+    /// Compares each state with the known states that have the same core, and adds it to the
+    /// antichains unless one of those subsumes it. Returns the result for each state.
     pub(super) fn offer(
         &mut self,
         space: &Space<'_>,

@@ -1,5 +1,8 @@
-//! The successors of a batch of states. Each successor is first only a key and a difference from
-//! its source state. Its full vector is built on demand.
+//! The successors of a batch of states.
+//!
+//! At first each successor is only a difference from its source state, and a *key* by which it is
+//! looked up among the visited states. Most successors have been visited before, so the full vector
+//! is built only on demand.
 
 use smallvec::SmallVec;
 
@@ -13,14 +16,15 @@ use super::state_vectors::StateVectors;
 /// The number of slots in the cache of recent fingerprints.
 const RECENT: usize = 1 << 14;
 
-/// The difference of a successor from its state.
+/// The difference between a successor and its source state.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Difference {
     /// The fingerprint of the successor. Until `environment` is known, the fingerprint includes the
     /// environment of the source state instead.
     pub(super) fingerprint: Fingerprint,
-    /// The index of the source state in the batch. `made` is the move's index in [`Moves::list`].
+    /// The index of the source state in the batch.
     pub(super) source: u16,
+    /// The index in [`Moves::list`] of the move that leads to the successor.
     pub(super) made: u32,
     /// The environment of the successor, or [`NONE`] until it has been computed.
     pub(super) environment: u32,
@@ -29,7 +33,9 @@ pub(super) struct Difference {
     pub(super) added_len: u16,
 }
 
-/// The successors of some states of one space, as long as its reductions stay the same.
+/// A reusable buffer for the successors of a batch of states. The buffer caches moves between
+/// batches, so it must be used with only one `Space`, and replaced if that space's reductions
+/// change.
 #[derive(Default)]
 pub(super) struct Successors {
     /// Reused buffers. Only the first `len` differences and `added_len` messages are valid.
@@ -42,15 +48,17 @@ pub(super) struct Successors {
     /// A direct-mapped cache of recent fingerprints. The upper half of a fingerprint selects the
     /// slot, which stores the lower half.
     recent: Option<Box<[u64; RECENT]>>,
-    /// The indices of the differences that are not recent.
+    /// The indices of the differences whose fingerprints were not found in `recent`.
     fresh: Vec<u32>,
-    /// The key of each successor in `fresh`: its fingerprint, or the key of its [orbit](Orbits).
+    /// The key of each successor in `fresh`: its fingerprint, or with symmetry the key of its
+    /// [orbit](Orbits), which all its permutations share.
     pub(super) keys: Vec<Fingerprint>,
-    /// True if the steps that only send are taken at once: see [`Self::saturate`].
+    /// True if steps whose only effect is to send messages are taken together, ahead of all other
+    /// steps: see [`Self::saturate`].
     pub(super) saturates: bool,
-    /// The states that result from the steps that only send. `grew` has the index of each one's
-    /// source state.
+    /// The states that `saturate` has produced.
     pub(super) grown: StateVectors,
+    /// For each state in `grown`, the index of its source state in the batch.
     pub(super) grew: Vec<u16>,
 }
 
@@ -64,7 +72,8 @@ impl Successors {
         }
     }
 
-    /// Forgets the last successors.
+    /// Clears the successors of the previous batch. `distinct_nodes` is the number of known node
+    /// states, which sets the size of the cache of moves.
     pub(super) fn begin(&mut self, distinct_nodes: usize) {
         self.moves.make_room(distinct_nodes);
         self.len = 0;
@@ -73,8 +82,13 @@ impl Successors {
         self.grew.clear();
     }
 
-    /// Takes all steps of a state that only send, and returns true if there are any. The result
-    /// subsumes the state, so the differences of the state, from `start` on, are dropped.
+    /// Looks for steps from `vector` whose only effect is to send messages. If there are any, takes
+    /// them together, adds the resulting state to `grown`, and returns true. That state has more
+    /// messages than `vector` and can do all that `vector` can, so the successors of `vector` (the
+    /// differences from `start` on) are discarded.
+    ///
+    /// Steps that send a new message to a Byzantine node are skipped. On a network with queues,
+    /// only the first of the remaining steps is taken.
     pub(super) fn saturate(
         &mut self,
         space: &Space<'_>,
@@ -87,7 +101,8 @@ impl Successors {
                 continue;
             }
             let added = self.added(difference);
-            // The messages to a Byzantine node are a part of the core.
+            // A message to a Byzantine node changes what that node can forge, so a state with the
+            // message does not subsume a state without it.
             if added.iter().any(|it| space.is_to_byzantine(*it)) {
                 continue;
             }
@@ -104,7 +119,8 @@ impl Successors {
         if more.is_empty() {
             return false;
         }
-        // A grown state is looked up by its core alone, so it needs no fingerprint.
+        // A grown state is never looked up in the table of visited fingerprints, so it needs no
+        // fingerprint.
         self.grown.push(vector, 0);
         self.grown.numbers.extend(more);
         self.grew.push(self.source.index);
@@ -124,8 +140,8 @@ impl Successors {
         }
     }
 
-    /// Completes the differences from these source states, and computes the successors' keys.
-    /// Returns the number of transitions.
+    /// Ends the batch of `sources`: fills in the environments that are still unknown, and computes
+    /// the successors' keys. Returns the number of transitions.
     pub(super) fn end(&mut self, space: &mut Space<'_>, sources: &[&StateVector]) -> usize {
         self.add_environments(space, sources);
         self.find_fresh();
@@ -158,8 +174,8 @@ impl Successors {
         &self.added[difference.added as usize..][..usize::from(difference.added_len)]
     }
 
-    /// Finds the differences that are not recent, without a branch on what is read, so that cache
-    /// misses overlap.
+    /// Fills `fresh` with the differences that are not in `recent`, and adds those to `recent`. The
+    /// loop does not branch on the slots that it reads, so that their cache misses overlap.
     #[inline(never)]
     fn find_fresh(&mut self) {
         self.fresh.clear();
@@ -178,7 +194,9 @@ impl Successors {
         self.fresh.truncate(count);
     }
 
-    /// Finds the keys of orbits from the images of each state, and those of the parts that change.
+    /// Computes the key of each successor in `fresh` under symmetry. The fingerprints of all
+    /// permutations of the source state are computed once, and then adjusted for the parts that
+    /// each successor changes. `count` is the number of nodes.
     #[inline(never)]
     fn find_orbits(&mut self, orbits: &Orbits, count: usize, sources: &[&StateVector]) {
         let mut last = u16::MAX;
@@ -212,12 +230,14 @@ impl Successors {
         }
     }
 
-    /// The step to the successor at an index of the keys; [`NONE`] for a change of the network.
+    /// The step that leads to the successor with the key `keys[at]`, or [`NONE`] if the transition
+    /// is a change of the network.
     pub(super) fn step(&self, at: usize) -> u32 {
         self.moves.list[self.differences[self.fresh[at] as usize].made as usize].step
     }
 
-    /// Appends the successor at an index of the keys to `numbers`. The states have `count` nodes.
+    /// Appends the full vector of the successor with the key `keys[at]` to `numbers`. `count` is
+    /// the number of nodes.
     #[inline]
     pub(super) fn build(
         &self,

@@ -1,16 +1,22 @@
 //! Symmetry reduction: one canonical fingerprint for all permutations of a state.
 //!
-//! The fingerprint of a permuted state is the sum of those of its permuted parts, and there are few
-//! distinct parts. So no state is ever permuted, and only the permutation has to be found.
-//! Symmetric nodes are sorted by [`Signature`], a hash of the state from the viewpoint of a node.
-//! The permutation that sorts them leads to the same image from every state of a class, unless
-//! signatures tie. If swapping neighbours in a tie does not change the state, any order will do;
-//! otherwise all orders are tried, and the least fingerprint is canonical.
+//! Renaming the symmetric nodes of a state gives an *image* of the state. The fingerprint of an
+//! image is the sum of the fingerprints of its renamed parts (nodes, messages and environment), and
+//! there are few distinct parts. So the image need not be built: only the permutation that leads to
+//! the canonical image has to be found.
+//!
+//! The symmetric nodes are called *members*, and a *class* is a set of members that are
+//! interchangeable. The members of each class are sorted by [`Signature`], a hash of the state from
+//! the viewpoint of a node. The permutation that sorts them leads to the same image from all
+//! equivalent states, unless signatures tie. If swapping neighbours in a tie does not change the
+//! state, any order will do; otherwise all orders are tried, and the least fingerprint is
+//! canonical.
 //!
 //! Weak signatures cost time but never lose a state, since images are compared in the end.
 //!
-//! With few permutations the set of visited states has [other keys](super::orbits), which cost
-//! less. Properties, recoveries and traces always use the canonical image.
+//! If there are few permutations, the set of visited states uses [cheaper keys](super::orbits)
+//! instead of canonical fingerprints. Properties, recoveries and traces always use the canonical
+//! image.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -32,7 +38,7 @@ const LANES: usize = 4;
 /// The index of the permutation that changes nothing.
 const IDENTITY: u32 = 0;
 
-/// Ranges of [`Symmetry::order`].
+/// Ranges of [`Symmetry::order`] in which all members have the same signature.
 type Ties = SmallVec<[(usize, usize); 4]>;
 
 /// Memo of permutations and of the images of parts.
@@ -48,15 +54,16 @@ pub(super) struct Symmetry {
     count: usize,
     /// The signatures of each part, with one entry for each group of `LANES` members.
     signatures: Vec<[Vec<[u64; LANES]>; KINDS]>,
-    /// Indices in `permutations`, by the results of comparing the signatures of each pair of
-    /// members.
+    /// Maps an order of the members' signatures to the index in `permutations` of the permutation
+    /// that sorts them. The order is encoded with one bit for each entry of `pairs`.
     sortings: WordMap<u32>,
-    /// The pairs of members of one class.
+    /// All pairs of members that belong to the same class, as indices in `members`.
     pairs: Vec<(usize, usize)>,
-    /// Indices in `permutations`, by the image of each member.
+    /// Maps a permutation, given as the new node index of each member, to its index in
+    /// `permutations`.
     numbers: HashMap<Box<[u8]>, u32, FixedState>,
     permutations: Vec<Permuted>,
-    /// The numbers of images of parts, for whole state vectors.
+    /// The interned number of each permuted part. Needed only where an image is built in full.
     image_numbers: HashMap<PermutedPart, u32, FixedState>,
     // Buffers that are reused between states.
     sums: Vec<u64>,
@@ -72,8 +79,8 @@ struct PermutedPart {
     part: u32,
 }
 
-/// A permutation, and the fingerprints of the images of parts. Zero stands for one that is not
-/// known yet.
+/// A permutation, and the fingerprints of the images of parts. Zero stands for a fingerprint that
+/// has not been computed yet.
 struct Permuted {
     permutation: Permutation,
     fingerprints: [Vec<u64>; KINDS],
@@ -105,8 +112,8 @@ impl Symmetry {
         new
     }
 
-    /// Enumerates the permutation group and returns its orbits, if the number of `permutations` is
-    /// between 2 and `IMAGES`.
+    /// Creates the `Orbits` that compute cheaper keys for the visited states. Returns `None` unless
+    /// `permutations`, the size of the permutation group, is between 2 and `IMAGES`.
     pub(super) fn orbits(&mut self, permutations: usize) -> Option<Orbits> {
         (2..=IMAGES).contains(&permutations).then(|| {
             let classes = [0]
@@ -131,7 +138,8 @@ impl Symmetry {
         (at != IDENTITY).then(|| &self.permutations[at as usize].permutation)
     }
 
-    /// A hash that a node of a visited state shares with its images.
+    /// A hash of a node's state that no permutation changes. The node must belong to a visited
+    /// state, so that its signatures are known.
     pub(super) fn class(&self, node: u32) -> u64 {
         if self.is_trivial() {
             return node.into();
@@ -142,7 +150,8 @@ impl Symmetry {
             .fold(0, u64::wrapping_add)
     }
 
-    /// A hash of the nodes and the environment of a state that all its images share.
+    /// Hashes the nodes and the environment of a state in such a way that all images of the state
+    /// have the same hash.
     #[inline]
     pub(super) fn class_of_core(&mut self, space: &Space<'_>, vector: &StateVector) -> u64 {
         let core = &vector[..=space.node_count];
@@ -153,7 +162,8 @@ impl Symmetry {
         self.sums.iter().copied().fold(0, u64::wrapping_add)
     }
 
-    /// Replaces the fingerprints of states by keys that all their images share.
+    /// Replaces the fingerprint of each state by a key that is the same for all images of the
+    /// state.
     pub(super) fn identify(&mut self, space: &Space<'_>, vectors: &mut StateVectors) {
         if let Some(orbits) = &space.orbits {
             vectors.rekey(|vector, _| orbits.key(space.parts(vector)));
@@ -201,7 +211,8 @@ impl Symmetry {
         least.expect("there is an order")
     }
 
-    /// The canonical fingerprint of a state. Appends every permutation that leads to it to `all`.
+    /// The canonical fingerprint of a state. Also appends to `all` every permutation that leads to
+    /// the canonical image.
     #[inline]
     pub(super) fn all_canonical(
         &mut self,
@@ -285,7 +296,8 @@ impl Symmetry {
         self.permute(&open, 0, visit);
     }
 
-    /// Sorts each class by the signatures that were added last.
+    /// Fills `order` with the members of each class, sorted by the signatures that `add_signatures`
+    /// last computed.
     fn sort_members(&mut self) {
         self.order.clear();
         self.order.extend(0..self.members.len());
@@ -367,7 +379,7 @@ impl Symmetry {
         ties
     }
 
-    /// True if no swap of neighbours in a tie changes the state.
+    /// True if no swap of neighbours in the tie `order[start..end]` changes the state.
     fn is_invariant(
         &mut self,
         space: &Space<'_>,
@@ -415,7 +427,8 @@ impl Symmetry {
         }
     }
 
-    /// The index of the permutation in `places`.
+    /// Returns the index in `permutations` of the permutation that the buffer `places` describes,
+    /// and adds the permutation if it is new.
     fn number(&mut self) -> u32 {
         if let Some(known) = self.numbers.get(&*self.places) {
             return *known;

@@ -1,4 +1,7 @@
-//! The set of visited states: 72 bits of each fingerprint in a slot of eight bytes.
+//! The set of visited states.
+//!
+//! States are told apart by 72 bits of their fingerprints. Eight of those bits select one of 256
+//! parts of the table, so a slot has to store only the other 64.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -9,7 +12,8 @@ use prefetch_index::prefetch_index;
 use super::memo::scale;
 use super::numbers::{Fingerprint, low};
 
-/// The bits of a fingerprint that tell states apart. The upper eight choose a part of the table.
+/// The number of fingerprint bits that tell states apart. The upper eight of them choose a part of
+/// the table.
 pub(super) const BITS: i32 = 72;
 const PARTS: usize = 256;
 const SLOTS: usize = 8;
@@ -19,7 +23,7 @@ const BLOCK: usize = 4095;
 /// The number of lookups that are prefetched ahead, so that their cache misses overlap.
 const AHEAD: usize = 12;
 
-/// The bits of a fingerprint that the table keeps, in files and messages.
+/// The 72 bits of a fingerprint that the table uses, as they are written to files and messages.
 pub(super) type Key = [u8; BITS as usize / 8];
 
 pub(super) fn key_of(fingerprint: Fingerprint) -> Key {
@@ -143,8 +147,8 @@ impl Lines {
         &self.blocks[line / BLOCK][line % BLOCK].0
     }
 
-    /// The first line of the part of a fingerprint, and the line of that part where the search for
-    /// it begins.
+    /// Returns the index of the first line of the part to which `fingerprint` belongs, and the
+    /// offset within that part of the line where probing begins.
     #[inline]
     fn home(&self, fingerprint: Fingerprint) -> (usize, usize) {
         let part = usize::from(fingerprint.to_le_bytes()[8]);
@@ -185,8 +189,8 @@ impl Lines {
         None
     }
 
-    /// Gives each part more lines. The last part moves first, so each moves to lines that are
-    /// empty.
+    /// Grows each part to `width` lines, and rehashes it. The last part moves first, so that no
+    /// part overwrites one that has not moved yet.
     fn widen(&mut self, width: usize) {
         let block = || {
             let lines: Box<[Line]> = (0..BLOCK).map(|_| Line::default()).collect();

@@ -1,15 +1,18 @@
 //! The search level by level, by one worker or by many, in one process or in several.
 //!
 //! Each worker is an engine of its own, and the workers of a process share the set of visited keys.
-//! The worker that finds a state expands it, so that it stays near its siblings. One that runs out
-//! of states asks the others for some of theirs (see `exchange.rs`). `partition.rs` divides the
-//! states among processes.
+//! The worker that finds a state also expands it, because similar states then stay together and the
+//! worker's caches stay effective. A worker that runs out of states asks the others for some of
+//! theirs (see `exchange.rs`). `partition.rs` divides the states among processes.
 //!
-//! After each level the workers exchange their tallies, and all reach the same decision on whether
-//! to continue. So counts, verdict and trace are the same for any number of workers.
+//! After each level the workers exchange their *tallies* (their counts and findings), and all reach
+//! the same decision on whether to continue. So counts, verdict and trace are the same for any
+//! number of workers.
 //!
 //! In a search by subsumption a level is a round, which takes the waiting states of the least rank
-//! (see `backlog.rs`), and the workers share the antichains as well.
+//! (see `backlog.rs`), and the workers also share the *antichains*, which hold the states that no
+//! other state subsumes. The search then sends states to the process that owns them, in *offers*,
+//! whereas a breadth-first search only sends *queries* that ask whether keys are new.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
@@ -46,7 +49,8 @@ const CHUNKS_MAX: usize = 128;
 /// ends.
 const OPEN_MAX: usize = 8;
 
-/// The new states that are evaluated together: few enough for their prefetches to stay in cache.
+/// The number of new states whose properties are evaluated together: few enough for their
+/// prefetches to stay in cache.
 const EVALUATED_TOGETHER: usize = 256;
 
 /// The time between two readings of the memory of this process, which is reported to the other
@@ -66,9 +70,10 @@ pub struct Workers {
     pub processes: Option<Processes>,
     /// A folder in which each complete level is kept, and from which the search resumes, with any
     /// number of threads. A search by subsumption writes its whole state there when it is stopped,
-    /// and otherwise at most once a second, spending at most a tenth of its time on checkpoints. A
-    /// checkpoint of another build or world is refused; settings inside machines cannot be seen, so
-    /// put them in the name of the world.
+    /// and otherwise at most once a second, spending at most a tenth of its time on checkpoints.
+    ///
+    /// A checkpoint of another build or world is refused. The checker cannot compare settings that
+    /// are stored inside machines, so put those in the name of the world.
     pub checkpoint: Option<PathBuf>,
 }
 
@@ -149,7 +154,8 @@ impl Team {
             .for_each(|to| self.send(from, to, message.clone()));
     }
 
-    /// The states that all processes have found in this run, and the memory of the other processes.
+    /// The number of states that all processes have found in this run, and the memory of the other
+    /// processes.
     fn status(&self) -> Status {
         let others = self.processes.as_ref().map(Processes::status_of_others);
         let mut status = others.unwrap_or_default();
@@ -157,7 +163,8 @@ impl Team {
         status
     }
 
-    /// Runs a worker. If it fails or panics, the others do not wait for it.
+    /// Runs a worker. If it fails or panics, the other workers are told, so that they do not wait
+    /// for it forever.
     fn work(
         &self,
         me: usize,
@@ -213,7 +220,8 @@ impl Team {
 /// Searches a world. Returns the tally of all workers, and the search of this process's first
 /// worker.
 ///
-/// Whatever any worker of this process raises is raised again on the calling thread.
+/// If any worker of this process aborts through `raise`, its error is raised again on the calling
+/// thread.
 pub(super) fn run<'w>(
     world: &'w AnyWorld,
     options: Options,
@@ -294,7 +302,8 @@ struct Worker<'a, 'w> {
     gathered: VecDeque<Vec<Vec<u8>>>,
     /// The random number that identifies this run in checkpoints.
     run: u64,
-    /// The states of this worker's tally that [`Team::found`] includes, or that were resumed.
+    /// The part of this worker's `tally.unique` that must not be added to [`Team::found`], because
+    /// it was added before or was restored from a checkpoint.
     counted: usize,
     memory_due: Instant,
     /// The time of the next checkpoint of a search by subsumption.
@@ -372,7 +381,8 @@ impl Worker<'_, '_> {
         Ok(all)
     }
 
-    /// Makes sure that all processes begin the same search, and returns what each has kept.
+    /// Makes sure that all processes begin the same search, and returns the checkpoint levels from
+    /// which each could resume.
     fn greet(&mut self, kept: Kept) -> Result<Vec<Kept>, SearchError> {
         let team = self.team;
         let Some(processes) = &team.processes else {
@@ -461,7 +471,8 @@ impl Worker<'_, '_> {
         }
     }
 
-    /// Sends the full batches to other processes; if the level `ends`, all batches.
+    /// Sends the full batches to other processes, and waits if too many are unanswered. If `ends`
+    /// says that the level is ending, sends all batches and waits for all answers.
     fn send_batches(&mut self, ends: bool) -> Result<(), SearchError> {
         let Some(partition) = &mut self.search.partition else {
             return Ok(());
@@ -519,8 +530,8 @@ impl Worker<'_, '_> {
         self.gather(false).map(|_| all)
     }
 
-    /// Joins the tallies of all workers. A full tally has the coverage and the counts of the
-    /// antichains.
+    /// Joins the tallies of all workers. If `is_full`, the result also has the coverage and the
+    /// counts of the antichains.
     fn gather(&mut self, is_full: bool) -> Result<Tally, SearchError> {
         let here = self.gather_here(is_full)?;
         self.gather_processes(here)
@@ -568,13 +579,14 @@ impl Worker<'_, '_> {
         Ok(all)
     }
 
-    /// Waits for the shares of all processes.
+    /// Waits until all processes have reached the next barrier, and returns what each contributed.
     fn shares(&mut self) -> Result<Vec<Vec<u8>>, SearchError> {
         self.wait_for(|this| !this.gathered.is_empty())?;
         Ok(self.gathered.pop_front().unwrap_or_default())
     }
 
-    /// Serves the other workers until a condition holds. The thread sleeps between messages.
+    /// Handles messages from the other workers until `is_done` returns true. The thread sleeps
+    /// between messages.
     fn wait_for(&mut self, is_done: impl Fn(&Self) -> bool) -> Result<(), SearchError> {
         while !is_done(self) {
             let (from, message) = self.inbox.recv().expect("the team has a sender");
@@ -583,7 +595,8 @@ impl Worker<'_, '_> {
         Ok(())
     }
 
-    /// Keeps the new states among those that another process offers. Only those are translated.
+    /// Keeps the new states among those that another process offers. Only the new states are
+    /// translated from the sender's numbers to this worker's.
     fn take_offer(
         &mut self,
         from: usize,

@@ -1,5 +1,6 @@
 //! The brute-force oracle: a plain breadth-first search that counts the states of a small world
-//! without the engine's optimizations. Tests compare the engine's counts with these.
+//! without the engine's optimizations. Tests compare the counts of the engine, which is the
+//! optimized search, with these.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
@@ -27,8 +28,8 @@ pub struct Counts {
 }
 
 /// Explores a world breadth first, and counts its states. States are compared by full equality, and
-/// no step is looked up by content hash. If the engine or stateright counts fewer states, that
-/// search has silently lost some.
+/// steps are not cached by their hashes, so a hash collision cannot affect the result. If the
+/// engine or stateright counts fewer states, that search has silently lost some.
 pub fn count(world: impl Into<AnyWorld>) -> Counts {
     let world = world.into().without_memo();
     let swaps = swaps(world.len(), &world.symmetric);
@@ -130,7 +131,8 @@ impl Visited<'_> {
             return None;
         }
         self.counts.unique += 1;
-        // Mark all symmetric images of the state as seen, so that each class is counted once.
+        // Mark every permutation of the state by symmetric nodes as seen, so that all of them
+        // together count as one state.
         self.seen.extend(class(&mut self.images, &state));
         let properties = self.world.properties().iter();
         for (property, decided) in properties.zip(&mut self.counts.decided) {

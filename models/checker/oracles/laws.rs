@@ -21,7 +21,7 @@ pub enum Move<M: Machine> {
 ///
 /// - Equal states and inputs give equal results, and nothing panics.
 /// - [`Machine::holds`] is true of every state, and [`Machine::still_holds`] after every step.
-/// - Every value survives its encoding.
+/// - Every value is unchanged after it is encoded and decoded.
 /// - Applying the changes of a step to the old disk gives the new disk.
 ///
 /// # Panics

@@ -40,16 +40,16 @@ pub struct Walked {
     /// For each `sometimes`, whether a walk reached an example.
     pub reached: Vec<(&'static str, bool)>,
     /// The property that the last walk violated, and a path to the violation: the walk without the
-    /// steps that were not needed. It need not be a shortest one.
+    /// steps that were not needed. The path need not be a shortest one.
     pub violated: Option<(&'static str, Vec<Action>)>,
 }
 
-/// The mean number of steps of a walk that audits a reduction. A walk ends earlier if no action is
-/// possible.
+/// The mean number of steps of a walk that tests the soundness of a reduction. A walk ends earlier
+/// if no action is possible.
 pub(crate) const WALK: usize = 100;
 
-/// Recoveries are slow, so they are tried from only one state in this many, and from the last state
-/// of each walk.
+/// A `recovers` property is slow to evaluate, because it simulates a run without faults. So it is
+/// evaluated in only one state in this many, and in the last state of each walk.
 const RECOVERY: usize = 16;
 
 /// Takes random walks until a property is violated or the `plan` is complete. `watch` is called
@@ -232,8 +232,8 @@ fn violating<'p>(
     let mut state = world.initial();
     let mut taken = Vec::new();
     for action in path {
-        // Only `always` is evaluated at every step. A recovery is slow, and is tried only at the
-        // end.
+        // Only `always` is evaluated at every step. A `recovers` property is slow, and is evaluated
+        // only at the end.
         if property.kind == Kind::Always && !world.satisfies(property, &state) {
             return Some(taken);
         }

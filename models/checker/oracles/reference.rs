@@ -19,10 +19,12 @@ use crate::world::state::WorldState;
 /// a state is a separate state, and each step a separate transition.
 pub struct Reference {
     world: AnyWorld,
-    /// A bit for each property that already has a discovery. Such a property is not evaluated
-    /// again, because stateright 0.31 would overwrite the discovery with every later one.
+    /// A bit for each property that already has a discovery, which is stateright's term for a
+    /// counterexample or an example. Such a property is not evaluated again, because stateright
+    /// 0.31 would overwrite the discovery with every later one.
     decided: AtomicU64,
-    /// The transitions across the boundary, which stateright drops without counting them.
+    /// The number of transitions that leave the world's boundary. stateright drops them without
+    /// counting them.
     cut_off: AtomicUsize,
     /// Once this is true, no state has actions. stateright has no other way to stop a search.
     is_stopped: AtomicBool,
@@ -137,9 +139,11 @@ pub(crate) struct Found {
     pub(crate) unique: usize,
     pub(crate) generated: usize,
     pub(crate) seconds: f64,
-    /// If the search was stopped, `waiting` is 1: stateright does not tell how many states wait.
+    /// The verdict. If the search was stopped early, the verdict's `waiting` count is always 1,
+    /// because stateright does not tell how many states were still unexplored.
     pub(crate) verdict: Verdict,
-    /// True if the verdict is REFUTED by a state, and not by a `sometimes` that was never reached.
+    /// True if some state violates a property. A `sometimes` property that was never reached also
+    /// makes the verdict REFUTED, but leaves this field false.
     pub(crate) has_violation: bool,
 }
 

@@ -8,6 +8,8 @@
 //! That is sound if an invisible step commutes with every step at another node, as it does in a
 //! network that keeps all messages. This module checks that they commute in every state of a world,
 //! and that the world reaches the same environments with and without fusion.
+//!
+//! The *environment* of a state is its clients, its history variables (the *ghost*) and its faults.
 
 use crate::engine::environments;
 use crate::error::ObligationError;

@@ -1,4 +1,4 @@
-//! The images of states and actions under permutations of the nodes.
+//! Applies permutations of the node ids to states and actions. The result is called an *image*.
 
 use std::collections::{HashMap, HashSet};
 
@@ -21,7 +21,8 @@ impl Permutation {
         image.expect("a valid world lists every permutation of each cut")
     }
 
-    /// Permutes the nodes in an environment. `ghost` is the environment's ghost, already permuted.
+    /// Permutes the nodes in an environment. `ghost` holds the environment's history variables,
+    /// which the caller has already permuted.
     pub(crate) fn environment(
         &self,
         world: &AnyWorld,

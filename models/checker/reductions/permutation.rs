@@ -6,7 +6,7 @@
 //! permutations.
 //!
 //! In return, a protocol must not store a node id as a bare number, or use a sorted list of ids as
-//! a set. The audit of symmetry detects such mistakes.
+//! a set. The `audit` command, which tests a world's symmetry, detects such mistakes.
 
 use quorate_machine::{NodeId, NodeSet, Value};
 use serde_content::{Data, Number, Serializer};
@@ -46,18 +46,19 @@ impl Permutation {
         Self::new(NodeSet::first(count).iter().map(swapped).collect())
     }
 
-    /// The image of a node.
+    /// The id to which the permutation maps `id`.
     pub fn node(&self, id: NodeId) -> NodeId {
         let place = usize::try_from(id.0).unwrap_or(usize::MAX);
         self.0.get(place).copied().unwrap_or(id)
     }
 
-    /// The image of a set of nodes.
+    /// Permutes each member of a set of nodes.
     pub fn set(&self, nodes: NodeSet) -> NodeSet {
         nodes.iter().map(|id| self.node(id)).collect()
     }
 
-    /// The index among `cuts` of the image of `cut`, if it is listed.
+    /// Permutes the nodes of `cut`, and returns the index of the result among `cuts`, if it is
+    /// there.
     pub(crate) fn find_cut(&self, cuts: &[Cut], cut: &Cut) -> Option<usize> {
         let all = NodeSet::first(self.0.len());
         cuts.iter().position(|other| {
@@ -69,7 +70,7 @@ impl Permutation {
         })
     }
 
-    /// The image of a value: every node in it is permuted.
+    /// Returns a copy of `value` in which every node id is permuted.
     ///
     /// # Panics
     ///

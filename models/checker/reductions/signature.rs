@@ -1,5 +1,6 @@
-//! The part of the symmetry reduction that knows a machine's types: permuted nodes, and their
-//! signatures.
+//! The part of the symmetry reduction that knows a machine's types. It permutes the node ids in
+//! values, and computes *signatures*: hashes by which the engine sorts symmetric nodes to find the
+//! canonical form of a state.
 
 use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
@@ -122,8 +123,8 @@ impl Signature<'_> {
         ))
     }
 
-    /// The signature of the nodes that clients wait for, and of the node that failed. The ghost is
-    /// left out.
+    /// The signature of an environment. Only the nodes that clients wait for and the node that
+    /// failed are hashed; the history variables are left out.
     pub(crate) fn of_environment(&self, environment: &Environment) -> u64 {
         let clients = &environment.clients;
         let waiting = clients

@@ -8,28 +8,28 @@
 //!
 //! # Terms
 //!
-//! - The *core* of a state is its nodes, its environment (clients, ghost and adversary), and the
-//!   messages to its Byzantine nodes.
+//! - The *core* of a state is its nodes, its environment (clients, history variables and faults),
+//!   and the messages to its Byzantine nodes.
 //! - A state *subsumes* another if both have the same core, and it has all messages of the other.
 //! - A reachable state is *maximal* if no reachable state has the same core, all of its messages,
 //!   and more.
 //!
 //! The search keeps the largest known sets of messages of each core, and skips a state that one of
-//! them subsumes. If a state has steps that only send, such as a heartbeat or a repeated answer,
-//! the search takes all of them at once and continues from the result alone, which subsumes the
-//! state.
+//! them subsumes. If some steps from a state do nothing but send messages, such as a heartbeat or a
+//! repeated answer, the search takes all of them at once and continues from the result alone, which
+//! subsumes the state.
 //!
 //! # Why it is sound
 //!
 //! Let *t* subsume *s*, and let an action lead from *s* to *s'*. Then the same action leads from
 //! *t* to a state that subsumes *s'*, or *t* subsumes *s'* already:
 //!
-//! - **The action is possible in *t*.** Calls, timers and faults depend on the core alone, and a
-//!   message of *s* is one of *t*.
-//! - **Forgers need not be monotone.** A forger sees only the messages to its node. Those are a
-//!   part of the core, so it offers the same in both states.
+//! - **The action is possible in *t*.** Calls, timers and faults depend on the core alone, and
+//!   every message of *s* is also in *t*.
+//! - **Byzantine nodes forge the same messages.** The function that forges messages sees only the
+//!   messages to its node. Those are a part of the core, so the function need not be monotone.
 //! - **The step is the same.** A handler sees one node and one input. So the new core, the messages
-//!   that are sent and the verdict of an assumption are the same.
+//!   that are sent and whether the world's assumption allows the step are all the same.
 //! - **Rules for obsolete messages are monotone by their type.** Such a rule sees one message and
 //!   one node, so it drops a message from both states or from neither. That holds for a wrong rule,
 //!   too.
@@ -49,13 +49,15 @@
 //! - A property that does not read the messages is checked exactly, as is a boundary that does not.
 //! - So is [`always_one_value`](crate::world::World::always_one_value), which more messages can
 //!   only violate.
-//! - A [recovery](crate::world::recovery) in which the messages are lost depends on the core alone,
-//!   and is checked exactly. That includes every recovery with a further failure.
+//! - A [recovery](crate::world::recovery) is the fair run, once faults end, that checks a
+//!   `recovers` property. One in which the messages in flight are lost depends on the core alone,
+//!   and is checked exactly. That includes every recovery in which nodes fail permanently.
 //! - **A recovery in which the messages arrive is checked from fewer states**: from every maximal
 //!   state, and from the others that the search happens to expand. More messages may help a
 //!   recovery as well as harm it, so one that fails only if *some* of the messages arrive can be
-//!   missed. Because of this gap, a check that is not pinned visits every state if the world has at
-//!   most [`SMALL`](crate::engine::SMALL) states.
+//!   missed. Because of this gap, a check visits every state if the world has at most
+//!   [`SMALL`](crate::engine::SMALL) states, unless its expected counts come from a search by
+//!   subsumption.
 //! - **The [coverage](crate::engine::TransitionCount) may lack a step that only sends.** Such a
 //!   step counts only in a state that lacks one of its messages, and the search may skip all those
 //!   states. So [`World::never`](crate::world::World::never) is checked exactly only for steps that
@@ -98,7 +100,7 @@ pub enum CompareError {
     /// The numbers of cores or of maximal states differ.
     #[error("expected {expected:?}, found {found:?}")]
     Counts {
-        /// The numbers by the definition.
+        /// The numbers that follow from applying the definitions to all reachable states.
         expected: Subsumed,
         /// The numbers that the search by subsumption reports.
         found: Subsumed,
@@ -115,8 +117,9 @@ pub enum CompareError {
 ///
 /// The reference search visits every state without symmetry, and finds the maximal states by their
 /// definition. The two searches must reach the same nodes and environments, count the same numbers
-/// of cores and of maximal states, and decide the same properties. Only a recovery in which
-/// messages arrive may fail in the reference alone, and then not from a maximal state.
+/// of cores and of maximal states, and decide the same properties. There is one exception: a
+/// recovery in which messages arrive may fail in the reference search alone, provided that it
+/// succeeds from every maximal state.
 ///
 /// Returns the counts on which the searches agree, or `None` if the world cannot be searched by
 /// subsumption.

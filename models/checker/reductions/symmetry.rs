@@ -6,8 +6,8 @@
 //! reduction is sound if renaming commutes with every action, which [`obligations`] checks
 //! exhaustively, in the same world without the reduction.
 //!
-//! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), whose scalar sets
-//! are node ids here.
+//! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), with node ids in
+//! the role of their *scalarsets*.
 
 use std::collections::HashSet;
 
@@ -29,7 +29,7 @@ use crate::world::state::WorldState;
 pub struct Discharged {
     /// The number of states without the reduction.
     pub states: usize,
-    /// The number of times that an action was possible in a state, and the action's image in the
+    /// The number of times that a transition from a state had a matching transition from the
     /// state's image.
     pub permuted: usize,
     /// The number of times that a property had the same value in a state and in its image.
@@ -43,9 +43,10 @@ pub struct Discharged {
 /// changes the value of no property. Swaps of neighbours are enough, since all permutations are
 /// made of them.
 ///
-/// The image of a forged message need not be offered, if another forged message has the same
-/// effect. For a `recovers` property, only the goal is compared, because the recovery's schedule
-/// breaks ties by node ids and so is not symmetric.
+/// Two cases are checked less strictly. A Byzantine node need not be able to forge the exact image
+/// of a forged message, if it can forge another message with the same effect. For a `recovers`
+/// property, only the goal and the `when` condition are compared. The run towards the goal is not,
+/// because its schedule breaks ties by node id and so is not symmetric.
 ///
 /// # Errors
 ///
@@ -132,7 +133,7 @@ fn commutes(
     }
     for (action, next) in transitions {
         let expected = (images.action(action), images.state(next));
-        // Among forged messages with the same effect, a Byzantine node may offer any one. For those
+        // Among forged messages with the same effect, a Byzantine node may send any one. For those
         // actions, compare only the resulting state.
         let is_forged = matches!(action, Action::Forge(_));
         if !(found.iter()).any(|it| it.1 == expected.1 && (is_forged || it.0 == expected.0)) {
@@ -143,7 +144,7 @@ fn commutes(
         done.permuted += 1;
     }
     for property in world.properties() {
-        // For a recovery, compare its goal and its `when` condition.
+        // For a `recovers` property, compare its goal and its `when` condition.
         let values = |case: &Property, state: &WorldState| {
             let when = case.plan.when.as_ref().map(|it| it.holds(&state.parts()));
             (case.condition.holds(&state.parts()), when)
@@ -167,9 +168,10 @@ fn commutes(
     Ok(())
 }
 
-/// Returns a permutation of `path` from whose last state the recovery of `property` fails.
-/// Recoveries break ties by node ids, so only some states of an equivalence class may violate the
-/// property. For other kinds of properties, returns `path` unchanged.
+/// Renames the nodes in `path` so that the `recovers` property named `property` fails from the
+/// path's last state. The run that checks such a property breaks ties by node id, so it may fail
+/// from only some states of an equivalence class. For other kinds of properties, returns `path`
+/// unchanged.
 pub(crate) fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) -> Vec<Action> {
     let mut properties = world.properties().iter();
     let recovery = properties
@@ -195,8 +197,9 @@ pub(crate) fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) 
     path.to_vec()
 }
 
-/// Replaces each action of `path` that the world does not offer by an offered action with the same
-/// effect. A permuted path can contain such forged messages.
+/// Replaces each action of `path` that is not enabled by an enabled action with the same effect.
+/// This is needed because permuting a path can yield a forged message that no Byzantine node would
+/// send.
 fn as_offered(world: &AnyWorld, mut path: Vec<Action>) -> Vec<Action> {
     let mut state = world.initial();
     for action in &mut path {

@@ -14,7 +14,8 @@ use crate::world::recovery::{self, Recorded};
 use crate::world::state::{AnyNode, WorldState};
 
 /// A run that violates a property, or reaches a `sometimes` property, with the effect of each step.
-/// It leads from `nodes` through `prefix`, `steps` and `recovery`. Read it by serializing it.
+/// The run starts in the state `nodes`, and takes the steps of `prefix`, `steps` and `recovery`, in
+/// that order. The fields are private; serialize the value to read them.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub struct Counterexample {
@@ -26,16 +27,17 @@ pub struct Counterexample {
     summary: String,
     /// The property that is violated or reached.
     property: Named,
-    /// True if no run from the prefix to a violation, or into a violating cycle, is shorter.
+    /// True if `steps` is a shortest path from the end of `prefix` to a violation, or into a cycle
+    /// that violates the property.
     shortest: bool,
-    /// The command that finds the run again. A random walk has none.
+    /// The shell command that finds the run again. Null for a run that a random walk found.
     command: Option<String>,
-    /// A condition that all runs of the world meet.
+    /// The world's assumption in words, if it has one. Runs that break it were not searched.
     assumption: Option<String>,
     /// The network, which decides what may happen to messages.
     network: Network,
-    /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
-    /// message if the network delivers at most once.
+    /// The capacity of a link, if the world declares one. On ordered links it counts messages. On a
+    /// network that delivers at most once, it counts the copies of each distinct message.
     link_capacity: Option<u32>,
     /// The nodes after their first boot.
     nodes: Vec<Printed>,
@@ -46,7 +48,8 @@ pub struct Counterexample {
     /// For `eventually`: the step, counted from 1, from which the steps repeat forever. Null if
     /// the run stops instead.
     cycle: Option<usize>,
-    /// For `recovers`: the schedule without faults that does not reach the goal.
+    /// For `recovers`: the run that follows `steps` once faults end, and that does not reach the
+    /// goal.
     recovery: Option<Recorded>,
 }
 
@@ -56,7 +59,7 @@ pub struct Counterexample {
 pub(crate) struct Named {
     /// The name, which is unique within the world.
     name: &'static str,
-    /// The states or runs of which the property is asked.
+    /// The kind, which says in which states or runs the property must hold.
     kind: PropertyKind,
 }
 
@@ -89,12 +92,14 @@ impl Named {
 }
 
 impl Counterexample {
-    /// Describes the panic or the violated invariant that ended the recovery, if there was one.
+    /// Describes the panic or the violated invariant that ended the run in the field `recovery`, if
+    /// there was one.
     pub(crate) fn failure_in_recovery(&self) -> Option<&str> {
         self.recovery.as_ref()?.failure.as_deref()
     }
 
-    /// The number of steps that the search found, without those of a prefix or a recovery.
+    /// The number of steps that the search found, without those in the fields `prefix` and
+    /// `recovery`.
     pub fn steps(&self) -> usize {
         self.steps.len()
     }

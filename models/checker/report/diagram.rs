@@ -1,5 +1,5 @@
-//! The sequence diagram beside a path in stateright's Explorer. The atlas draws counterexamples in
-//! full.
+//! The sequence diagram beside a path in stateright's Explorer. More detailed diagrams of
+//! counterexamples are drawn by the crate `quorate-atlas`.
 
 use quorate_machine::NodeId;
 

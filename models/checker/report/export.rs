@@ -1,4 +1,5 @@
-//! Exports a registry of protocols as JSON, from which `quorate-atlas` generates its pages.
+//! Exports a list of protocols, with their worlds and counterexamples, as JSON, from which
+//! `quorate-atlas` generates its pages.
 
 use std::fs;
 use std::io;
@@ -49,7 +50,7 @@ pub fn schema() -> String {
     )
 }
 
-/// A protocol of the registry.
+/// A protocol, with its worlds and its seeded bugs.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Listed {
     /// The name that commands take.
@@ -75,12 +76,13 @@ struct ListedWorld {
     clients: Vec<Vec<String>>,
     /// The network, which decides what may happen to messages.
     network: Network,
-    /// The declared capacity of a link: in messages if the links are ordered, and in copies of one
-    /// message if the network delivers at most once.
+    /// The capacity of a link, if the world declares one. On ordered links it counts messages. On a
+    /// network that delivers at most once, it counts the copies of each distinct message.
     link_capacity: Option<u32>,
     /// The most crashes in a run.
     crashes: u32,
-    /// The most partitions in a run. The faults of the network happen without any.
+    /// The most partitions in a run. Messages can suffer the faults of `network` even without a
+    /// partition.
     cuts: u32,
     /// The number of Byzantine nodes.
     byzantine: usize,
@@ -88,7 +90,7 @@ struct ListedWorld {
     properties: Vec<Named>,
     /// True if `check` skips the world unless it is named or `--deep` is given.
     deep: bool,
-    /// The pinned result.
+    /// The result that `check` expects.
     expected: Expected,
 }
 
@@ -140,7 +142,8 @@ pub(crate) struct WalkReport {
     steps: usize,
     /// The `sometimes` properties that no walk reached.
     unreached: Vec<&'static str>,
-    /// The last walk without its needless steps, if it violates a property.
+    /// The walk that violated a property, if one did, without the steps that the violation does not
+    /// need.
     counterexample: Option<Counterexample>,
 }
 
@@ -162,7 +165,7 @@ impl WalkReport {
     }
 }
 
-/// The reason why the atlas, or its JSON, was not written.
+/// The reason why the atlas (the static site of traces), or its JSON, was not written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExportError {
@@ -206,7 +209,8 @@ pub enum ExportError {
 
 /// Writes `schema.json`, `list.json` and each counterexample as `PROTOCOL/WORLD.json` into the
 /// folder `out`. If the folder `kept` has a stored trace `PROTOCOL/WORLD.txt` for a seeded bug,
-/// that trace is replayed. Other seeded bugs, and worlds without pinned counts, are searched.
+/// that trace is replayed. Other seeded bugs, and worlds whose checks record no counts yet, are
+/// searched for a counterexample.
 ///
 /// # Errors
 ///

@@ -1,4 +1,5 @@
-//! Finds out why a search does not end: the fields that only grow along a long random walk.
+//! Helps to explain why a search does not end, by finding the fields that keep growing during a
+//! long random walk.
 //!
 //! A finite world has no such field, since every long walk in it ends or repeats a state. The
 //! fields are read from the `Debug` text of nodes and messages, so that a protocol has nothing to

@@ -21,8 +21,11 @@ pub(crate) fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) 
     action.sentence(&world.faults.cuts)
 }
 
-/// The visible effects of a step: the events, and the messages sent for the first time. On a
-/// network that does not repeat, every message that is sent or lost.
+/// Describes the visible effects of a step, one line for each: its events, its messages, and a
+/// failure of its node.
+///
+/// On the default network, which keeps every message, only messages that are sent for the first
+/// time are listed. On the other networks, every message that is sent or lost is listed.
 pub(crate) fn consequences(
     world: &AnyWorld,
     last: &WorldState,
@@ -38,7 +41,8 @@ pub(crate) fn consequences(
         let new = new.filter(|sent| last.network.binary_search(sent).is_err());
         lines.extend(sends(new));
     } else if let Some((_, effect)) = world.effect(last, action) {
-        // The order and the number of messages matter here, so only a broadcast shares a line.
+        // The order and the number of messages matter here, so only the consecutive copies of a
+        // broadcast are merged into one line.
         let sent = &effect.sent;
         for run in sent.chunk_by(|one, next| one.message == next.message && one.to < next.to) {
             lines.extend(sends(run));

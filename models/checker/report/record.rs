@@ -31,7 +31,8 @@ pub struct Run {
     /// (not CPU cores). See [`crate::subsumption`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cores: Option<usize>,
-    /// The number of distinct states; with subsumption, of the maximal ones.
+    /// The number of distinct states. A search by subsumption counts only the states with the
+    /// largest sets of messages.
     pub states: usize,
     /// The number of transitions, plus one for the initial state.
     pub transitions: usize,
@@ -77,8 +78,9 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Replaces the earlier run of a world by a successful one. If the world is refuted instead, or
-    /// breaks a rule, the earlier run is removed. A search that was merely stopped changes nothing.
+    /// Records the `result` of checking a world. A run with the expected result replaces the
+    /// world's earlier run. If the world is unexpectedly refuted, or has a mistake that prevents a
+    /// verdict, the earlier run is removed. A search that was merely stopped changes nothing.
     pub(crate) fn add(
         &self,
         protocol: &str,

@@ -53,15 +53,15 @@ pub struct Outcome {
     pub emitted: Vec<Bytes>,
     /// The messages that the node sent to itself.
     pub own: Vec<Bytes>,
-    /// The whole state.
+    /// The node's durable and volatile state after the step.
     pub state: Bytes,
 }
 
 /// An instruction, and its expected result.
 #[derive(Clone, Debug)]
 pub struct Line {
-    /// The number of the step in the trace, counted from 1. `None` for the initial boots and the
-    /// steps of the world's prefix.
+    /// The number of the step in the trace, counted from 1. `None` for the initial boots and for
+    /// the fixed steps with which the world begins (its prefix).
     pub step: Option<usize>,
     /// The step as a sentence.
     pub sentence: String,
@@ -89,7 +89,8 @@ fn place(node: NodeId) -> usize {
     usize::try_from(node.0).unwrap_or(usize::MAX)
 }
 
-/// Converts a path into a script, which begins with the boots of the nodes and the world's prefix.
+/// Converts a path into a script, which first boots the nodes and takes the fixed steps with which
+/// the world begins.
 ///
 /// # Panics
 ///
@@ -163,8 +164,8 @@ fn deliver(sent: &AnyEnvelope) -> Instruction {
     }
 }
 
-/// The outcome of a step, and the messages to other nodes of the world. Returns `None` if the
-/// machine fails.
+/// The expected outcome of a step, and its messages to the other nodes among the world's `count`.
+/// Returns `None` if the machine fails.
 fn expected(node: NodeId, count: usize, effect: &Effect) -> Option<(Outcome, Vec<(usize, Bytes)>)> {
     let [_, state] = effect.after.encode().filter(|_| effect.failure.is_none())?;
     let (own, sent): (Vec<_>, Vec<_>) = (effect.sent.iter()).partition(|sent| sent.to == node);

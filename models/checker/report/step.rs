@@ -25,15 +25,18 @@ pub(crate) struct Step {
     node: Option<u64>,
     /// The sender of a message that is delivered or forged.
     from: Option<u64>,
-    /// The client that calls, unless it is the new client of a recovery.
+    /// The index of the client that calls. Null for the extra call that a progress property makes
+    /// once faults have ended, since no scripted client makes that call.
     client: Option<usize>,
     /// The call, the message or the timer.
     input: Option<String>,
     /// The effect at the node.
     result: Option<Outcome>,
-    /// The effect that the correct machine has from the same state, where a seeded bug changes it.
+    /// The effect that the step would have without the seeded bug. Null if the bug makes no
+    /// difference in this step.
     correct: Option<Outcome>,
-    /// The history variable after the action. Null in a recovery.
+    /// The history variable after the action. Null for the steps that a progress property takes
+    /// once faults have ended.
     pub(crate) history: Option<String>,
 }
 
@@ -132,7 +135,8 @@ impl Step {
         step
     }
 
-    /// Describes the call of a new client in a recovery.
+    /// Describes the extra call that a progress property makes once faults have ended, to test that
+    /// the cluster still answers.
     pub(crate) fn probe(
         world: &AnyWorld,
         last: &WorldState,

@@ -14,7 +14,8 @@ use crate::world::state::WorldState;
 
 /// Lines are wrapped at this column.
 const WIDTH: usize = 120;
-/// The most lines of a recovery schedule that are printed before its last line.
+/// The trace of a `recovers` property ends with the run that fails to reach the goal. At most this
+/// many lines of that run are printed, followed by its last line.
 const SCHEDULE_MAX: usize = 40;
 
 static PROGRAM: OnceLock<String> = OnceLock::new();
@@ -113,8 +114,8 @@ pub enum Source {
     /// A breadth-first search for one property that was requested by name: the path is a shortest
     /// one.
     Property,
-    /// A random walk, or a search by subsumption: no step is needless, but another path may be
-    /// shorter.
+    /// A random walk, or a search by subsumption, which is not breadth-first. Every step of the
+    /// path is needed, but another path may be shorter.
     Walk,
 }
 
@@ -214,7 +215,7 @@ pub fn page(
     page.0
 }
 
-/// Recovers the path of a counterexample from the text that [`page`] printed, without a search.
+/// Reconstructs the path of a counterexample from the text that [`page`] printed, without a search.
 /// Returns `None` unless the path prints exactly this text again and violates the property. The
 /// text's claims that no trace is shorter, and that a cycle is fair, are not verified.
 pub fn parse(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action>> {
@@ -307,7 +308,8 @@ fn head(
     }
 }
 
-/// Formats the recovery from the state `end` that fails to reach the goal.
+/// Formats the run that begins in the state `end` when faults end, and fails to reach the goal of
+/// the `recovers` property.
 fn schedule(world: &AnyWorld, end: &WorldState, within: Within, property: &Property) -> String {
     let mut page = Page::default();
     let Some(start) = recovery::failing(world, end, within, property) else {

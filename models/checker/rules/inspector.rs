@@ -14,9 +14,13 @@
 //! | computing the step again gives the same result | sampled steps, [`REPEATS`] times each; rechecked steps, once |
 //! | swapping symmetric nodes swaps the result | sampled steps |
 //!
-//! The first steps of a search are *sampled*, up to a budget, and after them one step in
-//! [`STRIDE`]. With the full budget of [`SAMPLES`], each of the remaining steps is *rechecked*;
-//! with a tenth of that budget, every tenth step is. The steps of recoveries are not inspected.
+//! The expensive tests run only on *sampled* steps: the first steps of a search, up to a budget,
+//! and after them one step in [`STRIDE`]. Other steps may be *rechecked*, which is a cheaper test.
+//! With the full budget of [`SAMPLES`], every step that is not sampled is rechecked; with a tenth
+//! of that budget, every tenth step is. The steps that `recovers` properties simulate are not
+//! inspected.
+//!
+//! A node's *disk* is its durable state, and its *memory* is its volatile state.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -86,7 +90,7 @@ pub(crate) struct Inspector<'w> {
     forgeries: Sampler,
     folds: Sampler,
     memories: Sampler,
-    /// Each swap of two symmetric nodes.
+    /// Every pair of nodes that the world declares interchangeable.
     swaps: Vec<[NodeId; 2]>,
     nodes: HashMap<u64, Known, FixedState>,
     /// The hashes of the disks whose encoding has been tested.
@@ -255,7 +259,9 @@ impl<'w> Inspector<'w> {
         machine.step(self.world.faults.disk, at.id, at.before, at.input, detail)
     }
 
-    /// Looks for a field of the node after a step that `Hash` or `Eq` ignores, and serde does not.
+    /// Detects a field that `Hash` or `Eq` wrongly ignores. If the node `after` a step has the same
+    /// hash as an earlier node, or equals the node before the step, their encodings must be equal
+    /// too.
     fn compare_encodings(&self, at: At<'_>, after: &AnyNode) {
         let encodings = after.encodings();
         let compare = |by: &str, other: &AnyNode, is_equal: [bool; 2]| {
@@ -273,8 +279,8 @@ impl<'w> Inspector<'w> {
         }
     }
 
-    /// Inspects the node after a step, and the journal of the step. Returns the first copy that was
-    /// seen of this node state.
+    /// Inspects the node after a step, and the journal of the step. Returns the first copy of this
+    /// node state that the search produced.
     fn inspect_node(&mut self, at: At<'_>, after: &AnyNode) -> AnyNode {
         let (node, disk) = match self.nodes.get(&after.fingerprint()) {
             Some(known) if known.node == *after => (known.node.clone(), known.disk),
@@ -294,17 +300,20 @@ impl<'w> Inspector<'w> {
         node
     }
 
-    /// Inspects the disk and the memory of a new node. Returns the hash of its disk.
+    /// Inspects the disk and the memory of a node state that has not occurred before, and remembers
+    /// the state. Returns the hash of its disk.
     fn add_node(&mut self, at: At<'_>, node: &AnyNode) -> u64 {
         let disk = node.disk_fingerprint();
         if self.disks.insert(disk) {
             if let Err(evidence) = node.round_trip_disk() {
                 at.fail_to_encode("the disk", &evidence);
             }
-            // The runtime compacts a journal into the changes since the empty disk.
+            // The runtime compacts a journal into the changes since the empty disk, so replaying
+            // those must work too.
             inspect_journal(at, &mut || node.replay_journal(None));
         }
-        // A deployed node never decodes its memory. Only symmetry and the replay of traces do.
+        // A deployed node never decodes its memory. Only the symmetry reduction and the replay of
+        // traces do, so testing a sample is enough.
         if self.memories.takes_next()
             && let Err(evidence) = node.round_trip_memory()
         {
@@ -390,7 +399,8 @@ impl<'w> Inspector<'w> {
         }
     }
 
-    /// The messages that a Byzantine node can forge after it has received `seen`.
+    /// Returns the messages that the Byzantine node `id` can forge after it has received `seen`. On
+    /// a sample of the calls, also tests that the list is deterministic, and inspects its messages.
     pub(crate) fn forge(&mut self, id: NodeId, seen: &[&AnyEnvelope]) -> Vec<Shared<AnyEnvelope>> {
         let forged = self.world.forge(id, seen);
         if !self.forgeries.takes_next() {
@@ -417,8 +427,8 @@ impl<'w> Inspector<'w> {
         forged
     }
 
-    /// Compares a ghost with an earlier one that has the same hash. Ghosts have no encoding, so
-    /// their `Debug` texts are compared instead.
+    /// Checks that a ghost (history variable) equals any earlier ghost with the same hash. Ghosts
+    /// have no encoding, so their `Debug` texts are compared instead.
     pub(crate) fn inspect_ghost(&mut self, ghost: &AnyGhost) {
         if !self.folds.takes_next() {
             return;

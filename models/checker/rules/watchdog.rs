@@ -6,8 +6,8 @@
 //! handler is to exit, with status 2.
 //!
 //! An endless recursion, or a loop that allocates, fills the memory within seconds. Such a step is
-//! recognised early, by figures that Linux provides. On other systems it may end in the system's
-//! own report of a stack overflow instead.
+//! recognised early, by the memory and the CPU time that Linux reports in `/proc`. On other systems
+//! the step may end in the system's own report of a stack overflow instead.
 
 use std::fmt::Display;
 use std::fs;
@@ -33,7 +33,7 @@ const OTHER_TICKS_MAX: u32 = 1_200;
 /// the step has used at least `CENTISECONDS_MIN` of CPU time.
 const MEGABYTES_MAX: u64 = 512;
 /// The CPU time, in hundredths of a second, that a step must have used before it is blamed for the
-/// growth of memory. This spares a thread that merely waited for a core while another thread
+/// growth of memory. This spares a thread that merely waited for a CPU while another thread
 /// allocated.
 const CENTISECONDS_MIN: u64 = 10;
 
@@ -48,7 +48,7 @@ pub(crate) enum Code {
     Encoding,
 }
 
-/// The subject of the message about each kind of code other than a handler.
+/// For each kind of code other than a handler, the words with which the error message begins.
 const SUBJECTS: [(Code, &str); 5] = [
     (
         Code::Property,
@@ -62,7 +62,8 @@ const SUBJECTS: [(Code, &str); 5] = [
 
 /// The record in which one thread publishes the user code that it is running.
 struct Slot {
-    /// Incremented whenever such code begins or ends.
+    /// Incremented whenever user code begins or ends. An unchanged value means that the same call
+    /// is still running.
     sequence: AtomicU64,
     /// The innermost [`Code`] that runs, or 0.
     code: AtomicU8,
@@ -77,7 +78,8 @@ struct Watched {
     slot: Weak<Slot>,
     sequence: u64,
     ticks: u32,
-    /// The usage when the step was seen for the second time.
+    /// The baseline for measuring growth: the usage when the watchdog first found the same step
+    /// running at two ticks in a row.
     at_first: Usage,
 }
 

@@ -48,7 +48,8 @@ pub enum Action {
         from: NodeId,
         /// The receiver.
         to: NodeId,
-        /// The number of messages that have reached the receiver's buffer, and so still arrive.
+        /// The number of oldest messages on the link that survive the reset, as if they had already
+        /// reached the receiver's buffer.
         kept: u32,
     },
 }
@@ -147,7 +148,7 @@ impl Cut {
         able.iter().filter(reaches_all).collect()
     }
 
-    /// Lists every fault of one node's or one link's connectivity among `nodes`: each link down,
+    /// Lists every cut that affects a single link or a single node among `nodes`: each link down,
     /// each direction of a link down, and each node deaf, mute or cut off. Three nodes have 18 such
     /// cuts, and five have 45. The list is meant for
     /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
@@ -170,9 +171,9 @@ impl Cut {
     }
 
     /// Lists every [`Cut::Isolate`], [`Cut::Split`], [`Cut::Mute`] and [`Cut::Bridge`] of `count`
-    /// nodes, for a world that lets the adversary choose the partition. A split or a bridge is
-    /// listed for only one of its two sides. A split with a single node on one side is listed as
-    /// `Isolate`.
+    /// nodes, for a world that lets the adversary choose the partition. Naming either side of a
+    /// split or a bridge gives the same partition, so only one of the two is listed. A split with a
+    /// single node on one side is listed as `Isolate`.
     ///
     /// Fewer than two nodes have no cuts. More than 16 have millions, and get an empty list too,
     /// which [`World::cuts`](crate::world::World::cuts) refuses.

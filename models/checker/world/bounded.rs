@@ -1,9 +1,10 @@
 //! Bounds that are enforced inside a machine: a timer does not fire if it would take the node out
 //! of the world's bounds, such as a highest term.
 //!
-//! A world's boundary could cut off the same states, but the verdict would then be BOUNDED. A
-//! bounded machine never takes those transitions, so its search ends as EXHAUSTED.
-//! [Recoveries](crate::world::recovery) run with the bounds lifted.
+//! A world's boundary (`World::within`) could exclude the same states, but the verdict would then
+//! be BOUNDED, which says that the search was incomplete. A bounded machine never takes those
+//! transitions, so its search is complete, and ends as EXHAUSTED. The bounds are lifted in
+//! [recoveries](crate::world::recovery), the runs that check progress once faults end.
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -113,7 +114,7 @@ impl AnyMachine for Unbounded {
         detail: Detail,
     ) -> Option<Effect> {
         let were_lifted = LIFTED.replace(true);
-        // Disks lose nothing in a recovery.
+        // This machine runs only once faults have ended, so its disk loses no writes.
         let effect = self.0.step(Disk::Honest, me, before, input, detail);
         LIFTED.set(were_lifted);
         effect

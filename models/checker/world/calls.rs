@@ -26,8 +26,8 @@ pub const RETURNS: &str = "every call returns";
 /// The name of the property that no call is answered twice, or by a node that was not called.
 pub const RETURNS_ONCE: &str = "a call returns at most once, at its own node";
 /// The name of the property that some call gets a reply, so that [`World::linearizable`] does not
-/// hold vacuously. Each of the first 32 calls also adds a property of its own: that this call gets
-/// a reply in some state.
+/// hold vacuously. In addition, each of the first 32 scripted calls has a property of its own,
+/// which says that the call gets a reply in some state.
 pub const REPLIES: &str = "some call gets a reply";
 /// The name of the property that [`World::linearizable`] adds.
 pub const LINEARIZABLE: &str = "linearizable";
@@ -40,7 +40,7 @@ pub const SERVES_WHILE_CUT: &str = "serves while a cut lasts";
 /// calls, which count from 1.
 const NEW_CALL: CallId = 1_000_000;
 
-/// The default time within which calls must return in a recovery.
+/// The default time within which calls must return once faults end.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The type of world that [`World::of`] returns.
@@ -50,8 +50,8 @@ pub type WorldOf<P> = World<Variant<Member<P>>, Calls<P>>;
 pub type OperationOf<'a, P> = Operation<'a, <P as Protocol>::Call, <P as Protocol>::Reply>;
 
 /// A function that checks a history for linearizability against the sequential specification that
-/// [`World::linearizable`] was given. The second argument converts the specification's replies to
-/// the form that the replies in the history have.
+/// [`World::linearizable`] was given. The second argument converts each reply of the specification
+/// into an `AnyValue`, so that it can be compared with the replies in the history.
 pub type Specification<P> = Arc<
     dyn Fn(
             &[Operation<'_, <P as Protocol>::Call, AnyValue>],
@@ -209,7 +209,7 @@ impl<P: Protocol> WorldOf<P> {
     }
 
     /// Requires that calls return within a minute even while any `count` of `nodes` are permanently
-    /// down. A client whose contacts are all down makes no further calls.
+    /// down. If all nodes that a client may call are down, the client makes no further calls.
     #[must_use]
     pub fn tolerates(self, nodes: impl Into<NodeSet>, count: usize) -> Self {
         let nodes = nodes.into();
@@ -237,7 +237,7 @@ impl<P: Protocol> WorldOf<P> {
     /// majority](Cut::with_majority), and one of those nodes must reply within a minute. Neither a
     /// refusal nor an unknown outcome counts as a reply.
     ///
-    /// [`World::tolerates_cuts`] asks for other goals, such as a leader that stays the same.
+    /// To require other goals, such as a leader that stays the same, use [`World::tolerates_cuts`].
     #[must_use]
     pub fn serves_despite(self, cuts: Vec<Cut>, to_settle: Duration, call: P::Call) -> Self {
         let all = NodeSet::first(self.len());

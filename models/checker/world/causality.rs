@@ -5,15 +5,17 @@
 //! are two criteria:
 //!
 //! - [`causal`]: weak causal consistency (`CC`). Operations have a causal order that extends the
-//!   session order, and each get, taken alone, is explained by some order of its causes that
-//!   respects it.
-//! - [`convergent`]: causal convergence (`CCv`). In addition, one order explains all gets. Causal+
-//!   stores guarantee it (Lloyd et al., SOSP 2011).
+//!   session order. For each get, the operations that causally precede it (its *causes*) can be
+//!   arranged in a sequence that respects the causal order and explains the get's result. Different
+//!   gets may use different sequences.
+//! - [`convergent`]: causal convergence (`CCv`). In addition, a single sequence of all operations
+//!   explains all gets. Causal+ stores guarantee this criterion (Lloyd et al., SOSP 2011).
 //!
 //! The definitions are those of Bouajjani, Enea, Guerraoui and Hamza, *On Verifying Causal
 //! Consistency* (POPL 2017). Both problems are NP-complete in general, and polynomial if no two
 //! puts write the same value to one key: then a history is consistent if and only if it has none of
-//! a few *bad patterns*. Other histories are refused.
+//! a few *bad patterns*. A history in which two puts do write the same value to one key is rejected
+//! as ambiguous.
 //!
 //! # Complexity
 //!
@@ -92,7 +94,8 @@ pub enum Pattern {
         /// The get.
         get: Place,
     },
-    /// *`WriteCORead`*: a get returned a value that another put among its causes overwrites.
+    /// *`WriteCORead`*: a get returned a stale value. Another put causally follows the put that was
+    /// read, and causally precedes the get.
     Overwritten {
         /// The put that was read.
         seen: Place,
@@ -142,7 +145,8 @@ pub fn causal<K: Ord, V: Ord>(sessions: &[Vec<Operation<K, V>>]) -> Result<(), P
     Causes::of(sessions)?.check(&mut |_, _| {})
 }
 
-/// Checks causal convergence: in addition, one order of concurrent puts explains all gets.
+/// Checks causal convergence: the history is causally consistent, and a single order of concurrent
+/// puts explains all gets.
 ///
 /// # Errors
 ///
@@ -172,7 +176,7 @@ struct Causes<'a, K, V> {
     clocks: Vec<Vec<usize>>,
     /// The put that each get reads from.
     seen: BTreeMap<usize, usize>,
-    /// The puts of each key, chain by chain, in order.
+    /// For each key and each chain, the chain's puts to that key, in order.
     puts: BTreeMap<&'a K, BTreeMap<usize, Vec<usize>>>,
 }
 
@@ -285,9 +289,12 @@ impl<'a, K: Ord, V: Ord> Causes<'a, K, V> {
         place < self.clocks[other][chain]
     }
 
-    /// Checks each get against the last put to its key that precedes the get in each chain. If the
-    /// get reads from a different put, which that last put does not overwrite, calls `conflict`
-    /// with the last put and the put that was read.
+    /// Checks that no get returns a stale value. For each get and each chain, it is enough to look
+    /// at the chain's last put to the same key that causally precedes the get.
+    ///
+    /// If the get read from another put, and that other put does not causally precede the last put,
+    /// then convergence requires the last put to be ordered first. This is reported by calling
+    /// `conflict(last put, put that was read)`.
     fn check(&self, conflict: &mut impl FnMut(usize, usize)) -> Result<(), Pattern> {
         for at in 0..self.places.len() {
             let Operation::Get { key, .. } = self.operation(at) else {

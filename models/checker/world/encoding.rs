@@ -1,5 +1,5 @@
-//! Tests that values survive the encoding that deployed nodes use, and names the field that does
-//! not.
+//! Tests that values are unchanged after they are encoded and decoded as deployed nodes do it. If a
+//! value changes, the error names the field that differs.
 //!
 //! The generic functions here are compiled once for each type of each protocol, so they leave all
 //! formatting to functions that are not generic.
@@ -46,7 +46,8 @@ pub(crate) enum JournalFault {
     Replay(String),
 }
 
-/// Journals the changes from `old` to `new`, and replays them on `old`, as a restart does.
+/// Tests that the journal can restore the disk `new`. Encodes and decodes the changes from `old` to
+/// `new`, applies them to `old` as a restart does, and compares the result with `new`.
 pub(crate) fn replay_journal<D: Durable>(old: &D, new: &D) -> Result<(), JournalFault> {
     let mut replayed = old.clone();
     for change in &new.changes_since(old) {

@@ -1,9 +1,9 @@
-//! Ghosts: history variables, which properties need to remember the past.
+//! Ghosts: history variables, in which properties remember what has happened in a run.
 //!
 //! Properties are stated over the events that nodes *emitted*, never over the memory of a node that
-//! may have crashed. But a history is state, and each distinct history multiplies the states of a
-//! world. So each protocol folds its events into the smallest value that its properties need, and
-//! that is its ghost.
+//! may have crashed. But a history is part of the world's state, and each distinct history
+//! multiplies the states of a world. So each protocol folds its events into the smallest value that
+//! its properties need, and that value is the protocol's ghost.
 
 use std::any::Any;
 use std::fmt::{self, Debug};
@@ -37,8 +37,8 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The id of the call that `event` answers, if it answers one.
     fn finished(event: &M::Event) -> Option<CallId>;
 
-    /// True if `event` refuses a call. In a [recovery](crate::world::recovery), the client then
-    /// retries the call.
+    /// True if `event` refuses a call. In a [recovery](crate::world::recovery), the run that checks
+    /// progress once faults end, the client then retries the call.
     fn is_refusal(event: &M::Event) -> bool {
         let _ = event;
         false

@@ -25,8 +25,8 @@ pub struct AnyEnvelope {
 impl Hash for AnyEnvelope {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.to, self.from, &self.message).hash(state);
-        // Hashes decide between equally short traces. A field that a world does not use is left
-        // out, so that the stored traces of that world do not depend on it.
+        // The search breaks ties between equally short traces by hashes. `position` is hashed only
+        // if it is nonzero, so that the stored traces of worlds without queues do not depend on it.
         if self.position != 0 {
             self.position.hash(state);
         }
@@ -90,7 +90,8 @@ pub(crate) enum NodeInput<'a> {
     Timer(&'a AnyValue),
 }
 
-/// A node and its input. It prints as the clause after "when" in an error message.
+/// A node and its input, for error messages. Prints as a clause that can follow "when", such as "n0
+/// starts".
 pub(crate) enum Cause {
     Boot(NodeId),
     Call(NodeId, AnyValue),

@@ -1,7 +1,8 @@
-//! A memo table: each distinct step of a node and each distinct update of a ghost is computed once.
+//! A memo table: each distinct step of a node and each distinct update of a ghost (history
+//! variable) is computed once.
 //!
-//! A step is a pure function of one node's state and one input, and a world of a million states may
-//! hold a few thousand distinct steps.
+//! A step is a pure function of one node's state and one input, so it can be cached. That pays,
+//! because a world of a million states may have only a few thousand distinct steps.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -65,7 +66,8 @@ pub(crate) enum End {
 pub(crate) struct Memo {
     enabled: bool,
     effects: Table<Known>,
-    /// Whether a message is obsolete at one of its ends.
+    /// Cached answers to whether the state of a message's sender, or of its receiver, makes the
+    /// message obsolete.
     obsolete: Table<bool>,
     ghosts: Table<AnyGhost>,
 }
@@ -91,7 +93,7 @@ pub(crate) struct At<'a> {
 }
 
 impl Memo {
-    /// A table that remembers nothing, so that no result rests on a content hash.
+    /// A table that remembers nothing, so that a hash collision cannot affect any result.
     pub(crate) fn disabled() -> Self {
         Self {
             enabled: false,

@@ -1,4 +1,5 @@
-//! The choice of a network, and the definition of the networks that deliver no message twice.
+//! The kinds of network that a world can have, and the transitions of those kinds that deliver no
+//! message twice.
 //!
 //! On those networks every message waits in a *queue*, and only the first message of a queue can
 //! arrive. On ordered links there is one queue for each sender and receiver. On a network that
@@ -92,9 +93,11 @@ impl AnyWorld {
         self.faults.network
     }
 
-    /// The longest queue that is searched, if the world has queues and declares no capacity. The
-    /// author has not asked for this limit, so it acts as a boundary: a search that meets it is
-    /// BOUNDED. It is small because one timer that resends fills the queues in every combination.
+    /// The longest queue that is searched, if the world has queues and declares no capacity.
+    ///
+    /// The world's author has not asked for this limit, so a search that exceeds it gets the
+    /// verdict BOUNDED (incomplete). The limit is small because a single timer that resends
+    /// messages is enough to produce every combination of queue lengths.
     pub(crate) fn queue_boundary(&self) -> Option<u32> {
         match (self.faults.network, self.faults.link_capacity) {
             (Network::Repeating, _) | (_, Some(_)) => None,
@@ -118,7 +121,8 @@ impl AnyWorld {
     }
 
     /// True if `action` must wait because it would send on an ordered link that is full. A link
-    /// with any room takes all messages of a step, so that no step is too large ever to be taken.
+    /// with room for one message accepts all messages of a step. Otherwise a step that sends more
+    /// messages than the capacity could never be taken.
     pub(crate) fn waits_for_room(&self, last: &WorldState, action: &Action) -> bool {
         let (Network::Ordered { .. }, Some(capacity)) =
             (self.faults.network, self.faults.link_capacity)
@@ -162,8 +166,9 @@ impl AnyWorld {
         Shared::new(messages)
     }
 
-    /// False if the network tells two lists of the same messages apart, by their order on a link
-    /// or by their numbers of copies.
+    /// Given two lists with the same set of messages, returns true if sending either list has the
+    /// same effect. On a network with queues, the order on a link or the number of copies may
+    /// differ.
     pub(crate) fn queues_alike(
         &self,
         one: &[Shared<AnyEnvelope>],
@@ -205,7 +210,8 @@ impl AnyWorld {
         !is_up(from) || !is_up(to) || cut.is_some_and(|cut| cut.blocks(from, to))
     }
 
-    /// Offers the resets of ordered links, one for each message that can be the first lost one.
+    /// Calls `visit` with each possible reset of an ordered link. A reset loses one message and all
+    /// newer ones on its link, so there is at most one reset for each message in flight.
     pub(crate) fn offer_resets(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
         for envelope in last.network.iter() {
             let (from, to) = envelope.link();

@@ -1,7 +1,8 @@
 //! Type-erased nodes, and the computation of a node's step.
 //!
-//! The search, the traces and the reference checks are not generic over the machine. The code that
-//! is compiled for each machine is in this file: one step, equality, hashing and printing.
+//! The search and the printing of traces are not generic over the machine, so they are compiled
+//! only once. The code that is compiled for each machine is in this file: one step, equality,
+//! hashing and printing.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -224,7 +225,8 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
 #[derive(Clone, Debug, PartialEq, serde::Serialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub(crate) struct Printed {
-    /// A Byzantine node has no state, and a node that is down has only its disk.
+    /// Whether the node is up, down or Byzantine. A Byzantine node has no state, and a node that is
+    /// down has only its disk.
     #[cfg_attr(feature = "cli", schemars(extend("enum" = ["up", "down", "byzantine"])))]
     status: &'static str,
     /// The durable state.
@@ -238,7 +240,8 @@ pub(crate) struct Printed {
 }
 
 impl Printed {
-    /// Prints the parts that a node has, in the order of the fields.
+    /// Prints `parts` into the fields `disk`, `unflushed`, `memory` and `timers`, in that order.
+    /// Fields for which there is no part are `None`.
     fn new(status: &'static str, parts: &[&dyn Debug]) -> Self {
         let mut parts = parts.iter().map(|part| format!("{part:?}"));
         Self {
@@ -614,10 +617,12 @@ fn collect<M: Machine>(
 }
 
 impl Effect {
-    /// True if the two effects differ only in what may follow the order of node ids in a symmetric
-    /// protocol: the order of the messages, the order of the events, and the message of a panic.
+    /// True if the two effects are equal, apart from the order of the messages, the order of the
+    /// events, and the text of a panic. Even in a symmetric protocol, these details may depend on
+    /// node ids, so the test of symmetry ignores them.
     ///
-    /// A ghost that depends on the order of such events is left to the audit on random walks.
+    /// A history variable that depends on the order of the events is not detected here. The
+    /// separate test of symmetry on random walks covers that case.
     pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
         let sorted_events = |effect: &Self| {
             let mut events = effect.events.clone();
@@ -650,9 +655,9 @@ impl Effect {
 
 /// Runs a handler of the machine.
 ///
-/// This is [`quorate_machine::step`] without the changes for the journal. The disk of a world never
-/// fails, so nothing here waits for them, and the inspector tests them once for each pair of disks
-/// instead of once for each step.
+/// This is [`quorate_machine::step`] without computing the changes for the journal, which the
+/// search does not need: a write in a world never fails. The inspector tests those changes
+/// separately, once for each distinct pair of old and new disk.
 fn attempt<M: Machine>(
     machine: &M,
     durable: &M::Durable,

@@ -1,4 +1,9 @@
 //! Properties, the part of a state that each one reads, and the options of recoveries.
+//!
+//! A *recovery* is the run by which a progress property is checked: from a reachable state, faults
+//! end, and the nodes run under one fair schedule until they reach the property's goal. The *ghost*
+//! is the world's history variable. The *environment* is the part of a state outside the nodes and
+//! the messages: the clients, the ghost and the remaining budget of faults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -41,7 +46,8 @@ pub enum Kind {
     Eventually,
 }
 
-/// The bound of a recovery. A number converts to timers, a `Duration` to time.
+/// The limit within which a recovery must reach its goal. A `u32` converts to `Timers`, and a
+/// `Duration` converts to `Time`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Within {
     /// At most this many timers fire.
@@ -221,8 +227,9 @@ impl Property {
         }
     }
 
-    /// Pairs each of the [recoveries](Self::recoveries) with the recovery whose cut is the image of
-    /// its cut under `permutation`. A recovery without a cut is paired with itself.
+    /// Pairs each of the [recoveries](Self::recoveries) with its symmetric counterpart: the
+    /// recovery whose cut results from renaming the nodes of the first one's cut by `permutation`.
+    /// A recovery without a cut is paired with itself.
     pub(crate) fn recoveries_with_images(&self, permutation: &Permutation) -> Vec<(&Self, &Self)> {
         let cuts = self.lasting_cuts();
         let cases = self.recoveries().iter().filter_map(|case| {
@@ -316,12 +323,13 @@ impl Steadiness {
     }
 }
 
-/// A new call that is made once a recovery has reached its goal. The call succeeds when a node
-/// emits an event for which `serves` is true, or when the condition `until` holds.
+/// A new call that is made once a recovery has reached its goal, to test that the cluster still
+/// answers. The call succeeds when a node emits an event for which `serves` is true, or when the
+/// condition `until` holds.
 #[derive(Clone)]
 pub(crate) struct Probe {
     pub(crate) contacts: NodeSet,
-    /// The index of the call among the probes of the world.
+    /// The index of the call in the world's list `probes`.
     pub(crate) call: usize,
     pub(crate) serves: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
     pub(crate) until: Option<Condition>,
@@ -340,7 +348,8 @@ pub struct Recovery<M, G> {
 impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// Requires the goal to be reached even if up to `count` of `nodes` fail permanently. Those
     /// nodes crash in the state from which the recovery starts, regardless of the budget of
-    /// crashes, and all messages in flight are lost. Ordered links lose only those nodes' messages.
+    /// crashes, and all messages in flight are lost. On ordered links, only the messages from and
+    /// to the failed nodes are lost.
     pub fn despite(mut self, count: usize, nodes: NodeSet) -> Self {
         self.plan.failures.extend(subsets(count, nodes));
         self
@@ -367,9 +376,9 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// Requires that a new `call` is served once the goal is reached. This matters because a goal
     /// such as "every call returns" can be met without serving anybody.
     ///
-    /// The call is made at one running contact after another, until a node emits an event for which
-    /// `serves` is true. The recovery's bound starts afresh for this call. The ghost records
-    /// neither the call nor its events.
+    /// The call is made at one running node of `contacts` after another, until a node emits an
+    /// event for which `serves` is true. The recovery's bound starts afresh for this call. The
+    /// ghost records neither the call nor its events.
     pub fn then_serves(
         self,
         contacts: NodeSet,
@@ -384,8 +393,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         )
     }
 
-    /// As [`Recovery::then_serves`], but the call is made at every running contact, and succeeds
-    /// when `goal` is true of the nodes.
+    /// As [`Recovery::then_serves`], but the call is made at every running node of `contacts`, and
+    /// succeeds when `goal` is true of the nodes.
     pub fn then_reaches(
         self,
         contacts: NodeSet,
@@ -445,9 +454,10 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self
     }
 
-    /// Tries only the recovery in which the messages in flight are lost, and not the one in which
-    /// they arrive. This is much cheaper and hardly weaker, since the state after their arrival is
-    /// also a state of the world, from which a recovery starts.
+    /// Tries only the recovery in which the messages in flight are lost. By default, a second
+    /// recovery is tried in which they arrive. Leaving it out is much cheaper and hardly weaker:
+    /// the state after their arrival is also a reachable state, so a recovery starts from there
+    /// anyway.
     ///
     /// This has no effect on [ordered links](crate::Network::Ordered), where the messages arrive.
     pub fn without_messages(mut self) -> Self {
@@ -456,8 +466,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     }
 
     /// Crashes and restarts every node first, so that the recovery depends only on the disks. This
-    /// suits worlds that leave out the volatile state and the timers that are needed only for
-    /// progress.
+    /// suits a world whose machines, to keep the search small, omit volatile state and timers that
+    /// only progress needs.
     pub fn from_disks(mut self) -> Self {
         self.plan.restarts = true;
         self.without_messages()

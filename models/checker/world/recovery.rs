@@ -1,7 +1,9 @@
-//! Recovery: the fair schedule without faults that follows the last fault.
+//! Checks progress properties by running a *recovery*: one fair schedule, without further faults,
+//! from a given state. The term refers to the whole cluster, and not to a node's restart after a
+//! crash.
 //!
-//! `recovers` asks of *every* reachable state: if nothing more goes wrong, is the goal reached, and
-//! how soon? The schedule is this one:
+//! A `recovers` property asks of *every* reachable state: if nothing more goes wrong, is the goal
+//! reached, and how soon? The schedule is this one:
 //!
 //! 1. The cut heals, and every node that is down restarts from its disk. Byzantine nodes fall
 //!    silent. [Bounds](crate::world::bounded) are lifted, so that a bound such as a highest term
@@ -13,13 +15,14 @@
 //!    [`Machine::delay`](quorate_machine::Machine::delay). Node *i* of *n* takes the delay that
 //!    lies *(i + 1) / (n + 1)* of the way through the range, which breaks ties as random delays
 //!    would.
-//! 4. Clients continue their scripts, and call their contacts in turn. A call that is
-//!    [refused](crate::world::ghost::Ghost::is_refusal) is retried at the next contact. Once all
-//!    contacts have refused, the client waits until a timer fires.
+//! 4. Clients continue their scripts, and take turns among their *contacts*, the nodes that they
+//!    may call. A call that is [refused](crate::world::ghost::Ghost::is_refusal) is retried at the
+//!    next contact. Once all contacts have refused, the client waits until a timer fires.
 //!
 //! [Ordered links](crate::Network::Ordered) lose nothing without a fault, and the search itself
-//! tries every fault. So there the messages in flight always arrive, except those of a node that
-//! the recovery crashes and those that a lasting cut blocks. Links have no capacity in a recovery.
+//! tries every fault. So on such links the messages in flight always arrive, except those of a node
+//! that the recovery crashes and those that a lasting cut blocks. Links have no capacity in a
+//! recovery.
 //!
 //! [`Recovery`](crate::world::property::Recovery) can require more: that the goal is reached while
 //! some nodes are permanently down, that the goal stays true, and that a new call is served
@@ -59,7 +62,8 @@ const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// The conditions under which one recovery starts.
 #[derive(Clone, Copy)]
 pub(crate) struct Start<'a> {
-    /// The goal and the plan: one of the [recoveries](Property::recoveries) of a property.
+    /// The property with the goal and the options of this recovery: one of the
+    /// [recoveries](Property::recoveries) of a property.
     pub(crate) case: &'a Property,
     /// True if the messages in flight are delivered, false if they are lost.
     pub(crate) delivers: bool,
@@ -69,10 +73,11 @@ pub(crate) struct Start<'a> {
 
 /// The outcome of the period during which a goal must stay true.
 pub(crate) enum Watched {
-    /// The goal held throughout, and the value was the same.
+    /// The goal held throughout, and the value that `Recovery::then_keeps` watches did not change.
     Steady,
-    /// The goal became false or the value changed, after timers with a total of this `cost`. No
-    /// period that begins before the change can be steady, so the recovery continues from here.
+    /// The goal became false or the watched value changed. The timers that fired until then count
+    /// as `cost` against the recovery's bound. Any period that begins before the change would also
+    /// contain the change, so the recovery continues from here.
     Changed { cost: u64 },
     /// A machine failed, or messages caused each other without end.
     Failed,
@@ -114,7 +119,9 @@ fn failing_start<'a>(
     starts.find(|start| !Schedule::new(world, state, *start, None).recovers(limit))
 }
 
-/// True if the faults with which a recovery begins lose a message in flight on an ordered link.
+/// True if the message `sent`, which is in flight on an ordered link, is lost when a recovery
+/// begins. That is so if the plan's cut blocks it, if all nodes restart, or if its sender or
+/// receiver has `failed`.
 pub(crate) fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
     let is_cut = (plan.cut.as_ref()).is_some_and(|cut| cut.blocks(sent.from, sent.to));
     is_cut || plan.restarts || failed.contains(sent.from) || failed.contains(sent.to)
@@ -301,7 +308,7 @@ struct Schedule<'a> {
     is_served: bool,
     attempts: Attempts,
     log: Option<Vec<String>>,
-    /// The steps, if there is a log.
+    /// The steps as data. Filled only if `log` is `Some`.
     recorded: Recorded,
 }
 
@@ -499,7 +506,8 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// Takes an action at a node, if it can happen there.
+    /// Performs an action that gives an input to a node, and logs it. Does nothing if the node
+    /// cannot take the input.
     fn act(&mut self, action: &Action) {
         let world = self.world;
         let Some((id, input)) = world.input(&self.state, action) else {
@@ -555,7 +563,8 @@ impl<'a> Schedule<'a> {
         self.set(id, &effect.timers);
     }
 
-    /// The hash of everything that decides what happens next, when no message is in flight.
+    /// The hash of everything that decides what happens next, provided that no message is in
+    /// flight. If a hash repeats, the recovery is in an endless cycle.
     fn fingerprint(&self) -> u64 {
         let due = self.due.iter();
         let due = due.map(|due| (due.when.saturating_sub(self.now), due.node, &due.timer));

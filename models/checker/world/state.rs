@@ -62,8 +62,8 @@ pub struct Adversary {
 impl Hash for Adversary {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.crashes, self.cuts, self.cut).hash(state);
-        // Hashes decide between equally short traces. A field that a world does not use is left
-        // out, so that the stored traces of that world do not depend on it.
+        // The search breaks ties between equally short traces by hashes. `resets` is hashed only if
+        // it is nonzero, so that the stored traces of worlds without resets do not depend on it.
         if self.resets != 0 {
             self.resets.hash(state);
         }
@@ -80,7 +80,8 @@ impl Adversary {
     }
 }
 
-/// The environment of the nodes: clients, ghost and remaining faults.
+/// The part of a state outside the nodes and the messages: the clients, the ghost (history
+/// variable), and the remaining budget of faults.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Environment {
     /// The clients, in the order of their scripts.
@@ -186,7 +187,8 @@ impl fmt::Debug for WorldState {
 /// condition reads.
 pub(crate) struct Parts<'a> {
     nodes: Vec<&'a AnyNode>,
-    /// True if a condition has asked for more than the running nodes.
+    /// True if a condition has called `nodes`, which also shows the nodes that are down. Reading
+    /// only the running nodes does not set this flag.
     pub(crate) were_all_read: Cell<bool>,
     messages: Vec<&'a Shared<AnyEnvelope>>,
     were_read: Cell<bool>,
@@ -232,8 +234,8 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// The environment as properties see it: the cheapest view, evaluated once for each distinct
-/// environment.
+/// A typed view of the environment alone. This is the cheapest view: a property over it is
+/// evaluated only once for each distinct environment.
 #[derive(Debug)]
 pub struct Observed<'a, G> {
     /// The history variable.
@@ -329,8 +331,9 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
         Self(WithoutMessages::new(parts))
     }
 
-    /// The messages that were sent, by receiver, then by sender. On a [network](crate::Network)
-    /// that does not repeat, only the messages that have not arrived yet.
+    /// The messages that were sent, sorted by receiver and then by sender. On a
+    /// [network](crate::Network) that never delivers a message twice, messages that have already
+    /// arrived are left out.
     pub fn messages(&self) -> impl Iterator<Item = Envelope<'a, M::Message>> + use<'a, M, G> {
         self.parts.messages().iter().map(|sent| sent.typed())
     }

@@ -29,7 +29,8 @@ pub use countdown::{Count, Countdown};
 
 /// Says which timers of a machine are timed, and after how many ticks they fire.
 pub trait Timing<M: Machine>: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
-    /// The duration of one tick in a recovery, where ticks are scheduled among the untimed timers.
+    /// The duration of one tick. It matters only when progress is checked, where ticks and untimed
+    /// timers fire in the order in which they are due.
     const TICK: Duration = Duration::from_millis(1);
 
     /// The range of ticks after which `timer` fires. Returns `None` for an untimed timer, which may
@@ -47,7 +48,7 @@ pub trait Timing<M: Machine>: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'st
 ///
 /// The clock ticks only while some timer is counting down, and waits while a timer must fire. The
 /// clocks of different nodes run at any relative speed. A bound on their drift is an assumption of
-/// the world, whose ghost can track it by the [`TimedEvent`]s.
+/// the world, whose ghost (history variable) can measure the drift from the [`TimedEvent`]s.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Timed<M, C> {
     /// The machine.
@@ -228,7 +229,8 @@ impl<M: Machine, C: Timing<M>> Machine for Timed<M, C> {
 
     fn delay(&self, timer: &Self::Timer) -> Range<Duration> {
         match timer {
-            // In recoveries clocks run at equal speed, and timers fire when they are due.
+            // Delays matter only when progress is checked. There all clocks run at equal speed, and
+            // a timed timer fires as soon as its count allows.
             TimedTimer::Tick => C::TICK..C::TICK + Duration::from_micros(1),
             TimedTimer::Timer(timer) if self.timing.count(&self.machine, timer).is_some() => {
                 Duration::ZERO..Duration::from_micros(1)

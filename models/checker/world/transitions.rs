@@ -1,5 +1,9 @@
 //! The transitions of a world: its initial state, the actions possible in a state, and their
 //! effects.
+//!
+//! The *environment* is the part of a state outside the nodes and the messages: the clients, the
+//! ghost (history variable), and the remaining budget of faults. A world's *prefix* is the fixed
+//! sequence of actions that leads to its initial state: see `World::begins_after`.
 
 use std::sync::Arc;
 
@@ -204,7 +208,8 @@ impl AnyWorld {
         next.ghost = self.memo.on_crash(&next.ghost, node);
     }
 
-    /// Drops the messages that became obsolete when `changed` changed.
+    /// Drops the messages that have become obsolete because the state of the node `changed` has
+    /// changed. An obsolete message can never have an effect again.
     fn drop_obsolete(&self, next: &mut WorldState, changed: NodeId) {
         if self.obsolete.is_none() {
             return;
@@ -313,7 +318,8 @@ impl AnyWorld {
             let is_it = call.and_then(|call| self.ghost.call_id(call)) == Some(call_id);
             if client.waiting == Some(node) && is_it {
                 client.waiting = None;
-                // In a recovery, a refused call is retried, so the client stays at that call.
+                // When progress is checked, a refused call is retried, so the client stays at that
+                // call.
                 client.next += u32::from(!(self.is_recovering && self.ghost.is_refusal(event)));
             }
         }

@@ -13,7 +13,8 @@ use crate::reductions::permutation::Permutation;
 use crate::world::action::Cut;
 use crate::world::property::Property;
 
-/// The limit arises because the search stores a set of properties as the bits of one `u64`.
+/// The most properties that a world may have. The search stores a set of properties as the bits of
+/// one `u64`.
 const PROPERTIES_MAX: usize = 64;
 
 /// Succeeds if `is_right`, and otherwise fails with the description of the mistake.
@@ -144,7 +145,8 @@ impl AnyWorld {
         Ok(())
     }
 
-    /// Checks that the network repeats messages if a declaration relies on that.
+    /// Rejects the reductions that are sound only on a network that can repeat messages, if the
+    /// world has another network.
     fn validate_network(&self) -> Result<(), String> {
         let network = self.faults.network;
         let refuse = |is_used: bool, method: &str, advice: &str| {
@@ -234,15 +236,16 @@ impl AnyWorld {
     }
 }
 
-/// Checks that the recoveries of a property treat the two nodes of a `swap` alike.
+/// Checks that the options of a `recovers` property, such as the nodes that stay down, treat the
+/// two nodes of `swap` alike.
 fn validate_recoveries(property: &Property, swap: &Permutation) -> Result<(), String> {
     for (case, image) in property.recoveries_with_images(swap) {
         let has_image = |nodes: &NodeSet| image.plan.failures.contains(&swap.set(*nodes));
         require(case.plan.failures.iter().all(has_image), || {
             "lets only one of them fail: let both, or declare fewer nodes".into()
         })?;
-        // The engine evaluates the condition in one permutation of a state and recovers from
-        // another, where the same cut would hit other nodes.
+        // The search may evaluate the `when` condition in one permutation of a state, and check
+        // progress from another permutation, in which the same cut would affect other nodes.
         require(
             case.plan.when.is_none() || case.plan.cut == image.plan.cut,
             || {

@@ -28,7 +28,8 @@ pub(crate) fn hasher() -> FoldHasher<'static> {
 
 /// An immutable, reference-counted value with its content hash.
 ///
-/// Hashing it costs one word. Equality compares the pointers, then the hashes, then the content.
+/// Hashing a `Shared` feeds only the stored hash to the hasher. Equality compares the pointers,
+/// then the hashes, then the content.
 pub struct Shared<T>(Arc<Hashed<T>>);
 
 /// A value with its content hash.

@@ -53,20 +53,22 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
         outputs
     }
 
-    /// False if [`Mutation::mutate_output`] changes nothing, which saves a copy of the state in
-    /// every step.
+    /// Whether [`Mutation::mutate_output`] may change anything. Returning false skips that hook,
+    /// and saves a copy of the state in every step.
     fn mutates_outputs(&self) -> bool {
         true
     }
 
-    /// The delay of a timer: [`Machine::delay`].
+    /// The delay of a timer: see [`Machine::delay`]. If a machine has several mutations, only the
+    /// outermost one is asked.
     fn delay(&self, correct: &M, timer: &M::Timer) -> Range<Duration> {
         correct.delay(timer)
     }
 
-    /// Overrides the local invariant. With `None`, the default, a bound keeps the invariant of the
-    /// correct machine, and a bug has no invariant, so that the world's own properties must catch
-    /// the bug.
+    /// Overrides the local invariant, `Machine::holds`. The default is `None`, whose meaning
+    /// depends on the kind of mutation. For a bound, the invariant of the correct machine applies.
+    /// For a bug, the invariant is switched off, so that the world's own properties must catch the
+    /// bug.
     fn holds(&self, correct: &M, state: &State<M>) -> Option<bool> {
         let _ = (correct, state);
         None

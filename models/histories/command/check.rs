@@ -21,7 +21,7 @@ use crate::transactions;
 use crate::value::{Numbers, Value};
 use crate::workloads::{bank, long_fork, set_full};
 
-/// The object that a history is about.
+/// The kind of object on which the clients of a history operated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Model {
     /// A register, with or without compare-and-swap.
@@ -46,7 +46,8 @@ pub enum Model {
     RwRegister,
     /// Transfers between accounts, whose total every read must show.
     Bank,
-    /// Transactions that write a key once or only read, judged only for long forks.
+    /// Transactions that either write one key or only read. They are checked only for long forks,
+    /// in which two reads see two writes in opposite orders.
     LongFork,
     /// A set that only grows, judged element by element.
     SetFull,
@@ -95,7 +96,8 @@ pub struct Options {
     pub is_initial_given: bool,
     /// Whether the accounts of a bank may be overdrawn.
     pub allows_negative_balances: bool,
-    /// Whether a stale element is a violation in the model `set-full`.
+    /// Whether the model `set-full` counts a stale element as a violation. An element is stale if
+    /// it is missing from some reads after it was added, but appears later.
     pub is_linearizable: bool,
     /// The limits of the search.
     pub limits: Limits,
@@ -131,12 +133,13 @@ fn check_options(options: &Options, model: Model) -> Result<(), Error> {
 
 /// Checks a history.
 ///
-/// The verdict is unknown, with `Limit::Vacuous`, if no reply constrains anything; and with
-/// `Limit::Ambiguous` if a guessed model refutes the history and another reading of it does not.
+/// The verdict is unknown, with `Limit::Vacuous`, if no reply could have shown a violation, for
+/// example because every operation failed. It is unknown with `Limit::Ambiguous` if the history
+/// violates a guessed model, but not another model or initial value that fits it too.
 ///
 /// # Errors
 ///
-/// An operation or an option that the model does not have.
+/// Fails if the model does not support one of the operations or options.
 pub fn check<'a>(history: &'a History, options: &Options) -> Result<Report<'a>, Error> {
     let started = Instant::now();
     let records = &history.records[..];
@@ -165,7 +168,8 @@ pub fn check<'a>(history: &'a History, options: &Options) -> Result<Report<'a>, 
     Ok(report)
 }
 
-/// Checks a history against one model, and takes the result at face value.
+/// Checks a history against one model. Unlike `check`, this tries no other model, and does not ask
+/// whether any reply could have shown a violation.
 fn judge<'a>(history: &'a History, model: Model, options: &Options) -> Result<Report<'a>, Error> {
     check_options(options, model)?;
     apply_model(history, model, options).map_err(|reason| Error::ModelMismatch {
@@ -261,8 +265,8 @@ fn judge_transactions<'a>(
     transactions::check(history, &settings)
 }
 
-/// True if the store answers with the empty string for an absent key: nobody writes it, and no
-/// get returns nil.
+/// True if the store appears to return the empty string for an absent key. This is assumed if no
+/// operation writes the empty string, and no get returns nil.
 fn empty_is_absent(records: &[Record]) -> bool {
     let empty = Value::from("");
     !records.iter().any(|record| match record.function.name() {
@@ -277,8 +281,8 @@ fn empty_is_absent(records: &[Record]) -> bool {
 const ECHO_NOTE: &str =
     "appends that repeat their value were taken to return no offset; give offsets as result";
 
-/// The number of appends with a result, if each result only repeats the argument. Otherwise 0, and
-/// the results are taken as offsets.
+/// Counts the appends to a log whose result only repeats their argument. Returns 0 if any append
+/// has a different result, in which case all results are taken as offsets.
 fn echoes(records: &[Record]) -> usize {
     records
         .iter()
@@ -324,7 +328,8 @@ fn run<'a, S: Specification>(
     Ok(histories::check_parts(initial, parts, limits))
 }
 
-/// Fills in the result of a check of linearizability. Several operations may share a record.
+/// Copies the result of a linearizability check into `report`. `record_of` maps an operation to the
+/// index of its record; several operations may share a record.
 fn conclude(
     report: &mut Report<'_>,
     found: &histories::Report,

@@ -1,5 +1,5 @@
-//! A parser of [EDN](https://github.com/edn-format/edn), and of what Clojure prints beyond it:
-//! `##NaN`, vars, patterns, and integers in other bases.
+//! A parser of [EDN](https://github.com/edn-format/edn), and of the other forms that Clojure
+//! prints: `##NaN`, vars, regular expressions, and integers in other bases.
 //!
 //! Parsing is most of the cost of a long history. The libraries for EDN build a tree of their own
 //! first, which is several times slower. Tests compare this parser with `clojure-reader`.
@@ -28,13 +28,17 @@ fn ends_word(byte: u8) -> bool {
     DELIMITERS[usize::from(byte)]
 }
 
-/// A position in a text. Each `depth` counts the collections, tags and discards around a value.
+/// A parser that reads EDN values from a text, one after the other.
+///
+/// The methods' `depth` argument is the number of collections, tags and discards (`#_`) that
+/// enclose the value being parsed. It is limited, so that deep nesting cannot overflow the stack.
 pub(crate) struct Parser<'a> {
     text: &'a str,
     at: usize,
     interner: &'a mut Interner,
     spares: &'a mut Spares,
-    /// The items so far of all open collections. Each collection is then allocated only once.
+    /// A stack of the items read so far in all unfinished collections. A collection moves out of it
+    /// when its length is known, so that its storage is allocated only once.
     items: Vec<Value>,
 }
 
@@ -49,7 +53,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The text that was not read. If it is empty after an error, the value may only be incomplete.
+    /// The text that has not been parsed yet. If this is empty after an error, the input may merely
+    /// have ended in the middle of a value, and the caller can try again with more text.
     pub(crate) fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
@@ -96,8 +101,9 @@ impl<'a> Parser<'a> {
         &self.text[start..end]
     }
 
-    /// Reads a word of up to 18 digits, which cannot overflow. Most words of a history are such
-    /// integers.
+    /// Reads an unsigned decimal integer of up to 18 digits, which cannot overflow. Consumes
+    /// nothing and returns none for any other word. This is a fast path, since most words of a
+    /// history are such integers.
     #[inline]
     fn plain_integer(&mut self) -> Option<i64> {
         let mut number = 0;
@@ -158,7 +164,8 @@ impl<'a> Parser<'a> {
         Ok(self.items.split_off(start))
     }
 
-    /// Reads a collection, from its opening bracket on. Returns the index of its first item.
+    /// Reads a collection from its opening bracket on, and pushes its items onto `self.items`.
+    /// Returns the index of the first of them.
     fn push_items(&mut self, closer: u8, depth: usize) -> Result<usize, EdnError> {
         let depth = deeper(depth)?;
         let start = self.items.len();
@@ -215,8 +222,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Reads the map of an operation, which may be tagged as a record. None if the next value is
-    /// not a map.
+    /// Reads the map of an operation, which may have the tag of a Clojure record. None if the next
+    /// value is not a map.
     pub(crate) fn fields(&mut self) -> Result<Option<Fields>, EdnError> {
         if self.peek(0)? == b'#' && !is_tag(self.word(1)) || self.peek(0)? != b'{' {
             return Ok(None);

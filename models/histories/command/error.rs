@@ -39,7 +39,8 @@ pub enum Error {
     /// A file cannot be opened or read.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// One of several files is a history in text.
+    /// Several files were given, and one is a text history. Only recordings can be checked
+    /// together.
     #[error("only recordings are checked together: give other histories one at a time")]
     NotARecording,
     /// A recording cannot be decoded.
@@ -130,7 +131,8 @@ pub enum LineError {
     /// An operation is not valid JSON.
     #[error("expected an object in JSON: {}", without_position(.0))]
     Json(serde_json::Error),
-    /// A line of a log does not begin with four values in EDN.
+    /// A line of Jepsen's log does not begin with four EDN values: process, type, function and
+    /// value.
     #[error("{line}: {reason}")]
     LogLine {
         /// The text of the line, and the forms that it may have.
@@ -141,10 +143,11 @@ pub enum LineError {
     /// The line or one of its fields has the wrong type or shape.
     #[error(transparent)]
     Unexpected(#[from] UnexpectedValue),
-    /// The line is an event, but the earlier lines are whole operations.
+    /// The line is a single event (a call or a completion), but each earlier line is a whole
+    /// operation with a start time.
     #[error("expected a whole operation with a start, as in the lines before")]
     NoStart,
-    /// A whole operation has neither an end nor a type.
+    /// A line that gives a whole operation has neither the field `end` nor the field `type`.
     #[error("expected an end, which is null if the outcome is unknown")]
     NoEnd,
     /// Some operations name their process, and others do not.
@@ -180,7 +183,8 @@ pub enum LineError {
         /// The key of the completion.
         found: Value,
     },
-    /// An increment has only a completion, whose value may be the amount or the sum.
+    /// An increment has a completion but no call, so it is unclear whether its value is the amount
+    /// or the new sum.
     #[error(
         "expected an invoke with the amount of this increment, or the amount as value and the sum \
         as result"
@@ -194,8 +198,8 @@ pub enum LineError {
     AmbiguousCompletion(Place, Place),
 }
 
-/// The message of the JSON parser without its line and column, which count from the start of the
-/// operation and not from that of the file.
+/// The message of the JSON parser, without its line and column. Those would mislead, because they
+/// count from the start of the operation and not from the start of the file.
 fn without_position(error: &serde_json::Error) -> String {
     let mut message = error.to_string();
     if let Some(end) = message.find(" at line") {

@@ -1,4 +1,7 @@
 //! The assembly of lines into records: each completion is paired with its invocation.
+//!
+//! A file has one of two forms. Either each line is an *event*, which is the invocation or the
+//! completion of an operation, or each line is a *whole operation* with a start and an end time.
 
 use std::mem::take;
 
@@ -14,7 +17,7 @@ const UNINVOKED_NOTE: &str = "completions without an invocation were taken to be
 const ALIKE_NOTE: &str = "equal calls without a process overlap: each was taken to start with the \
     first of them";
 
-/// The position of a line.
+/// The time and the line number of a call or a completion.
 #[derive(Clone, Copy)]
 struct Position {
     /// The time that a whole operation gives for its start or end. For an event, the number of
@@ -30,7 +33,8 @@ enum Process {
     Calling(usize),
     /// The client has invoked operations, and all have completed.
     Idle,
-    /// The client has had completions only, the last of them at this time.
+    /// The file has only completions for this client, and no invocations. The number is the time of
+    /// the last completion.
     Uninvoked(usize),
 }
 
@@ -43,7 +47,7 @@ pub(crate) struct Events {
     /// In a history without processes, the records whose completion has not been read, oldest
     /// first. None before the first invocation.
     open_calls: Option<Vec<usize>>,
-    /// The records that have completed since the last packing.
+    /// The indices of the records that have completed since the last call of `pack`.
     unpacked: Vec<usize>,
     count: usize,
     /// True if each line is a whole operation, false if it is an event.
@@ -162,7 +166,7 @@ impl Events {
                 .into());
         }
         let mut outcome = fields.outcome(result)?;
-        // As for a read, the value of a transaction without a result stands for it.
+        // A transaction without a field `result` has its result in `value`, as a read does.
         if fields.function.name() == "txn" && !fields.has("result") && fields.kind.name() == "ok" {
             outcome = Outcome::Echo;
         }
@@ -231,7 +235,8 @@ impl Events {
         Ok(())
     }
 
-    /// Adds the call that a completion stands for, at the earliest time that it can have had.
+    /// Adds a record for a completion that has no invocation, and returns its index. `time` is the
+    /// earliest time at which the operation can have been called.
     fn push_uninvoked(
         &mut self,
         fields: &Fields,
@@ -243,7 +248,8 @@ impl Events {
             return Err(LineError::NoAmount);
         }
         let mut argument = fields.value.clone();
-        // Only `[key nil]` is both the result and the argument of a read.
+        // The value of a completed read is its result and not its argument, unless it is
+        // `[key nil]`, which is both.
         if has_result_as_value
             && fields.function.names_read()
             && !matches!(argument.tuple(""), Ok([_, Value::Nil]))
@@ -281,7 +287,8 @@ impl Events {
                     second.place(),
                 ));
             }
-            // Whichever call this completes, the others may be the oldest one.
+            // It is unknown which of these equal calls has completed, so any that stay open may be
+            // the oldest one. They all get its start time.
             records[other].called = records[oldest].called;
         }
         if !others.is_empty() {
@@ -291,7 +298,7 @@ impl Events {
         Ok(oldest)
     }
 
-    /// Moves the lists of the records that have completed since the last call to shared storage.
+    /// Saves memory by moving the lists in the newly completed records into shared allocations.
     pub(crate) fn pack(&mut self) {
         fn values_of(record: &mut Record) -> impl Iterator<Item = &mut Value> {
             let result = match &mut record.outcome {

@@ -18,7 +18,7 @@ pub(crate) struct Fields {
     pub(crate) time: Value,
     pub(crate) start: Value,
     pub(crate) end: Value,
-    /// For each of the names, true if the map has it, even as nil.
+    /// For each entry of `NAMES`, true if the line has that field, even with the value nil.
     given: [bool; Self::NAMES.len()],
 }
 

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::error::Error;
 
-/// The names of a run's history, the best first: the log lines of `history.txt` have no times.
+/// The file names under which a run may store its history, in order of preference. EDN comes first,
+/// because the lines of `history.txt` have no times.
 const HISTORIES: [&str; 4] = [
     "history.edn",
     "history.edn.gz",

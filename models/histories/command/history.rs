@@ -7,13 +7,13 @@ use crate::error::Error;
 use crate::place::Place;
 use crate::value::Value;
 
-/// The end of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Outcome {
     /// The operation took effect, with this result.
     Ok(Value),
-    /// The operation took effect, and its event repeats the argument, as Jepsen does if there is no
-    /// other result.
+    /// The operation took effect, and its result equals its argument. Jepsen repeats the argument
+    /// in this way for an operation that has no other result.
     Echo,
     /// The operation has no effect, and never will.
     Failed,
@@ -96,10 +96,12 @@ pub struct History {
     pub records: Vec<Record>,
     /// The injected faults: time and description.
     pub faults: Vec<(usize, String)>,
-    /// If the times of the records are numbers of events in a file, the timestamp of each event.
-    /// Empty otherwise, or if timestamps are missing or out of order.
+    /// The timestamp of each event in the file. Where a file lists events, `called` and `returned`
+    /// of a record are indices into this list. The list is empty for other files, and if timestamps
+    /// are missing or out of order.
     pub clock: Vec<usize>,
-    /// The assumptions of the reader and all that it left out, each with the number of cases.
+    /// Notes for the report on what the parser assumed or left out, each with the number of times
+    /// that it did so.
     pub notes: BTreeMap<&'static str, usize>,
 }
 

@@ -1,4 +1,4 @@
-//! The objects of JSON, read into values without a tree in between.
+//! Parses JSON directly into this crate's values, without building a `serde_json::Value` first.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde_core::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Vi
 use crate::fields::Fields;
 use crate::value::{Interner, Value};
 
-/// The object that starts the text, and its length in bytes.
+/// Parses the object at the start of `text`. Returns its fields, and its length in bytes.
 pub(crate) fn fields(text: &str, interner: &mut Interner) -> serde_json::Result<(Fields, usize)> {
     let mut reader = Reader {
         interner,
@@ -20,7 +20,7 @@ pub(crate) fn fields(text: &str, interner: &mut Interner) -> serde_json::Result<
     Ok((fields, length))
 }
 
-/// The value that is all of the text.
+/// Parses `text`, which must consist of exactly one value.
 pub(crate) fn value(text: &str, interner: &mut Interner) -> serde_json::Result<Value> {
     let mut reader = Reader {
         interner,
@@ -32,7 +32,8 @@ pub(crate) fn value(text: &str, interner: &mut Interner) -> serde_json::Result<V
     reader.check_integers(text).map(|()| value)
 }
 
-/// The first integer outside of strings that exceeds 64 bits and was read as one of the `numbers`.
+/// Finds the first integer literal in `text` that does not fit 64 bits, and that the parser rounded
+/// to one of `numbers`. Digits inside strings are skipped.
 fn rounded_integer<'a>(text: &'a str, numbers: &[f64]) -> Option<&'a str> {
     let mut is_quoted = false;
     let mut is_escaped = false;

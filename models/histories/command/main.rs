@@ -22,7 +22,7 @@ use watchdog::{MIB, Stage, Watchdog};
 const DEFAULT_TIMEOUT_SECONDS: u64 = 60;
 const DEFAULT_MEMORY_MIB: usize = 2048;
 
-/// The names of a table, in lines that fit the right column of the help.
+/// The names in `table`, wrapped into lines that fit the right column of the help.
 fn wrapped_names<T>(table: &[(&str, T)]) -> String {
     const INDENT: usize = 22;
     const WIDTH: usize = 90;

@@ -1,4 +1,4 @@
-//! The meaning of a record in each model.
+//! Translates a record into a call and a reply of each model.
 
 use std::collections::BTreeSet;
 
@@ -73,7 +73,8 @@ pub(crate) fn register<'a>(
     })
 }
 
-/// With `empty_is_absent`, a get of an absent key returns the empty string.
+/// Interprets a record as an operation on a key-value store. With `empty_is_absent`, the empty
+/// string stands for an absent key.
 pub(crate) fn store(
     record: &Record,
     empty_is_absent: bool,
@@ -137,7 +138,8 @@ pub(crate) fn set<'a>(
         "remove" => SetCall::Remove(numbers.of(&record.argument)),
         "read" | "get" => {
             for element in numbered(result(record), numbers)? {
-                // No set has an element twice: the second counts as one that nobody added.
+                // A read that has an element twice is invalid. Inserting an element that nobody
+                // added makes the check reject it.
                 if !read.insert(element) {
                     read.insert(usize::MAX);
                 }
@@ -188,7 +190,8 @@ pub(crate) fn lock(record: &Record, caller: usize) -> Meaning<LockCall, LockRepl
     })
 }
 
-/// Without `has_offsets`, the result of an append means nothing.
+/// Interprets a record as an operation on a log. The result of an append is taken as its offset if
+/// `has_offsets` is set, and is ignored otherwise.
 pub(crate) fn log<'a>(
     record: &'a Record,
     numbers: &mut Numbers<'a>,

@@ -1,8 +1,8 @@
 //! The requests and replies in a recording of `quorate serve --record`.
 //!
 //! `quorate_server::recording` defines the format. Using its types would require compiling all
-//! protocols, so this reader decodes the numbers of their variants by hand. A test of the simulator
-//! writes each variant and reads it here.
+//! protocols, so this reader decodes the enum variants by hand, from their numbers. To keep the two
+//! in step, a test of the simulator writes each variant and reads it back with this module.
 
 use std::collections::HashMap;
 use std::io::{self, Read};
@@ -18,7 +18,7 @@ pub(crate) const MAGIC: &[u8] = b"qrtrec";
 const REQUEST: u32 = 3;
 const REPLY: u32 = 4;
 
-/// The rest of a frame's content.
+/// The part of a frame that has not been decoded yet.
 struct Frame<'a>(&'a [u8]);
 
 impl<'a> Frame<'a> {
@@ -29,7 +29,8 @@ impl<'a> Frame<'a> {
         Ok(value)
     }
 
-    /// A `Command`, if it is one of a key-value store.
+    /// Decodes a `Command` of the server. None for a command of an operator or on a log. With
+    /// `has_strings`, an append extends a string in the store; otherwise it is a command on a log.
     fn command(&mut self, has_strings: bool) -> Result<Option<Record>, RecordingError> {
         let function = match self.take::<usize>()? {
             variant @ 0..=4 => ["get", "put", "cas", "delete", "increment"][variant],
@@ -59,7 +60,7 @@ impl<'a> Frame<'a> {
         }))
     }
 
-    /// An `Answer`.
+    /// Decodes an `Answer` of the server.
     fn outcome(&mut self) -> Result<Outcome, RecordingError> {
         Ok(match self.take::<u32>()? {
             0 | 1 => Outcome::Ok(Value::Bool(true)),

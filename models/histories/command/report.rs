@@ -11,12 +11,14 @@ use serde_json::{Value as Json, json};
 use crate::history::{History, Outcome, Record};
 use crate::value::{Value, shortened};
 
-/// The most findings that the text shows, and the most operations of a finding without a cycle.
+/// The maximum number of findings in the text report, and of operations shown for a finding that is
+/// not a cycle.
 const SHOWN: usize = 12;
-/// The most values that a sentence names.
+/// The maximum number of values that one sentence of a report lists.
 const LISTED: usize = 10;
 
-/// A violation, or a search that ended early. Operations are indices of records.
+/// A violation, or a search that ended early. Operations are given as indices into the history's
+/// records.
 #[derive(Debug, Default)]
 pub(crate) struct Finding {
     pub(crate) name: String,
@@ -25,10 +27,10 @@ pub(crate) struct Finding {
     pub(crate) operations: Vec<usize>,
     /// In a cycle, the reason why each operation precedes the next.
     pub(crate) edges: Vec<String>,
-    /// The longest valid order of the key.
+    /// The longest valid order that was found for the operations on the key.
     pub(crate) order: Vec<usize>,
-    /// For each operation, the part of it that matters, or the empty string. The list may be
-    /// shorter than `operations`.
+    /// For each operation, a remark on what is wrong with it, such as "lacks 3", or the empty
+    /// string. The list may be shorter than `operations`.
     pub(crate) remarks: Vec<String>,
     /// The number of cases, if the finding is an example of several. Otherwise 0 or 1.
     pub(crate) count: usize,
@@ -36,7 +38,8 @@ pub(crate) struct Finding {
     pub(crate) values: Vec<Value>,
     /// The weakest isolation level that the finding refutes.
     pub(crate) refutes: Option<&'static str>,
-    /// For "either ... or ...", the cases. Each has its own cycle among the operations.
+    /// The alternatives of a finding of the form "either ... or ...". Each alternative has its own
+    /// cycle within `operations`.
     pub(crate) cases: Vec<Case>,
 }
 
@@ -70,7 +73,7 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The first few items, and the number of the others.
+/// Lists the first few items, followed by "and N more" if there are others.
 pub(crate) fn listed(items: &[impl Display]) -> String {
     let first = items.iter().take(LISTED);
     let first: Vec<_> = first.map(|item| shortened(item.to_string(), 60)).collect();
@@ -80,8 +83,8 @@ pub(crate) fn listed(items: &[impl Display]) -> String {
     }
 }
 
-/// A call and its outcome. The result of a transaction repeats the call, whatever the name of its
-/// function, so it stands alone.
+/// Describes a call and its outcome. For a transaction only the result is shown, because it repeats
+/// all steps of the call.
 fn describe(record: &Record) -> String {
     let has_steps = |value: &Value| matches!(value.items(""), Ok([Value::List(_), ..]));
     match record.result() {
@@ -93,7 +96,8 @@ fn describe(record: &Record) -> String {
 }
 
 impl Finding {
-    /// The text of one of the operations. A long list is left out if a remark stands for it.
+    /// Describes the operation at index `step` of this finding. If the operation has a remark, a
+    /// long list in its result is replaced by the number of elements.
     fn describe(&self, step: usize, record: &Record) -> String {
         let has_remark = self
             .remarks
@@ -133,7 +137,7 @@ pub struct Report<'a> {
     /// Whether the history meets the criterion of its model.
     pub verdict: Verdict,
     pub(crate) history: &'a History,
-    /// The notes of the history, and those of the model.
+    /// Notes on what the parser and the model assumed or left out, each with a count.
     pub(crate) notes: BTreeMap<&'static str, usize>,
     /// Notes that have no count.
     pub(crate) remarks: Vec<String>,
@@ -205,8 +209,8 @@ impl<'a> Report<'a> {
         wanted.map(|level| level.name).collect()
     }
 
-    /// The strongest levels that hold and those that stayed undecided, unless the headline has all
-    /// that is known.
+    /// A line that names the strongest isolation levels that hold, and the levels that stayed
+    /// undecided. None if this would add nothing to the headline.
     fn standing(&self) -> Option<String> {
         let strongest = self.levels_where(|level| level.is_strongest);
         let undecided = self.levels_where(|level| matches!(level.verdict, Verdict::Unknown(_)));
@@ -239,8 +243,8 @@ impl<'a> Report<'a> {
         self.json_with(&self.findings, &Some)
     }
 
-    /// The report with these findings. `renumber` gives the index of each record in the output, or
-    /// none to leave it out of the orders.
+    /// The report as JSON, with only these findings. `renumber` maps the index of a record to its
+    /// index in the output. Records for which it returns none are left out of the `order` lists.
     fn json_with(&self, findings: &[Finding], renumber: &dyn Fn(usize) -> Option<usize>) -> Json {
         let order =
             |order: &[usize]| -> Json { order.iter().filter_map(|&at| renumber(at)).collect() };

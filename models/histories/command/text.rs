@@ -11,8 +11,9 @@ use crate::json;
 use crate::value::{Interner, Spares, Value};
 use crate::window::Window;
 
-/// The bytes of text after which the new lists are packed. A longer interval finds more prefixes to
-/// share, but the lists should still be in the processor's cache.
+/// The number of bytes to parse before the new lists are *packed*, that is, moved into shared
+/// allocations. With a longer interval more lists can share a common prefix, but they should still
+/// be in the processor's cache when they are packed.
 const PACKING_INTERVAL: usize = 1 << 17;
 
 /// Parses a history in any of the text formats.
@@ -46,7 +47,7 @@ pub fn parse_value(text: &str) -> Result<Value, Error> {
     }
 }
 
-/// Does the same as [`parse`] on a stream, of which it holds one operation at a time.
+/// Like [`parse`], but reads from a stream, and keeps only a small part of the text in memory.
 pub(crate) fn read(input: &mut dyn Read) -> Result<History, Error> {
     let mut reader = Reader {
         window: Window::new(input),

@@ -68,7 +68,8 @@ pub(crate) fn steps(record: &Record) -> Result<&[Value], UnexpectedValue> {
         .items("a list of steps")
 }
 
-/// Translates between records and the numbers of the library.
+/// Translates between the values in records and the plain numbers that `quorate_histories` uses for
+/// keys, values and clients.
 struct Codec<'a> {
     has_lists: bool,
     others: Numbers<'a>,
@@ -95,7 +96,8 @@ impl<'a> Codec<'a> {
         }
     }
 
-    /// The content of a key. For a register, nil is a value like any other.
+    /// Translates the content of a key: all items of a list, or the one value of a register. For a
+    /// register, nil is a value like any other.
     fn content(
         &mut self,
         value: &'a Value,
@@ -170,7 +172,8 @@ impl<'a> Codec<'a> {
         })
     }
 
-    /// The history for the library, or None as soon as it proves too large for the memory.
+    /// Translates all records into transactions. Returns none as soon as checking them would exceed
+    /// the memory limit.
     fn history(
         &mut self,
         records: &'a [Record],

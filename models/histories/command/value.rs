@@ -11,7 +11,8 @@ mod list;
 pub use list::List;
 pub(crate) use list::{Spares, pack};
 
-/// The deepest nesting of a value. Values are parsed, compared and dropped by recursion.
+/// The maximum nesting depth of a value. Values are parsed, compared and dropped recursively, so
+/// deeper ones could overflow the stack.
 pub(crate) const NESTING_MAX: usize = 128;
 
 /// A key, an argument, a result, or the name of a client.
@@ -32,7 +33,7 @@ pub enum Value {
     List(List),
     /// A map or object: pairs of key and value, sorted by key. [`Value::map`] makes one.
     Map(Arc<Vec<(Value, Value)>>),
-    /// A keyword or anything else, as it prints.
+    /// A keyword, or a value of any other type, in its printed form.
     Other(ArcStr),
 }
 
@@ -90,7 +91,7 @@ impl Value {
         matches!(self.name(), "r" | "read")
     }
 
-    /// The error that this value is not the `expected` one.
+    /// Builds the error "expected `expected`, found this value".
     pub(crate) fn is_not(&self, expected: &'static str) -> UnexpectedValue {
         UnexpectedValue {
             expected,
@@ -178,7 +179,7 @@ pub(crate) fn brief(value: &Value) -> String {
     shortened(value.to_string(), 60)
 }
 
-/// The text without its middle, if it has more than `length` characters.
+/// Replaces the middle of the text by an ellipsis, if the text has more than `length` characters.
 pub(crate) fn shortened(text: String, length: usize) -> String {
     let count = text.chars().count();
     if count <= length {
@@ -224,7 +225,7 @@ impl Interner {
     }
 }
 
-/// Numbers values in the order in which they first appear.
+/// Assigns consecutive numbers to values, in the order in which they first appear.
 #[derive(Default)]
 pub(crate) struct Numbers<'a> {
     numbers: HashMap<&'a Value, usize>,

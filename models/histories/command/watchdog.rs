@@ -1,8 +1,8 @@
-//! The limits of the whole process.
+//! Enforces the time and memory limits on the whole process.
 //!
-//! The searches end by themselves near a limit, and tell how far they came. Everything else
-//! (reading, tables, reports) is bounded here: a thread samples the resident memory and the clock,
-//! and ends the process with the verdict unknown.
+//! The searches end by themselves near a limit, and report their progress. All other work (reading
+//! the file, building tables, making reports) is bounded here: a thread samples the resident memory
+//! and the clock, and ends the process with the verdict unknown.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,9 +23,10 @@ const GROWTH_PER_MICROSECOND: usize = 8 << 10;
 pub(crate) enum Stage {
     Reading,
     Checking,
-    /// Making the report or the page of a check whose report has this first line.
+    /// Making the JSON report or the HTML page. The string is the first line of the text report.
     Reporting(String),
-    /// Writing what is complete in memory. A slow reader of the output changes no verdict.
+    /// Writing the finished output. The limits no longer apply, so that a slow reader of the output
+    /// cannot change the verdict.
     Done,
 }
 
@@ -67,8 +68,8 @@ impl Watchdog {
         *self.stage() = stage;
     }
 
-    /// The resident memory at which the process is ended. The rest of the limit is for what the
-    /// process takes while the watchdog waits for a processor.
+    /// The resident memory at which the process is ended. This is below the limit, because the
+    /// process may keep allocating while the watchdog's thread waits to be scheduled.
     fn memory_threshold(&self) -> usize {
         let limit = self.limits.memory_bytes;
         limit - (limit / 4).min(32 * MIB)

@@ -13,7 +13,8 @@ pub(crate) struct Window<'a> {
     text: String,
     /// The length of the prefix of `text` that has been consumed.
     at: usize,
-    /// The bytes after `text`: the start of a character that a chunk ended in.
+    /// Bytes that were read but are not in `text` yet, because the last chunk ended in the middle
+    /// of a character.
     undecoded: Vec<u8>,
     is_exhausted: bool,
     /// The line on which the unconsumed text starts, from 1.

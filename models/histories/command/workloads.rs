@@ -1,5 +1,5 @@
-//! Jepsen's workloads that have an invariant of their own: records in the terms of the library's
-//! checks, and the results in words.
+//! Jepsen's workloads that have an invariant of their own. Each submodule translates records for
+//! the check in `quorate_histories`, and puts the results into words.
 
 pub(crate) mod bank;
 pub(crate) mod long_fork;

@@ -209,7 +209,8 @@ impl<V> QueueCall<V> {
 /// An enqueue, with the earliest and the latest time at which its element leaves the queue. A
 /// dequeue that finds nothing counts as an element that enters and leaves at once.
 ///
-/// The order of the fields matters: the maximum is the element that is certain to stay longest.
+/// The order of the fields matters: in the derived ordering, the maximum is the element that is
+/// certain to stay longest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Departure {
     earliest: usize,
@@ -532,7 +533,9 @@ impl<V: Clone + Ord + Hash> Specification for Log<V> {
     }
 }
 
-/// Orders appends, sorted by their offsets, and reads, with the lengths that they saw.
+/// Reports that appends happen in the order of their offsets, and that each read precedes the first
+/// append that it did not see. `known` has the offset and index of each append, sorted by offset.
+/// `reads` has the log length that each read saw, and the index of the read.
 fn order_by_offset(
     known: &[(usize, usize)],
     reads: &[(usize, usize)],

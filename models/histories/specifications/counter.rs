@@ -150,8 +150,10 @@ impl Specification for Counter {
 }
 
 /// Excludes the replies that no subset of the additions can produce from any of the start values in
-/// `sums`. This is the subset-sum problem, so the function gives up if there are many sums, and
-/// does not try if few outcomes are unknown.
+/// `sums`.
+///
+/// This is the subset-sum problem, so the function gives up if there are too many distinct sums. It
+/// does nothing unless at least a quarter of the operations have an unknown outcome.
 pub(super) fn exclude_impossible_sums(
     mut sums: Vec<i128>,
     all: &[OperationOf<'_, Counter>],

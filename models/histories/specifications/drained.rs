@@ -9,7 +9,8 @@ use crate::specification::{Effect, OperationOf, Specification};
 
 /// A [`Queue`] in which some dequeues are the steps of a *drain*: a loop that dequeues until it
 /// finds the queue empty. A drain is not atomic, and the history has only the times of the whole
-/// loop. Give each step those times; this specification keeps the steps of a drain in order.
+/// loop. Give each step the call and return time of the whole loop; this specification keeps the
+/// steps of a drain in order.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DrainedQueue<V>(pub PhantomData<V>);
 
@@ -40,8 +41,9 @@ pub struct DrainedState<V: Clone + Ord + Hash> {
 }
 
 impl<V: Clone + Ord + Hash> DrainedState<V> {
-    /// The progress after a step, or none if a later step of its drain was taken. Steps may be
-    /// skipped, because the search for an explanation leaves operations out.
+    /// The new value of `progress` after `step`, or none if a later step of the same drain has
+    /// already been taken. Steps may be skipped, because the search for an explanation leaves
+    /// operations out.
     fn progress_after(&self, step: Option<DrainStep>) -> Option<Treap<DrainStep>> {
         let Some(step) = step else {
             return Some(self.progress.clone());
@@ -137,7 +139,8 @@ impl<V: Clone + Ord + Hash> Specification for DrainedQueue<V> {
             .filter_map(|&(step, at)| Some((step, only_enqueue_of(at)?)))
             .collect();
         for chain in [steps, sources] {
-            // Calls propagate forwards along a chain, and deadlines backwards.
+            // Each fact is reported in both directions along the chain, because the search
+            // propagates times of calls forwards and deadlines backwards.
             for pair in chain.windows(2).chain(chain.windows(2).rev()) {
                 let (first, earlier) = pair[0];
                 let (second, later) = pair[1];

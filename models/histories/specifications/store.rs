@@ -197,7 +197,8 @@ impl<K: Ord + Hash> Specification for Store<K> {
 
 type KeyOperation<'a> = Operation<'a, StoreCall, StoreReply>;
 
-/// Applies the facts about a [`Counter`] to a key without appends.
+/// Excludes impossible replies on a key that has increments but no appends, by treating the key as
+/// a [`Counter`].
 fn bound_increments(
     all: &[KeyOperation<'_>],
     required: &[bool],
@@ -243,7 +244,8 @@ fn bound_increments(
     }
 }
 
-/// Strings that values are made of.
+/// The strings that operations put or appended. The value of a get is a concatenation of such
+/// *pieces*.
 #[derive(Default)]
 struct Pieces<'a> {
     /// For each string: the operation that writes it, if exactly one does, and whether a get may
@@ -295,8 +297,8 @@ impl Ways {
     }
 }
 
-/// Splits the value of each get into a put and appends. If there is only one way to do so, it
-/// determines the order of those operations.
+/// Splits the value of each get into the string of one put and the strings of later appends. If
+/// only one split is possible, it determines the order of those operations.
 fn order_appends(
     all: &[KeyOperation<'_>],
     required: &[bool],
@@ -377,7 +379,8 @@ fn order_appends(
     }
 }
 
-/// True if the operation may make an append matter that no get shows.
+/// True if this operation may depend on an append whose string no get returned. Such appends then
+/// cannot be left out of the search.
 fn may_see_appends(one: &KeyOperation<'_>, has_increments: bool) -> bool {
     match one.call {
         StoreCall::CompareAndSwap(..) => true,

@@ -7,7 +7,9 @@ use std::rc::Rc;
 use foldhash::quality::FixedState;
 
 /// A persistent sorted set whose shape depends only on its elements (Seidel & Aragon, *Randomized
-/// search trees*, Algorithmica 16, 1996). A search hashes and compares every state: here the hash
+/// search trees*, Algorithmica 16, 1996).
+///
+/// The search for a linearization hashes and compares every state, so both must be cheap. The hash
 /// is cached, and a comparison skips the subtrees that two states share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Treap<T: Eq>(Option<Rc<TreapNode<T>>>);
@@ -27,7 +29,7 @@ fn priority(element: &impl Hash) -> u64 {
 
 impl<T: Clone + Ord + Hash> Treap<T> {
     pub(super) const EMPTY: Self = Self(None);
-    /// The bytes that a change allocates, if there are some thousand elements.
+    /// The bytes that a change allocates, in a set of a few thousand elements.
     pub(super) const CHANGE_BYTES: usize = 16 * (32 + size_of::<TreapNode<T>>());
 
     fn sum(&self) -> u64 {

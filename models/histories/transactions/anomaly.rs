@@ -21,12 +21,13 @@ pub enum DependencyKind {
 /// The evidence for the order of two versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evidence {
-    /// The two transactions of the dependency, or the writer of the version that was read, show it.
+    /// The order follows from the reads and writes of the dependency's two transactions, or from
+    /// those of the transaction whose version was read.
     Direct,
-    /// A read of the list by this transaction shows it.
+    /// The transaction with this index read the list, and its read shows the order.
     ReadBy(usize),
-    /// The cycle refutes one case of "either ... or ...": that this transaction wrote the key
-    /// before the second transaction of the dependency did.
+    /// The order is assumed, as one case of "either ... or ...". The assumption is that the
+    /// transaction with this index wrote the key before the dependency's `to` did.
     SupposedAfter(usize),
     /// No read shows the order, but the opposite order leads to another anomaly.
     Inferred,
@@ -64,7 +65,7 @@ pub enum CycleClass {
 /// The properties of a cycle that decide which levels forbid it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Shape {
-    /// The order of clients that the cycle needs.
+    /// Whether the cycle relies on session order, on real-time order, or on neither.
     pub order: ClientOrder,
     /// The class of the cycle by its dependencies on data.
     pub class: CycleClass,
@@ -124,7 +125,8 @@ pub enum AnomalyKind {
     GarbageRead,
     /// A list has a value more often than it was appended.
     DuplicateAppend,
-    /// A list has an append of a transaction without its earlier appends before it.
+    /// A list has a value that a transaction appended, but that transaction's earlier appends do
+    /// not all precede it.
     ReorderedAppends,
     /// A read contradicts the writes of its own transaction.
     Internal,
@@ -159,8 +161,8 @@ pub struct Anomaly {
     pub kind: AnomalyKind,
     /// The weakest level that the case refutes.
     pub level: Isolation,
-    /// The number of cases. A read or a dependency that is to blame for one case counts for no
-    /// other at that level, so overlapping cycles can count as one.
+    /// The number of cases. Each read or dependency is blamed for at most one case at a level, so
+    /// overlapping cycles may be counted as one.
     pub count: usize,
     /// The transactions on the cycles. Without a cycle: the reader, followed by any other
     /// transactions that are involved.
@@ -240,7 +242,8 @@ impl Anomaly {
         name.into()
     }
 
-    /// The effort of reading the case. A step without evidence is the hardest to follow.
+    /// A sort key for how hard the case is to understand. Inferred dependencies weigh most, because
+    /// no read shows them.
     fn size(&self) -> impl Ord + use<> {
         let edges = || self.cycles.iter().flatten();
         let inferred = edges()

@@ -1,4 +1,5 @@
-//! The check of one level, when each read has one writer or is left out.
+//! Checks one isolation level, given the writer of each value that was read. Reads whose writer is
+//! still undetermined are left out.
 
 use std::ops::ControlFlow;
 
@@ -56,8 +57,9 @@ pub(super) fn decide(
     Ok(graph.map(|graph| commits(all, &graph)))
 }
 
-/// Reports the anomalies of a level that are not excused, and excuses them. Returns an order that
-/// meets the level apart from the excused constraints, if one was found.
+/// Reports the anomalies at a level. The constraint to blame for each anomaly is *excused*: it is
+/// left out from then on, so that it is not reported again. Returns an order that meets the level
+/// apart from the excused constraints, if one was found.
 pub(super) fn explain(
     all: &Observations<'_>,
     level: Isolation,

@@ -1,4 +1,9 @@
-//! The dependencies that hold in every order of versions, and the cycles among them.
+//! The dependencies between transactions that hold however the versions of each key are ordered,
+//! and the cycles among them.
+//!
+//! A version of a key is *unplaced* if no read of a list shows its position among the other
+//! versions. A dependency is *excused* once it has been blamed for an anomaly, and is then left out
+//! of the graph.
 
 use super::anomaly::{Anomaly, AnomalyKind, Dependency, DependencyKind, Evidence, Shape};
 use super::effort::Effort;
@@ -8,7 +13,7 @@ use super::level::{ClientOrder, Isolation, Reads};
 use super::observations::Observations;
 use crate::limits::Limit;
 
-/// The dependencies that one level forbids to form a cycle.
+/// The dependencies that must not form a cycle at one isolation level.
 #[derive(Clone, Copy)]
 pub(super) struct Dependencies<'a> {
     pub(super) observations: &'a Observations<'a>,
@@ -18,14 +23,14 @@ pub(super) struct Dependencies<'a> {
 }
 
 impl Dependencies<'_> {
-    /// The sorted graph, or None if it has a cycle.
+    /// The topologically sorted graph, or None if it has a cycle.
     pub(super) fn graph(self, effort: &mut Effort) -> Result<Option<Graph>, Limit> {
         let mut graph = self.unsorted(effort)?;
         Ok(graph.sort().then_some(graph))
     }
 
-    /// The sorted graph without each edge that would close a cycle. `refuse` gets these cycles,
-    /// each beginning with the edge that was left out.
+    /// Builds the topologically sorted graph, leaving out each edge that would close a cycle.
+    /// `refuse` is called with each such cycle, which begins with the edge that was left out.
     pub(super) fn graph_without_cycles(
         self,
         effort: &mut Effort,
@@ -61,8 +66,11 @@ impl Dependencies<'_> {
         Ok(graph)
     }
 
-    /// The graph of the order of clients, which has no cycle; and for each key its *fan*, a node
-    /// that precedes the commits of all unplaced versions, or [`NONE`] if no read needs one.
+    /// Builds the acyclic graph of the session order and real-time order that the level requires.
+    ///
+    /// Also returns the *fan* of each key: an auxiliary node that precedes the commits of all
+    /// unplaced versions, so that one edge to the fan puts a reader before all of them. The fan is
+    /// [`NONE`] if no read needs one.
     fn frame(self) -> (Graph, Vec<u32>) {
         let all = self.observations;
         let history = all.timeline.history;
@@ -140,8 +148,9 @@ impl Dependencies<'_> {
         }
     }
 
-    /// Visits the dependencies on data. The kinds come in the order of the classes of cycles, so
-    /// that a cycle is blamed on an edge of its mildest kind, and hides no graver cycle.
+    /// Visits the write-write dependencies, then the write-read ones, and the anti-dependencies
+    /// last. A cycle is blamed on the edge that closes it, so this order finds the gravest classes
+    /// of cycles first, and a milder cycle cannot hide them.
     fn each_edge(
         self,
         layout: Layout,
@@ -193,7 +202,7 @@ impl Dependencies<'_> {
         Ok(())
     }
 
-    /// The anomaly of a cycle of certain dependencies. Excuses the first edge.
+    /// Turns a cycle into an anomaly, and excuses the first edge of the cycle.
     pub(super) fn blame(self, layout: Layout, cycle: &[Edge]) -> Anomaly {
         use DependencyKind::{ReadWrite, WriteWrite};
         let all = self.observations;

@@ -6,7 +6,7 @@ use crate::limits::{Budget, Limit};
 const CLOCK_INTERVAL: usize = 1 << 14;
 
 /// The limits of a check, and a bound on the work of an optional search. A unit of work is about
-/// one visit of an edge. Unlike time, work is the same in every run.
+/// one visit of an edge. Unlike a time limit, a bound on work gives the same result in every run.
 pub(super) struct Effort {
     budget: Budget,
     allowed: usize,
@@ -52,8 +52,8 @@ impl Effort {
     }
 }
 
-/// The work allowed to an optional search, one that the requested verdict does not depend on, for a
-/// history of this size.
+/// The work allowed to an optional search in a history of `size` transactions and steps. A search
+/// is optional if the requested verdict does not depend on it.
 pub(super) fn modest_work(size: usize) -> usize {
     (1 << 24) + 40 * size
 }

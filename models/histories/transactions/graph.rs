@@ -1,10 +1,13 @@
-//! A directed graph of transactions, with a topological order that follows its changes.
+//! A directed graph of transactions, with a topological order that is kept up to date as edges are
+//! inserted.
 //!
 //! Under snapshot isolation a transaction is two nodes, its start and its commit. An
 //! anti-dependency leads from a start to a commit and every other dependency from a commit to a
-//! start, so the cycles are those without two anti-dependencies in a row (Cerone & Gotsman,
-//! *Analysing snapshot isolation*, PODC 2016). Auxiliary nodes let many transactions precede many
-//! others with a linear number of edges.
+//! start, so the graph has exactly the cycles that this level forbids, those without two
+//! anti-dependencies in a row (Cerone & Gotsman, *Analysing snapshot isolation*, PODC 2016).
+//! Auxiliary nodes let many transactions precede many others with a linear number of edges.
+//!
+//! A *choice* is an order of two writes that no read shows, and that the search has picked.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -108,7 +111,8 @@ pub(super) struct Graph {
     links: Vec<Link>,
     /// The links of removed edges, for reuse.
     free: Vec<u32>,
-    /// The nodes in topological order; before a sort, in the order that it should prefer.
+    /// The nodes in topological order. Before the first sort, this is the order that the sort
+    /// should stay close to.
     pub(super) order: Vec<u32>,
     /// The index of each node in `order`.
     positions: Vec<u32>,
@@ -202,7 +206,7 @@ impl Graph {
     }
 
     /// Finds a topological order that is close to the present order. Returns false if there is a
-    /// cycle; only edges of cycles lead backwards then.
+    /// cycle. In that case, every edge that leads backwards in the new order lies on a cycle.
     pub(super) fn sort(&mut self) -> bool {
         /// A node on the path of the depth-first search, and its next link to follow.
         struct Visit {
@@ -249,9 +253,9 @@ impl Graph {
         is_acyclic
     }
 
-    /// Replaces the topological order by one that estimates the times from the edges alone: each
-    /// transaction lies about midway between its last predecessor and its first successor. Returns
-    /// the new position of each node.
+    /// Replaces the topological order by one that estimates, from the edges alone, when each
+    /// transaction ran: a transaction is placed about midway between its last predecessor and its
+    /// first successor. Returns the new position of each node.
     pub(super) fn balance(&mut self) -> &[u32] {
         /// The time between two transactions on a longest path, with room for halving.
         const STEP: i64 = 1 << 20;
@@ -317,8 +321,9 @@ impl Graph {
         })
     }
 
-    /// Marks and returns the nodes that the target of an edge reaches, up to the position of its
-    /// source. Stops early if the source is among them.
+    /// Marks and returns the nodes that are reachable from `edge.to`, and that are not after
+    /// `edge.from` in the order. Stops early on reaching `edge.from`, which means that the edge
+    /// would close a cycle.
     fn mark_successors(&mut self, edge: Edge) -> Vec<u32> {
         let mut marked = vec![edge.to];
         self.is_marked[edge.to as usize] = true;
@@ -386,7 +391,7 @@ impl Graph {
         true
     }
 
-    /// The cheapest cycle that an edge closes. The edge is its first.
+    /// The cheapest cycle that `edge` would close, beginning with `edge`.
     pub(super) fn cycle_with(&mut self, edge: Edge, cost: impl Fn(Label) -> u64) -> Vec<Edge> {
         let mut cycle = self.path(edge.to, edge.from, cost);
         cycle.insert(0, edge);

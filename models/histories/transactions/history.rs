@@ -36,7 +36,8 @@ pub struct Transaction {
     /// The client, if it is known. A call before the return of the client's last committed
     /// transaction begins a new session.
     pub client: Option<usize>,
-    /// The time of the call, in any unit. A return of another client at that time is concurrent.
+    /// The time of the call, in any unit. Another client's transaction that returns at this same
+    /// time counts as concurrent.
     pub called_at: usize,
     /// The end of the transaction, as its client saw it.
     pub outcome: Outcome,
@@ -110,7 +111,8 @@ pub(super) struct Key {
     pub(super) is_list: Option<bool>,
     first_step: u32,
     last_step: u32,
-    /// The list that the latest long read shares.
+    /// The index in `History::lists` of the list that holds this key's latest read of several
+    /// values.
     list: u32,
 }
 

@@ -12,9 +12,9 @@ pub enum Isolation {
     /// only values that somebody wrote, and shows the earlier writes of its own transaction. A read
     /// of a list, without the values that may have been rolled back, is a prefix of the final list.
     ReadUncommitted,
-    /// Adya's PL-2: reads see only the final writes of transactions that commit earlier.
-    /// Biswas & Enea and AWDIT mean more by this name: sessions, and that the reads of one
-    /// transaction do not go back in the order of commits.
+    /// Adya's PL-2: reads see only the final writes of transactions that commit earlier. Biswas &
+    /// Enea and the checker AWDIT use this name for a stronger level, which also respects sessions,
+    /// and in which successive reads of one transaction do not go back in the order of commits.
     ReadCommitted,
     /// Read committed, and the order of commits agrees with each session.
     StrongSessionReadCommitted,
@@ -38,8 +38,9 @@ pub enum Isolation {
     /// Salem, *Lazy database replication with snapshot isolation*, VLDB 2006). This is "snapshot
     /// isolation" in Biswas & Enea.
     StrongSessionSnapshot,
-    /// Adya's PL-2.99: no cycle of dependencies on items. Only reads by predicate tell it
-    /// from serializability, and these histories have none. MySQL's level of this name is weaker.
+    /// Adya's PL-2.99: no cycle of dependencies on items. This level differs from serializability
+    /// only for predicate reads, which these histories do not have. MySQL's level of this name is
+    /// weaker.
     RepeatableRead,
     /// The transactions take effect one after the other: Adya's PL-3.
     Serializable,
@@ -66,7 +67,8 @@ pub(super) enum Reads {
     Serial,
 }
 
-/// An order that clients know without looking at any value. Each includes those before it.
+/// An order of transactions that follows from their clients and times alone, whatever they read.
+/// Each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClientOrder {
     /// No order.

@@ -13,7 +13,7 @@ use super::anomaly::Tally;
 use super::history::{History, Map, NONE, narrow};
 use super::level::{Isolation, Levels};
 
-/// A history with the orders that its clients know.
+/// A history, with the order of its transactions by time and within each session.
 pub(super) struct Timeline<'a> {
     pub(super) history: &'a History,
     /// The transactions, in the order in which they probably took effect.
@@ -54,14 +54,16 @@ impl Excuse {
 pub(super) struct Version {
     /// [`NONE`] for the initial version.
     pub(super) writer: u32,
-    /// The index in the known part of the order: 0 for the initial version, and then the versions
-    /// in the longest read of a list. [`NONE`] for the *unplaced* versions, which follow those.
+    /// The position of this version in the known part of the key's order. The initial version has
+    /// rank 0, and the versions in the longest read of a list follow. All other versions are
+    /// *unplaced*: they come later, in an unknown order, and have the rank [`NONE`].
     pub(super) rank: u32,
-    /// The version of the next rank; or else that of the only transaction that read this version
-    /// and then wrote the key; or else [`NONE`].
+    /// The version that directly follows this one. This is the version of the next rank, if there
+    /// is one. Otherwise, if exactly one transaction read this version and then wrote the key, it
+    /// is that transaction's version. Otherwise it is [`NONE`].
     pub(super) next: u32,
     pub(super) first_read: u32,
-    /// Leaves the version out of the search for an order.
+    /// The levels at which this version is left out of the search for an order.
     pub(super) excuse: Excuse,
 }
 
@@ -70,9 +72,9 @@ pub(super) struct Read {
     pub(super) reader: u32,
     pub(super) version: u32,
     pub(super) key: u32,
-    /// Leaves out the constraint that the reader follows the writer.
+    /// The levels at which the reader need not follow the writer.
     pub(super) excuse_for_seeing: Excuse,
-    /// Leaves out the constraint that the reader missed all later versions.
+    /// The levels at which the reader need not precede the writers of later versions.
     pub(super) excuse_for_missing: Excuse,
 }
 
@@ -87,13 +89,13 @@ pub(super) struct Overwrite {
 pub(super) struct KeyVersions {
     pub(super) name: usize,
     pub(super) is_list: bool,
-    /// The initial version, then the others by writer.
+    /// The indices of the key's versions: first the initial one, then the others sorted by writer.
     pub(super) versions: Range<u32>,
     /// The version of the highest rank.
     pub(super) last_placed: u32,
     /// The transaction with the longest read of a list.
     pub(super) witness: u32,
-    /// Leaves the key out of the search for an order.
+    /// The levels at which this key is left out of the search for an order.
     pub(super) excuse: Excuse,
 }
 
@@ -136,7 +138,7 @@ pub(super) struct Observations<'a> {
     pub(super) is_committed: Vec<bool>,
     /// The anomalies that need no graph.
     pub(super) anomalies: Tally,
-    /// The questions without an answer. Their reads are left out.
+    /// The values whose writer has not been chosen yet. The reads of these values are left out.
     pub(super) questions: Vec<Question>,
 }
 
@@ -158,7 +160,8 @@ impl Observations<'_> {
     }
 
     /// True if the times say little about the order of commits, as in a file that lists one session
-    /// after the other: over a tenth of the reads seem to precede their write, or to tie with it.
+    /// after the other. This is assumed if over a tenth of the reads appear to happen no later than
+    /// the write that they read.
     pub(super) fn has_useless_times(&self) -> bool {
         let history = self.timeline.history;
         let is_early = |read: &&Read| {
@@ -174,7 +177,8 @@ impl Observations<'_> {
         self.reads.iter().filter(is_early).count() > self.reads.len() / 10
     }
 
-    /// The reads of a version that must precede the later versions at this level.
+    /// The reads of `version` that are not excused at this level, and so must precede all later
+    /// versions.
     pub(super) fn binding_reads(
         &self,
         version: u32,
@@ -186,7 +190,7 @@ impl Observations<'_> {
             .filter(move |&read| !self.read(read).excuse_for_missing.applies_at(level))
     }
 
-    /// The committed versions of a key that no read places.
+    /// The committed versions of a key whose position in the order no read shows.
     pub(super) fn unplaced(&self, key: &KeyVersions) -> impl Iterator<Item = u32> {
         key.versions.clone().filter(|&at| {
             self.version(at).rank == NONE && self.has_committed(self.version(at).writer)

@@ -1,4 +1,8 @@
-//! The writer of each value that was read, and the anomalies that one key shows by itself.
+//! Finds the writer of each value that was read, and the anomalies that show on a single key.
+//!
+//! A *version* is the state of a key after all writes of one transaction. If several transactions
+//! wrote a value, its writer is an open *question* until the caller supplies an *answer*. The pass
+//! for read uncommitted is called *dirty*.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -67,7 +71,7 @@ struct Sighting<'a> {
     values: Cow<'a, [usize]>,
     /// The earlier writes of the reader, as indices of [`Resolver::writes`].
     own: Range<usize>,
-    /// The version of another transaction that was read, or [`NONE`] while that is open.
+    /// The version of another transaction that was read, or [`NONE`] while it is undetermined.
     version: u32,
 }
 
@@ -191,7 +195,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         }
     }
 
-    /// An anomaly of a read. The pass for read uncommitted tells whether it refutes that level too.
+    /// Builds an anomaly of a read. It refutes read committed, or read uncommitted if the dirty
+    /// pass finds it.
     fn anomaly(&self, kind: AnomalyKind, sighting: &Sighting<'_>) -> Anomaly {
         let level = if self.all.is_dirty {
             Isolation::ReadUncommitted
@@ -236,7 +241,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         false
     }
 
-    /// The chosen writer at a place. Without one, the question is noted.
+    /// The writer that `answers` gives for this occurrence of a value. If there is none, records an
+    /// open question and returns none.
     fn ask(&mut self, place: Place, reader: u32, value: usize, writers: Rc<[u32]>) -> Option<u32> {
         let answer = self.answers.get(&place).copied();
         if answer.is_none() {
@@ -321,7 +327,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         true
     }
 
-    /// Orders the versions of a list by its longest sound read, and finds the version of each read.
+    /// Orders the versions of a list by its longest sound read, and finds the version that each
+    /// read saw. A read is *sound* if it has no impossible value.
     fn resolve_list(&mut self, sightings: &mut Vec<Sighting<'a>>) {
         // Longest first, since the prefixes of a sound read need no look at their values.
         sightings.sort_by_key(|sighting| Reverse(sighting.result.len()));
@@ -373,7 +380,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         sightings.sort_unstable_by_key(|sighting| sighting.index);
     }
 
-    /// The gravest case of a value that a list has more often than the level allows.
+    /// The gravest anomaly among the values in a read of a list: a value that nobody appended, that
+    /// occurs too often, or that an aborted transaction appended.
     fn impossible_value(&self, sighting: &Sighting<'_>) -> Option<Anomaly> {
         let mut values = sighting.values.to_vec();
         values.sort_unstable();
@@ -455,7 +463,7 @@ impl<'r, 'a> Resolver<'r, 'a> {
     }
 
     /// Ranks the versions in the longest read of a list. Returns the write of each of its values,
-    /// up to the first whose writer is open or impossible.
+    /// up to the first value whose writer is undetermined or impossible.
     fn place(&mut self, longest: &Sighting<'_>) -> Vec<Write> {
         let mut placed: Vec<Write> = Vec::new();
         // The number of placed writes of each version.
@@ -492,7 +500,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         placed
     }
 
-    /// The write of a value in the longest read, given the placed writes of each version.
+    /// The write that appended the value at `index` of the longest read. `counts` has, for each
+    /// version, the number of its writes that occur before that index.
     fn write_at(&mut self, longest: &Sighting<'_>, index: usize, counts: &[u32]) -> Option<Write> {
         let value = longest.values[index];
         let lasting = self
@@ -599,7 +608,9 @@ impl<'r, 'a> Resolver<'r, 'a> {
         self.all.reads.append(&mut reads);
     }
 
-    /// Notes the transactions that read one version and then wrote the key.
+    /// Handles `rivals`, the transactions that read the same version and then wrote the key. Two or
+    /// more are a lost update. If there is only one, its version directly follows the one that it
+    /// read.
     fn note_updates(&mut self, rivals: &[&Sighting<'_>], reads: &[Read]) {
         let version = rivals[0].version;
         if let [first, second, ..] = rivals {

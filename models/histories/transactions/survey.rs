@@ -24,7 +24,7 @@ pub struct Report {
     /// False if a search for further anomalies ended early, so that there may be more.
     pub is_complete: bool,
     /// The verdict at every level. Levels other than the requested one get a bounded amount of
-    /// work, and are unknown for [`Limit::Time`] if that was not enough.
+    /// work. If that is not enough, their verdict is unknown with [`Limit::Time`].
     pub levels: BTreeMap<Isolation, Verdict>,
 }
 
@@ -58,8 +58,8 @@ impl Report {
     }
 }
 
-/// Checks a history against an isolation level. The limit on memory covers the history too, by
-/// [`History::bytes_to_check`].
+/// Checks a history against an isolation level. The history itself counts towards the memory limit,
+/// as estimated by [`History::bytes_to_check`].
 pub fn check_history(history: &History, isolation: Isolation, limits: Limits) -> Report {
     if history.bytes_to_check() > limits.memory_bytes {
         return Report::unknown(Limit::Memory);
@@ -163,7 +163,7 @@ impl Survey {
         }
     }
 
-    /// Seeks the verdict at a level, without anomalies.
+    /// Searches for the verdict at a level, without collecting anomalies.
     fn decide(&mut self, all: &Observations<'_>, level: Isolation, work: usize) {
         if self.is_open(level) {
             let effort = &mut Effort::new(self.budget, work);

@@ -1,13 +1,18 @@
-//! The search for an order of the versions that no read orders.
+//! Searches for an order of each key's *unplaced* versions, those whose order no read shows. A
+//! version is the state of a key after the writes of one transaction.
 //!
 //! Versions that directly follow each other form a *chain*. The chains of a key must not overlap:
 //! the last writer of one, and its readers, precede the first writer of the next. The search looks
 //! only at the pairs that overlap in the current topological order, and chooses an order for each.
-//! If both orders close a cycle, it reverses the latest guess that the cycles rest on, and keeps
-//! all choices that do not depend on it (Ginsberg, *Dynamic backtracking*, JAIR 1, 1993).
+//! The *choice* is forced if the opposite order closes a cycle, and is a *guess* if neither does.
+//! If both orders close a cycle, the search reverses the latest guess that the cycles rest on, and
+//! keeps all choices that do not depend on it (Ginsberg, *Dynamic backtracking*, JAIR 1, 1993).
 //!
-//! The search is fast only if it starts near a true order. Where the times of the history give
-//! none, it estimates one from the dependencies.
+//! The search is fast only if it starts near a valid order. If the times in the history suggest no
+//! such order, the search estimates one from the dependencies.
+//!
+//! The *shape* of a cycle is its class, such as G1c, and the session or real-time order that it
+//! uses. The shape determines which levels forbid the cycle.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
@@ -87,7 +92,8 @@ struct Choice {
     pair: Pair,
     /// The premises of the choice. The only premise of a guess is the guess itself.
     reason: Reason,
-    /// False for an order that was forced before the first guess, until a cycle passes through it.
+    /// Whether the shape in `reason` has been computed. For an order that was forced before the
+    /// first guess, this is put off until a cycle passes through the choice.
     has_shape: bool,
     /// The choices that rest on this one.
     dependents: Vec<u32>,
@@ -110,7 +116,8 @@ pub(super) struct Solver<'a> {
     /// The number of the next choice.
     next: u32,
     may_guess: bool,
-    /// The position of each node in the last balanced order. Empty if the history has useful times.
+    /// The position of each node in the order that was last estimated from the dependencies. Empty
+    /// if the times in the history are a good enough guide.
     estimates: Vec<u32>,
     bytes: usize,
 }
@@ -174,7 +181,7 @@ impl<'a> Solver<'a> {
     }
 
     /// Searches until the order of the graph explains all reads. Two chains that prove to have no
-    /// order are reported. If `report` asks to continue, they are excused and the search goes on.
+    /// order are reported. If `report` asks to continue, they are left out and the search goes on.
     pub(super) fn solve(
         &mut self,
         effort: &mut Effort,
@@ -269,7 +276,8 @@ impl<'a> Solver<'a> {
         std::iter::once(written).chain((earlier.end != NONE).then_some(read))
     }
 
-    /// The cycle that an order would close, if it closes one. Finds the shapes that it rests on.
+    /// The cycle that ordering the chains as in `pair` would close, if any. Also computes the
+    /// missing shapes of the choices that this cycle passes through.
     fn obstacle(&mut self, pair: Pair, effort: &mut Effort) -> Result<Option<Obstacle>, Limit> {
         // The choices whose shape is sought. Each waits for the next, which is an earlier choice.
         let mut sought: Vec<u32> = Vec::new();
@@ -293,8 +301,9 @@ impl<'a> Solver<'a> {
         }
     }
 
-    /// Picks one of the cycles that an order closes with the choices numbered below `before`.
-    /// Prefers the cycle that rests on the earliest guesses, and then the gravest.
+    /// Picks one of the cycles that ordering the chains as in `pair` would close, using only the
+    /// choices numbered below `before`. Prefers the cycle that rests on the earliest guesses, and
+    /// then the gravest.
     fn best_cycle(&mut self, pair: Pair, before: u32) -> Option<Obstacle> {
         let edges = self.edges(pair, self.next);
         let Self {

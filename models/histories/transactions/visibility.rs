@@ -1,9 +1,12 @@
 //! Read atomic and causal consistency.
 //!
-//! Each of these levels names the transactions that a reader *sees*. If one of them wrote a key
-//! that the reader read from another, its version must be the earlier one. The level holds if these
-//! implied dependencies close no cycle, which takes no search (Biswas & Enea, OOPSLA 2019). As
-//! in AWDIT (PLDI 2025), only the last such writer of each session needs a dependency.
+//! Each of these levels names the transactions that a reader *sees*. If a reader sees transaction
+//! A, which wrote some key, but read that key from transaction B, then A's version of the key must
+//! precede B's. A is called a *rival* of that read. The level holds if these implied dependencies
+//! close no cycle, which takes no search (Biswas & Enea, OOPSLA 2019). As in AWDIT (PLDI 2025),
+//! only the last rival in each session needs a dependency.
+//!
+//! A read that has been blamed for an anomaly is *excused*, and is left out from then on.
 
 use super::anomaly::{Anomaly, AnomalyKind, Dependency, DependencyKind, Evidence};
 use super::dependencies::{Dependencies, describe, shortened};
@@ -310,7 +313,8 @@ impl<'a> Visibility<'a> {
         Ok(Some(rivals))
     }
 
-    /// The reads of a transaction that must not miss what it sees.
+    /// The reads of `reader` that are not excused, and so must reflect the writes of every
+    /// transaction that it sees.
     fn binding_reads(&self, reader: u32) -> impl Iterator<Item = OnKey> {
         let reads = self.reads.of(reader).iter().copied();
         reads.filter(|read| {
@@ -354,7 +358,8 @@ impl<'a> Visibility<'a> {
         Ok(())
     }
 
-    /// The versions whose values a read has: one of a register, and all up to one of a list.
+    /// The versions whose values a read returned: one version of a register, or all versions of a
+    /// list up to the one that was read.
     fn versions_in(&self, read: u32) -> impl Iterator<Item = u32> {
         let read = self.all.read(read);
         let key = self.all.key(read.key);
@@ -368,8 +373,8 @@ impl<'a> Visibility<'a> {
         })
     }
 
-    /// The committed transactions, each session in its order. A transaction of unknown outcome
-    /// precedes nothing by its session, and so is a session of its own here.
+    /// The committed transactions, as one ordered list for each session. A transaction of unknown
+    /// outcome need not precede the later ones of its client, so it gets a list of its own.
     fn sessions(&self) -> impl Iterator<Item = Vec<u32>> {
         let timeline = self.all.timeline;
         let mut successors = vec![NONE; timeline.predecessors.len()];
@@ -441,8 +446,9 @@ impl<'a> Visibility<'a> {
         graph
     }
 
-    /// Finds the rivals among all that reach a reader. One pass for each session computes one
-    /// entry of the vector clocks, so the memory does not grow with the number of sessions.
+    /// Finds the rivals among all transactions that causally precede a reader. One pass for each
+    /// session computes one entry of the vector clocks, so the memory does not grow with the number
+    /// of sessions.
     fn by_causes(
         &self,
         causes: &Graph,
@@ -514,8 +520,9 @@ impl<'a> Visibility<'a> {
     }
 }
 
-/// Visits each read and version that have the same key. Both are sorted by key, and have no key
-/// twice. The time depends on the shorter one.
+/// Calls `visit` for each pair of a read and a version with the same key. Both slices are sorted by
+/// key, and have no key twice. The function iterates over the shorter slice, and searches the
+/// longer one.
 fn common_keys(reads: &[OnKey], versions: &[OnKey], mut visit: impl FnMut(u32, u32)) {
     let find = |among: &[OnKey], key| {
         among

@@ -1,10 +1,14 @@
 //! The search for the writers of values that were written more than once.
 //!
-//! A read whose writer is open is left out, so an anomaly under some answers remains under any
-//! further ones. The search gives the likeliest answers in batches that double while no anomaly
-//! appears and halve when one does, and it backtracks over single answers. After a dead end it
-//! returns to that question first, which skips the answers that had no part in the failure
-//! (Lecoutre et al., *Reasoning from last conflict(s) in constraint programming*, AIJ 173, 2009).
+//! Each read of such a value poses a *question*, and choosing its writer is an *answer*. A read
+//! without an answer is left out of the check, so an anomaly that appears under some answers
+//! remains when more are added.
+//!
+//! The search gives the likeliest answers in batches that double while no anomaly appears and halve
+//! when one does, and it backtracks over single answers. When every answer to a question has
+//! failed, the search asks that question first after backtracking, which skips the answers that had
+//! no part in the failure (Lecoutre et al., *Reasoning from last conflict(s) in constraint
+//! programming*, AIJ 173, 2009).
 
 use std::cmp::Reverse;
 
@@ -59,8 +63,11 @@ fn answer(history: &History, level: Isolation, question: &Question, rank: usize)
     (rank < writers.len()).then(|| *writers.select_nth_unstable_by_key(rank, unlikeliness).1)
 }
 
-/// Finds writers and an order that meet the level, or else the read at which the search last
-/// failed. `open` has no answers; its own anomalies are for the caller to find.
+/// Searches for writers, and an order of commits, that meet the level. If there are none, returns
+/// an anomaly that names the read at which the search last failed.
+///
+/// `open` must be the observations without any answers. The caller reports the anomalies that they
+/// already have.
 pub(super) fn search(
     open: &Observations<'_>,
     level: Isolation,
@@ -122,7 +129,8 @@ pub(super) fn search(
     }
 }
 
-/// Takes the next answer to the latest question that has one. Returns false if none has.
+/// Backtracks to the latest question that has an untried answer, and takes that answer. Returns
+/// false if no such question is left.
 fn backtrack(
     history: &History,
     level: Isolation,

@@ -31,7 +31,7 @@ pub struct Bank {
 /// A way in which a read breaks the invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The balances add up to this other sum.
+    /// The balances add up to this sum instead of the bank's total.
     WrongTotal(i128),
     /// This account is overdrawn.
     Negative(Balance),

@@ -4,7 +4,7 @@
 //! not (Sovran et al., *Transactional storage for geo-replicated systems*, SOSP 2011, §3).
 //!
 //! Reads of the same keys form a *group*. Jepsen's groups are disjoint, and the check then takes
-//! `n log n` time. A read of `k` keys that other groups have too adds about `k²` steps.
+//! `n log n` time. If a read shares `k` of its keys with other groups, it adds about `k²` steps.
 
 use std::collections::BTreeMap;
 

@@ -5,11 +5,13 @@
 //! An element is *known* once its add, or a read that has it, has returned. A read that is called
 //! after that and lacks the element *misses* it. The element is *lost* if some read that misses it
 //! was called after every read that has it. Otherwise it is *stable* if any read has it, and also
-//! *stale* if any read misses it. Equal times overlap.
+//! *stale* if any read misses it. If one operation returns at the very time at which another is
+//! called, the two count as concurrent.
 //!
-//! Jepsen differs in three ways. It ignores elements that nobody added, or whose add failed. It
-//! ignores staleness of less than a millisecond. And it calls an element never read if the last
-//! read lacks it without missing it, even if an earlier read has it.
+//! Jepsen's checker differs from this one in three ways. It ignores elements that nobody added, or
+//! whose add failed. It ignores staleness of less than a millisecond. And if the last read lacks an
+//! element but was called before the element was known, Jepsen classifies the element as "never
+//! read" even if an earlier read has it.
 
 use std::cmp::Reverse;
 
@@ -47,18 +49,19 @@ pub enum Witness {
 /// The moment from which every read should have an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// The return of the witness.
+    /// The time at which the witness returned.
     pub time: usize,
     /// The operation that showed the element to exist.
     pub witness: Witness,
 }
 
-/// The end of an element's timeline.
+/// The verdict on one element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Some read has the element, and no read misses it.
     Stable,
-    /// Some read misses the element, but a read that was called no earlier has it.
+    /// Some read misses the element, but the element reappears: a read that has it was called at
+    /// the same time or later.
     Stale,
     /// The last read misses the element.
     Lost,
@@ -93,7 +96,7 @@ struct Facts {
     known: Option<Known>,
     last_seen: Option<usize>,
     duplicated: Option<usize>,
-    /// The number of reads, from the last backwards, that all have the element.
+    /// The number of consecutive reads that have the element, counted backwards from the last read.
     streak: usize,
     /// The read in which the pass met the element most recently.
     met_in: Option<usize>,

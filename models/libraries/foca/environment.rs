@@ -9,7 +9,8 @@ use quorate_foreign::prelude::*;
 
 use super::View;
 
-/// The library's plainest identity, which cannot be renewed. The port is the id of the node.
+/// The identity of a member, whose port is the id of the node. This is the simplest identity that
+/// `foca` supports: a member that is declared down cannot renew it to rejoin.
 pub type Address = std::net::SocketAddrV4;
 
 pub fn address(id: NodeId) -> Address {
@@ -66,12 +67,13 @@ where
     }
 }
 
-/// A node has at most two peers here, and these two words give both outcomes of a choice between
-/// two peers and of a shuffle of them.
+/// The only values that the random generator returns. A node has at most two peers here, and these
+/// two values are enough to produce both outcomes of choosing a peer or shuffling the peers.
 const WORDS: [u32; 2] = [0, u32::MAX - 2];
 
-/// The generator of a node. The search tries both words for every draw of node 0. The other nodes
-/// always draw the first, because without a digest each draw doubles the states.
+/// The random generator of a node. For each draw of node 0, the checker explores both `WORDS`. The
+/// other nodes always get the first. The checker cannot compare the library's private states, so
+/// each explored draw doubles the number of states.
 pub struct Generator(pub NodeId);
 
 impl rand::TryRng for Generator {

@@ -1,4 +1,5 @@
-//! The glue of `foca`. Its state is private, so there is no digest.
+//! Adapts `foca` to the checker. The library's state is private, so `digest` is not implemented,
+//! and the checker treats each sequence of inputs to a node as a different state.
 
 use foca::{Codec, Config, Foca, Header, Member, PostcardCodec};
 use quorate_foreign::prelude::*;

@@ -1,4 +1,4 @@
-//! The worlds of `foca`, an implementation of the membership protocol SWIM.
+//! The worlds (finite models) that check `foca`, an implementation of the membership protocol SWIM.
 
 mod environment;
 mod glue;
@@ -103,7 +103,8 @@ fn some_node(world: World, name: &'static str, condition: fn(&View) -> bool) -> 
     world.sometimes_without_messages(name, move |state| views(state).any(|(_, it)| condition(it)))
 }
 
-/// Requires that a suspicion ends in both ways.
+/// A world in which some run must declare a suspect down, and some run must have a suspect refute
+/// the suspicion.
 fn suspecting(name: &str, cluster: Cluster<Glue>) -> World {
     let is_down = |view: &View| !view.having(State::Down).is_empty();
     let world = some_node(world(name, cluster), "a suspect is declared down", is_down);

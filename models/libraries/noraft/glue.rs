@@ -1,4 +1,4 @@
-//! The glue of `noraft` and of `raftbare`. Neither library has linearizable reads.
+//! Adapts `noraft` and `raftbare` to the checker. Neither library has linearizable reads.
 
 use quorate_foreign::log::{Call, Entry, View};
 use quorate_foreign::prelude::*;
@@ -72,8 +72,10 @@ impl Library for Glue {
     }
 }
 
-/// True for a request that cannot win this node's vote and would only raise its term. A removed
-/// node sends such requests forever (thesis §4.2.3), and `noraft` leaves the filter to us.
+/// True for a vote request from a node that is outside the configuration and whose log is behind.
+/// Such a request cannot win this node's vote, and would only raise its term. A removed node sends
+/// these requests forever (Raft thesis §4.2.3), and `noraft` leaves it to the application to ignore
+/// them.
 fn is_from_removed_candidate(host: &Host, body: &Body) -> bool {
     let Body::Raft(request @ Message::RequestVoteCall { last_position, .. }, _) = body else {
         return false;

@@ -1,4 +1,4 @@
-//! The worlds of `noraft`.
+//! The worlds (finite models) that check the Raft library `noraft`.
 
 mod application;
 mod bugs;

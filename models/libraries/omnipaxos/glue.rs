@@ -1,4 +1,8 @@
-//! The glue of `omnipaxos`, whose ids count from 1. Its state is private, so there is no digest.
+//! Adapts `omnipaxos` to the checker. The library's node ids count from 1, and the checker's from
+//! 0.
+//!
+//! The library's state is private, so `digest` is not implemented, and the checker treats each
+//! sequence of inputs to a node as a different state.
 
 use std::rc::Rc;
 
@@ -11,7 +15,9 @@ use quorate_foreign::prelude::*;
 use super::storage::{Durable, Shared, Value};
 use crate::common::TIMEOUT;
 
-/// So long that only the search uses [`Timer::Takeover`]: progress is up to the library's election.
+/// The delay of [`Timer::Takeover`]. The exhaustive search ignores delays, so it fires this timer
+/// anyway. The check of progress respects them and never waits this long, so progress must come
+/// from the library's own election.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(3600);
 const TICK: Duration = TIMEOUT.checked_div(2).unwrap();
 

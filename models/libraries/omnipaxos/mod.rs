@@ -1,7 +1,8 @@
-//! The worlds of `omnipaxos`, on ordered links.
+//! The worlds (finite models) that check `omnipaxos`. Messages arrive in order, as over TCP.
 //!
-//! Without a digest, recoveries from different states share few steps and are slow. So the larger
-//! worlds check safety alone.
+//! To check progress, the checker runs the cluster without faults from every reachable state. The
+//! library's state is private, so the checker can rarely tell that two such runs have met, and they
+//! are slow. The larger worlds therefore check only safety.
 
 mod glue;
 mod storage;
@@ -18,7 +19,7 @@ use crate::common::*;
 use glue::Glue;
 use storage::{Durable, Value, Values};
 
-/// A ballot without faults, after which no message is in flight.
+/// The steps by which n0 becomes leader without faults, after which no message is in flight.
 const SETTLED_LEADER: &[&str] = &[
     "n0's timer fires: Takeover",
     "n1 receives from n0: Prepare",

@@ -1,4 +1,5 @@
-//! The library's own storage in memory, shared so that the glue can copy it while a node owns it.
+//! The in-memory storage of `omnipaxos`, behind a shared pointer so that the checker can copy its
+//! content while a node owns it.
 
 use std::cell::RefCell;
 use std::fmt;

@@ -1,7 +1,8 @@
 //! The duties that the crate `raft` leaves to every application: storing its log, applying its
 //! entries, and making snapshots. Nothing here depends on quorate.
 //!
-//! The exhaustive search, the Raft kit and the differential tests all drive this one file.
+//! The model checker, the Raft kit (quorate's tests for any Raft implementation) and the
+//! differential tests all use this file.
 
 use std::collections::BTreeMap;
 
@@ -180,8 +181,8 @@ impl Host {
         self.node.propose_conf_change(Vec::new(), change)
     }
 
-    /// Replaces the applied entries by a snapshot. `MemStorage::compact` would forget the term of
-    /// the last of them.
+    /// Replaces the applied entries by a snapshot. This avoids `MemStorage::compact`, which would
+    /// forget the term of the last applied entry.
     pub(crate) fn compact(&self) -> raft::Result<()> {
         let Durable {
             compacted, mut log, ..

@@ -1,4 +1,5 @@
-//! The glue of the crate `raft`, whose ids count from 1.
+//! Adapts the crate `raft` to the checker. The library's node ids count from 1, and the checker's
+//! from 0.
 
 use quorate_foreign::log::{Call, Entry, View};
 use quorate_foreign::prelude::*;

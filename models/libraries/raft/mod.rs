@@ -1,4 +1,4 @@
-//! The worlds of the crate `raft` of TiKV.
+//! The worlds (finite models) that check TiKV's crate `raft`.
 
 mod application;
 mod glue;
@@ -44,8 +44,11 @@ fn write_and_read() -> Cluster<Raft> {
     led_by_n0(THREE, &[Write(1)]).client([Read(1)])
 }
 
-/// A settled cluster in which any follower may campaign, while clients call any members. Progress
-/// is left to the smaller worlds: on ordered links it costs a recovery from every state.
+/// A world that begins with n0 as leader, in which any follower may campaign while clients call any
+/// members.
+///
+/// Only the smaller worlds check progress. That check runs the cluster without faults from every
+/// reachable state, which is slow on ordered links.
 fn reads_across_terms(name: &str, scripts: &[&[Call]]) -> LogWorld<Raft> {
     let mut cluster = two_elections();
     for calls in scripts {

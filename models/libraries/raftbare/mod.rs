@@ -1,4 +1,5 @@
-//! The worlds of `raftbare`, which has nearly the interface of its successor `noraft`.
+//! The worlds (finite models) that check the Raft library `raftbare`. Its interface is nearly that
+//! of its successor `noraft`, so the two share their adapter code.
 //!
 //! The library numbers its messages, so every heartbeat leads to new states. These worlds therefore
 //! limit heartbeats and use ordered links.

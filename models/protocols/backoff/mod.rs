@@ -1,4 +1,7 @@
 //! The model of [`quorate_protocols::clients::backoff`].
+//!
+//! A server executes a request only if no other request arrives in the same time *slot*. Requests
+//! that share a slot *overlap*, and their clients retry after a random delay.
 
 use quorate_protocols::clients::backoff::{Backoff, Call, Event, Timer};
 
@@ -14,20 +17,22 @@ const ALONE: &str = "one request per slot";
 const DONE_ONCE: &str = "executed at most once";
 /// No client waits longer than the largest back-off.
 const BOUNDED: &str = "waits are bounded";
-/// In a recovery every client is served.
+/// Once faults end, every client's request is executed and answered.
 const SERVED: &str = "everyone is served";
-/// On every fair run every client is served. This holds only if there is a single client.
+/// On every fair run, every client's request is answered. This holds only if there is a single
+/// client, because a fair schedule may let the retries of two clients overlap forever.
 const SERVED_IF_FAIR: &str = "everyone is served on every fair run";
-/// In a recovery clients whose requests overlapped are served.
+/// Once faults end, clients whose requests overlapped get their answers.
 const OVERLAPS_END: &str = "overlaps end";
-/// While a cut lasts, the clients that reach the server are served, and so is a new call.
+/// While a cut lasts, every client that still reaches the server gets its answer, and a new call at
+/// such a client is answered too.
 const SERVES: &str = "serves while a cut lasts";
 
 const SERVER: NodeId = NodeId(0);
 const DOUBLINGS_MAX: u32 = 3;
 
-/// The maximum number of timers that fire in a recovery: in each slot, one for each client and one
-/// for the server.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. Each slot takes one timer for each client and one for the server.
 const ROUNDS: u32 = 60;
 
 /// The executed requests, and whether any overlapped.
@@ -91,7 +96,8 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 
 type Model = World<Variant<Backoff>, History>;
 
-/// A server and its clients, each with one call at a node of its own.
+/// A world of a server and `clients` clients. There is one further node for each client, and each
+/// client makes one call.
 fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
     let nodes = NodeSet::first(1 + clients);
     let machines = nodes.iter().map(|me| {
@@ -132,8 +138,8 @@ fn correct(name: &str, clients: usize) -> Model {
         })
 }
 
-/// Adds [`SERVES`] to a world of two clients, under every partial cut that leaves a client
-/// connected.
+/// Adds the property [`SERVES`] to a world of two clients, under every cut of one link or one node
+/// that leaves a client connected to the server.
 fn under_cuts(world: Model) -> Model {
     let nodes = NodeSet::first(3);
     let connected = move |cut: &Cut| connected_to(SERVER, nodes, cut);

@@ -14,11 +14,12 @@ use quorate_protocols::clients::batch::{
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// A batcher sends all of a partly appended batch again, under new serials.
+    /// A batcher sends all of a partly appended batch again, under new serial numbers.
     RetryWithNewSerials,
-    /// The server appends repeated items.
+    /// The server ignores serial numbers, and so appends an item again if it is resent.
     NoSerials,
-    /// The server forgets in a crash which items it appended, but not the log.
+    /// In a crash, the server keeps its log, but forgets the serial numbers of the items that it
+    /// appended.
     SerialsNotPersisted,
     /// Items that the server had no capacity for go to the end of the queue.
     RequeuesAtTheEnd,
@@ -30,7 +31,7 @@ pub(super) enum Bug {
     AcceptsStaleReply,
     /// The server refuses a whole batch because one item is too long.
     OneFailsAll,
-    /// A batcher that restarts uses the serials of its last incarnation again.
+    /// A batcher that restarts uses the serial numbers of its last incarnation again.
     IncarnationForgotten,
     /// A batcher replies to its calls once for each answer that arrives.
     RepliesTwice,
@@ -225,7 +226,7 @@ impl Bug {
                 *first = volatile.first;
             }
             Self::RepliesTwice if !is_present && *first < volatile.first => {
-                // In this world the call ids are the serials, from 0 instead of 1.
+                // In this world an item's call id is its serial number minus one.
                 for (call_id, outcome) in (*first - 1..).zip(outcomes) {
                     let outcome = *outcome;
                     out.emit(Event::Returned { call_id, outcome });

@@ -1,4 +1,5 @@
-//! The ghost of batching: the calls, the log, and the replies.
+//! The history variable (ghost) of the batching model. It records the calls, the server's log, and
+//! the replies.
 
 use quorate_protocols::clients::batch::{Batch, Call, Event, Outcome, Refusal};
 
@@ -24,7 +25,7 @@ pub(super) struct History {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Open {
     node: NodeId,
-    /// The reason for which the call must be refused.
+    /// The reason for which the call must be refused, or `None` if it must be accepted.
     refusal: Option<Refusal>,
     /// The number of items that a read must return.
     page_items: usize,
@@ -153,7 +154,8 @@ impl History {
         }
     }
 
-    /// The reason for which a call at this node must be refused now.
+    /// The reason for which a call at this node must be refused now, or `None` if it must be
+    /// accepted.
     fn refusal(&self, node: NodeId, call: &Call) -> Option<Refusal> {
         let is_server = node == self.settings.server;
         let waiting = self.open.values().filter(|open| open.node == node).count();

@@ -1,4 +1,7 @@
 //! The model of [`quorate_protocols::clients::batch`].
+//!
+//! A *batcher* collects the items that clients append, and sends them in batches to a *server*,
+//! which appends them to its log. A read returns a *page* of that log.
 
 use quorate_checker::state::WithoutMessages;
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Timer};
@@ -27,7 +30,8 @@ const BOUNDS: &str = "bounds are kept";
 const READ: &str = "reads return appended items";
 /// A page has as many items as the log, the call and the limits of a page allow.
 const FULL_PAGES: &str = "pages are full";
-/// A call is refused if one of the documented reasons applies, and with that reason.
+/// A call is refused exactly if one of the documented reasons applies, and the refusal names that
+/// reason.
 const REFUSALS: &str = "refusals have their reason";
 /// A batcher that has enough items for a full batch has a batch in flight. This is checked only
 /// where the server has capacity for all items.
@@ -35,13 +39,13 @@ const PROMPT: &str = "full batches do not linger";
 /// A node has exactly the timers that its work needs, each with a valid range of delays. The server
 /// keeps the outcomes of one batch for each batcher.
 const TIDY: &str = "nothing is left over";
-/// In a recovery every call at a live batcher returns.
+/// Once faults end, every call at a live batcher returns.
 const CALLS_RETURN: &str = "calls return";
 
 const SERVER: NodeId = NodeId(0);
 
-/// The maximum number of timers that fire in a recovery: for each item, one timer that sends it and
-/// one that restores the server's capacity.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. Each item takes one timer that sends it, and one that restores the server's capacity.
 const ROUNDS: u32 = 12;
 
 type Model = World<Variant<Batch>, History>;
@@ -56,7 +60,9 @@ const ONE_TOO_LONG: Scripts = &[&["a"], &["bb"], &["c"]];
 const TWO: Scripts = &[&["a"], &["b"]];
 const ONE: Scripts = &[&["a", "b"]];
 
-/// A node with batches of two items or three bytes, whose server appends items of one byte.
+/// The settings of a node: a batch has at most two items and three bytes, and the server refuses
+/// items longer than one byte. `room` is the number of items that the server has capacity for at a
+/// time.
 fn small(me: NodeId, members: NodeSet, room: u32) -> Batch {
     Batch {
         items_max: 2,
@@ -177,8 +183,8 @@ fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
     world.sometimes_observed(name, move |seen| seen.ghost.reached.contains(&what))
 }
 
-/// True if the message belongs to a batch that was answered, or to an earlier incarnation of the
-/// batcher.
+/// True if the message can no longer affect its receiver, because it belongs to a batch that was
+/// answered, or to an earlier incarnation of the batcher.
 fn is_obsolete(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Batch>>) -> bool {
     let Some(disk) = to.durable() else {
         return false;

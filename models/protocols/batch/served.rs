@@ -1,4 +1,5 @@
-//! The worlds of the log as `quorate serve` runs it: [`Batch::new`], with smaller sizes.
+//! Worlds of the batching protocol with the settings that `quorate serve` uses: those of
+//! [`Batch::new`], but with smaller size limits.
 
 use quorate_checker::world::Byzantine;
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Refusal};
@@ -59,7 +60,8 @@ fn bytes() -> Model {
     )
 }
 
-/// Adds reads that end at the limits of a page, at the count of the call, and beyond the log.
+/// A world with an extra client that reads the log. Its reads are cut short by the limits of a page
+/// or by the requested count, or start beyond the end of the log.
 fn pages(name: &str, scripts: Scripts) -> Model {
     let reads = [
         read(100, 0, 9),
@@ -89,8 +91,8 @@ fn crash() -> Model {
     )
 }
 
-/// A world that keeps obsolete messages. The other worlds drop them, and so never run the code that
-/// must ignore them.
+/// A world that keeps obsolete messages, such as copies of an answered batch. The other worlds drop
+/// them to save states, and so never run the code that must ignore them.
 fn repeats() -> Model {
     let members = NodeSet::first(2);
     let machines = members.iter().map(|me| machine(me, members, 9));
@@ -102,7 +104,8 @@ const FAULTY: NodeId = NodeId(3);
 /// A node that is not a member.
 const STRANGER: NodeId = NodeId(4);
 
-/// Sends only messages that their receivers must ignore.
+/// The behaviour of the two Byzantine nodes. They send only messages that the receivers must
+/// ignore.
 struct Misfits;
 
 impl Byzantine<Variant<Batch>> for Misfits {
@@ -152,8 +155,8 @@ fn misfits() -> Model {
     )
 }
 
-/// Adds [`SERVES`] to a world of two batchers, under every partial cut that leaves a batcher
-/// connected.
+/// Adds the property [`SERVES`] to a world of two batchers, under every cut of one link or one node
+/// that leaves a batcher connected to the server.
 fn under_cuts(world: Model) -> Model {
     let members = NodeSet::first(3);
     let connected = move |cut: &Cut| connected_to(SERVER, members, cut);

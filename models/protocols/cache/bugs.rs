@@ -16,7 +16,7 @@ use quorate_protocols::clients::cache::{
 pub(super) enum Bug {
     /// A cache accepts the answer to a fetch that was sent before an invalidation.
     StaleSet,
-    /// The store reports a put to be everywhere before caches have invalidated older values.
+    /// The store reports that all caches have invalidated a put's key before they have done so.
     AckBeforeInvalidation,
     /// The store assumes that a cache which does not answer in time holds no older values.
     TimeoutCountsAsAck,
@@ -28,7 +28,8 @@ pub(super) enum Bug {
     AlwaysFallsBack,
     /// A cache returns a value of any age if the caller accepts some staleness.
     TooOld,
-    /// A fallback is marked as current.
+    /// If a get falls back to a cached value because the store does not answer, the value is marked
+    /// as current.
     FallbackMarkedCurrent,
     /// A get that needs the current value accepts the answer to an earlier fetch.
     JoinsEarlierFetch,
@@ -207,7 +208,8 @@ impl Bug {
     }
 }
 
-/// Handles a call; a get that needs the current value waits for the fetch that is in progress.
+/// Handles a call with the bug `JoinsEarlierFetch`: a get that needs the current value accepts the
+/// answer to a fetch that is already in progress.
 fn join_any(correct: &Cache, state: &mut State<Cache>, call: &Call, out: &mut Outbox<Cache>) {
     let fetch = match call {
         Call::Get {

@@ -1,4 +1,6 @@
-//! The ghost of the cache: the puts, and what each cache returned at which of its ticks.
+//! The history variable (ghost) of the cache's model. It records the puts, the versions that each
+//! cache returned, and the store's version at each tick of a cache's timer, from which the true age
+//! of a value follows.
 
 use std::collections::VecDeque;
 
@@ -22,10 +24,11 @@ pub(super) struct History {
     /// The store's value under each version.
     stored: Map<Version, String>,
     done: BTreeSet<(NodeId, RequestId)>,
-    /// The store's version at the last ticks of each cache, the last tick first.
+    /// For each cache, the version that the store had at each of the cache's last ticks, latest
+    /// first.
     ticks: Map<NodeId, VecDeque<Version>>,
     gets: Map<u64, Get>,
-    /// The newest version that is reported to be everywhere.
+    /// The newest version whose put reported that all caches have invalidated the older versions.
     everywhere: Version,
     /// The versions of the answered puts.
     puts: Map<u64, Version>,
@@ -50,7 +53,8 @@ enum Answer {
     Refusal,
 }
 
-/// A get in progress, and the versions at the time of the call.
+/// A get in progress. `current` is the store's version at the time of the call, and `everywhere` is
+/// the history's field of that name at the same time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Get {
     is_of_other_key: bool,
@@ -63,7 +67,7 @@ struct Get {
 /// Situations that a world must reach, or its properties are vacuous.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Reached {
-    /// A get returned an older value than the store's, within its bound.
+    /// A get returned an older value than the store's, but one that was still within its lifetime.
     Behind,
     FellBack,
     Unanswered,
@@ -210,7 +214,8 @@ impl History {
         (self.gets.get(&call_id)).is_some_and(|get| get.need == Need::Cached)
     }
 
-    /// True if the ticks of a cache are on record, without which ages cannot be judged.
+    /// True if a tick of some cache has been recorded. Without recorded ticks, no reported age is
+    /// checked.
     pub(super) fn has_ticks(&self) -> bool {
         !self.ticks.is_empty()
     }
@@ -264,7 +269,8 @@ impl History {
         }
     }
 
-    /// Each put has a value of its own, which identifies it.
+    /// Records the reply to a put, and checks that the put was stored. The put's version is found
+    /// by its value, which no other put has.
     fn on_put(&mut self, call_id: CallId, reach: Reach) {
         let value = value_of(call_id);
         let version = self.stored.iter().find(|(_, stored)| **stored == value);

@@ -1,4 +1,8 @@
 //! The model of [`quorate_protocols::clients::cache`].
+//!
+//! *Caches* answer gets from memory, and *fetch* missing values from one *store*. They count the
+//! age of a value in *ticks* of a timer. If the store does not answer, a get may *fall back* to an
+//! older cached value.
 
 use quorate_checker::state::WithoutMessages;
 use quorate_protocols::clients::cache::{
@@ -16,16 +20,17 @@ use crate::prelude::*;
 
 /// A value with age `a` was the store's current value less than `a + 1` ticks ago.
 const AGE: &str = "reported age is an upper bound";
-/// No get returns a value older than the lifetime, or than the larger bound that its caller
-/// allowed.
+/// No get returns a value that is older than the configured lifetime, unless its caller allowed an
+/// older value and the value is within that bound.
 const BOUND: &str = "bounded staleness";
 /// An answer marked current is at least as new as the store's value at the time of the call.
 const CURRENT: &str = "current reads are not stale";
-/// Once a put is reported to be everywhere, no later get returns anything older.
+/// Once a put's reply says that all caches have invalidated the key, no later get returns an older
+/// value.
 const EVERYWHERE: &str = "acknowledged invalidation is complete";
 /// No get at a cache returns an older value than an earlier get there.
 const NEVER_BACK: &str = "a cache never goes back";
-/// A value is the one that was put under its version.
+/// The value that a get returns is the one that was put under the returned version.
 const WHAT_WAS_PUT: &str = "gets return written values";
 /// No put is executed twice.
 const DONE_ONCE: &str = "puts are executed at most once";
@@ -35,18 +40,19 @@ const DONE_ONCE: &str = "puts are executed at most once";
 const ANSWERS_FIT: &str = "answers fit their calls";
 /// No get waits for the store while its cache has a value that would serve it.
 const HITS: &str = "hits do not wait";
-/// A cache that holds a value or a fetch counts ticks, or its ages would be wrong. Each call and
-/// each invalidation in progress has a timer, finished ones have none, and each fetch has a call
-/// that waits for it. Each timer has a valid range of delays.
+/// A cache has exactly the timers that it needs. While it holds a value or has a fetch in progress,
+/// its tick timer is set, since its ages would otherwise be wrong. Each call and each invalidation
+/// has a timer exactly while it is in progress. Also, some call waits for each fetch, and each
+/// timer has a valid range of delays.
 const TIMERS: &str = "timers match the work";
-/// In a recovery every call at a live cache returns.
+/// Once faults end, every call at a live cache returns.
 const CALLS_RETURN: &str = "calls return";
 
 const STORE: NodeId = NodeId(0);
 const KEY: &str = "k";
 
-/// The maximum number of timers that fire in a recovery: the ticks while a call is in progress, and
-/// the timeout of each call.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. These are the ticks while a call is in progress, and the timeout of each call.
 const ROUNDS: u32 = 40;
 
 type Model = World<Variant<Cache>, History>;
@@ -62,9 +68,9 @@ enum Operation {
 const PUT: Operation = Operation::Put;
 const GET: Operation = Operation::Get(Need::Cached, Fallback::Never);
 const GET_CURRENT: Operation = Operation::Get(Need::Current, Fallback::Never);
-/// Falls back to a value that is at most one tick old.
+/// A get of the current value, which may fall back to a cached value that is at most one tick old.
 const GET_OR_OLD: Operation = Operation::Get(Need::Current, Fallback::Within(1));
-/// Falls back to a value that has not aged.
+/// A get of the current value, which may fall back to a cached value that is zero ticks old.
 const GET_OR_FRESH: Operation = Operation::Get(Need::Current, Fallback::Within(0));
 
 /// The calls of each client, one after the other.
@@ -86,8 +92,8 @@ fn value_of(call_id: CallId) -> String {
     format!("put{call_id}")
 }
 
-/// A world of one store and `caches` caches. Cached values are returned until the next tick, and
-/// kept for one more tick.
+/// A world of one store and `caches` caches. A cached value serves gets until the next tick, and is
+/// kept for one more tick as a fallback.
 fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> Model {
     let members = NodeSet::first(1 + caches);
     let machines = members.iter().map(|me| {
@@ -196,7 +202,8 @@ fn timers_match(node: &NodeState<Variant<Cache>>, settings: &Cache) -> bool {
     let timeouts = volatile.waiting.keys().map(|id| Timer::Timeout(*id));
     let invalidations = volatile.invalidations.keys();
     let settles = invalidations.map(|(key, version)| Timer::Settle(key.clone(), *version));
-    // A last tick may find nothing to age.
+    // The tick timer is left out of the comparison, because it may still be set after the cache has
+    // become empty.
     let others = node.timers().iter().filter(|timer| **timer != Timer::Tick);
     let is_empty = volatile.entries.is_empty() && volatile.fetches.is_empty();
     let is_awaited = |fetched: &String| {
@@ -228,7 +235,8 @@ fn waits_for(cache: &NodeState<Variant<Cache>>, request: RequestId) -> bool {
     })
 }
 
-/// True if the sender does not need the message's effect.
+/// True if the sender no longer waits for an answer to the message. A message is dropped from the
+/// search if it is obsolete both at its sender and at its receiver.
 fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Cache>>) -> bool {
     match sent.message {
         Message::Fetch { request, .. } => !waits_for(from, *request),
@@ -240,7 +248,8 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Cac
     }
 }
 
-/// True if the receiver ignores the message, or only answers it.
+/// True if the message can no longer change its receiver's state: the receiver ignores it, or only
+/// answers it.
 fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cache>>) -> bool {
     match sent.message {
         Message::Fetch { .. } => true,

@@ -1,4 +1,5 @@
-//! The worlds of the cache as `quorate serve` runs it: [`Cache::new`], with smaller sizes.
+//! Worlds of the cache with the settings that `quorate serve` uses: those of [`Cache::new`], but
+//! with smaller limits.
 
 use quorate_protocols::clients::cache::{
     Cache, Call, Event, Fallback, Message, Need, Reach, RequestId, Timer, Version,
@@ -23,7 +24,8 @@ const FREED: &str = "cached values are freed";
 const STEADY_TICKS: &str = "ticks are not postponed";
 
 const KEPT_TICKS: u32 = 2;
-/// Falls back to any value that is kept, as `@STALE` does.
+/// A get of the current value that falls back to any cached value if the store does not answer.
+/// Clients of `quorate serve` ask for this by appending `@STALE` to the key.
 const GET_STALE: Operation = Operation::Get(Need::Current, Fallback::Within(KEPT_TICKS));
 
 fn machine(me: NodeId, members: NodeSet) -> Variant<Cache> {
@@ -52,7 +54,8 @@ fn ages() -> Model {
     )
 }
 
-/// No tick passes during a fetch, so a value can only grow old in the cache.
+/// A world in which a get falls back to a cached value. No tick passes during a fetch, so a value
+/// ages only while it is in the cache.
 fn fallback() -> Model {
     let world = served("served-fallback", 1, GET_AND_FRESH)
         .timers_fire_if(|state, timer| *timer != Timer::Tick || state.volatile.fetches.is_empty())
@@ -65,8 +68,8 @@ fn fallback() -> Model {
     reaches(world, "a get falls back", Reached::FellBack)
 }
 
-/// A world that keeps obsolete messages. The other worlds drop them, and so never run the code that
-/// must ignore them.
+/// A world that keeps obsolete messages, such as copies of an answered request. The other worlds
+/// drop them to save states, and so never run the code that must ignore them.
 fn repeats() -> Model {
     let members = NodeSet::first(2);
     let machines = members.iter().map(|me| machine(me, members));
@@ -84,7 +87,8 @@ fn busy() -> Model {
     reaches(world, "a cache is busy", Reached::Busy)
 }
 
-/// A node that is not a member sends requests and answers that would fit the calls of the client.
+/// A world in which a node that is not a member forges requests and answers. Their request ids
+/// match those of the client's calls, so only their sender gives them away.
 fn stranger() -> Model {
     let members = NodeSet::first(3);
     let machines = NodeSet::first(4).iter().map(|me| machine(me, members));

@@ -107,7 +107,8 @@ impl Mutation<Cap> for Bug {
             if let Output::Event(Event::Refused { effect, .. }) = output {
                 match self {
                     Self::UnknownReportedAsFailed => *effect = Effect::None,
-                    // The buggy node does not know what it has sent.
+                    // This bug restarts operations, so the node no longer knows whether it has sent
+                    // the write.
                     Self::RewritesUnderLaterEpoch => *effect = Effect::Unknown,
                     _ => {}
                 }

@@ -1,9 +1,9 @@
 //! Availability while faults persist: a cut is not healed, and crashed nodes stay down.
 //!
-//! Recoveries heal everything first, so they say nothing of a call *during* a cut. Here every
-//! message on an open link arrives and retry timers fire, but nothing heals and no operation times
-//! out. The messages in flight are all lost, or all arrive: both are tried. If a call still gets no
-//! answer, the fault is what prevents it.
+//! The usual progress properties end all faults first, so they say nothing of a call *during* a
+//! cut. Here every message on an open link arrives and retry timers fire, but nothing heals and no
+//! operation times out. The messages in flight are all lost, or all arrive: both are tried. If a
+//! call still gets no answer, the fault is what prevents it.
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::cap::{Event, Timer};

@@ -1,4 +1,5 @@
-//! The ghost of the CAP store.
+//! The history variable of the CAP store: what the properties must remember of a run. A *tag*
+//! identifies a version, and orders it among the others.
 
 use quorate_machine::Element;
 use quorate_protocols::storage::cap::{Call, Effect, Epoch, Event, Refusal, Tag};
@@ -12,8 +13,8 @@ use quorate_checker::histories::{self, OperationId, Register, RegisterCall, Regi
 
 type Reply = RegisterReply<Option<String>>;
 
-/// The part of the history that the properties of a world need: each distinct history multiplies
-/// its states.
+/// Selects what a `History` records. A world records only what its properties need, because each
+/// distinct history multiplies its states.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Detail {
     /// Calls and replies, and the latest tag returned.
@@ -38,7 +39,7 @@ pub(crate) struct History {
     wrote: Map<u64, Tag>,
     /// The latest tag that each client wrote or read.
     met: Map<u64, Tag>,
-    /// The epochs with an election.
+    /// The epochs in which a leader was elected.
     pub(super) epochs: Vec<Epoch>,
     /// The values of puts that were refused with [`Effect::None`].
     pub(super) refused: Vec<String>,
@@ -67,7 +68,7 @@ impl History {
         }
     }
 
-    /// True if the property is violated, as far as events show.
+    /// True if the events so far have violated the property.
     pub(super) fn violates(&self, property: &'static str) -> bool {
         self.violations.of(property)
     }

@@ -1,4 +1,5 @@
-//! Progress while a cut lasts, and the freeing of pending operations, with the served settings.
+//! Progress while a cut lasts, and the freeing of pending operations, with the settings of
+//! `quorate serve`.
 
 use quorate_protocols::storage::cap::{Cap, Epoch, Event, Message, Role, Setting};
 
@@ -12,7 +13,8 @@ use crate::prelude::*;
 /// Under every cut of one node or one link, every operation ends, the epochs stop changing, and a
 /// node that is connected to a majority acknowledges the next put.
 const SERVES: &str = "serves while a cut lasts";
-/// Under every cut of one node or one link, each version reaches every node to which a path leads.
+/// Under every cut of one node or one link, each version reaches every node to which a path of
+/// working links leads.
 const SPREADS: &str = "versions spread while a cut lasts";
 /// Once faults have ended, no operation stays pending, even if a minority stays down.
 const FREED: &str = "pending operations are freed";
@@ -28,10 +30,10 @@ fn epochs(state: &State<'_>) -> Vec<Epoch> {
     state.disks().map(|(_, disk)| disk.epoch).collect()
 }
 
-/// The nodes at which the new put is tried: all nodes up to the first one that is connected to a
-/// majority. Only the last of them can serve the put, and if n0 cannot receive, n0 has just claimed
-/// an epoch. Across all cuts, this tests a serving node at either end of a broken link, and one
-/// away from that link.
+/// The nodes at which the new put is tried, one after another: all nodes up to the first one that
+/// is connected to a majority. Only that last node can serve the put. If n0 can send but not
+/// receive, its failed attempt also leaves a newly claimed epoch to overcome. Across all cuts, this
+/// tests a serving node at either end of a broken link, and one away from that link.
 fn contacts(all: NodeSet, cut: &Cut) -> NodeSet {
     let first = cut.with_majority(all).iter().next();
     all.iter().filter(|node| Some(*node) <= first).collect()
@@ -62,7 +64,8 @@ fn cp(nodes: usize, make: Make<'_, Cap>) -> Model {
         )
 }
 
-/// n0 leads, and has a put in progress. Then n1 is called, and claims an epoch.
+/// A world in which n0 leads and has a put in progress. Then n1 is called, and claims an epoch of
+/// its own.
 fn rivals(make: Make<'_, Cap>) -> Model {
     cp(3, make)
         .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
@@ -186,7 +189,8 @@ impl Mutation<Cap> for Bug {
     ) -> Vec<Output<Cap>> {
         match self {
             Self::WritesUnconfirmed => {
-                // The leader answers its own query of a key that it has written in its epoch.
+                // For a key that it has written in its own epoch, the leader skips the query: it
+                // forges each member's answer from its own copy.
                 let mut out = Outbox::default();
                 for output in outputs {
                     if let Output::Send { to, message } = &output

@@ -1,4 +1,8 @@
 //! Worlds, properties and seeded bugs of [`quorate_protocols::storage::cap`].
+//!
+//! In the *CP* setting the store is consistent: a node must lead an *epoch* (a Paxos ballot) to
+//! serve a call, and claims a new epoch if it does not. In the *AP* setting it is available: each
+//! node answers from its own copy.
 
 use quorate_protocols::storage::cap::{
     Call, Cap, Event, Level, Message, Setting, Tag, Timeouts, Version,
@@ -37,7 +41,8 @@ use script::{Op, Script};
 pub use sequential::Calls;
 pub use sequential::is_sequential;
 
-/// The prefix in which n0 completes the first write of client 0, with n1 as its majority.
+/// A fixed run from which worlds may begin: n0 completes the first write of client 0, with n1 as
+/// its majority.
 const FIRST_WRITE_DONE: &[&str] = &[
     "client 0 calls n0",
     "n1 receives from n0: Query",
@@ -59,8 +64,8 @@ const CP_ONCE: Setting = Setting::Leader {
     clients_max: 0,
 };
 
-/// The number of timers that may fire in a recovery. An operation that makes no progress is retried
-/// about ten times before its node gives up.
+/// The number of timers that may fire between the last fault and the goal of a progress property.
+/// An operation that makes no progress is retried about ten times before its node gives up.
 const ROUNDS: u32 = 24;
 
 type Model = World<Variant<Cap>, History>;
@@ -146,7 +151,7 @@ fn recovering<G: Ghost<Variant<Cap>>>(world: World<Variant<Cap>, G>) -> World<Va
     )
 }
 
-/// Crashes of any node, and cuts of any shape.
+/// The number of crashes, of any node, and of cuts, of any shape, that a world allows.
 #[derive(Clone, Copy)]
 struct Faults {
     crashes: u32,
@@ -167,7 +172,7 @@ fn faulty(world: Model, faults: Faults) -> Model {
         .cuts(Cut::all(nodes as u64), faults.cuts)
 }
 
-/// The correct machine in CP.
+/// A CP world of the correct machine.
 fn cp(setting: Setting, scripts: Scripts, faults: Faults) -> Model {
     let world = of_cp(world(3, setting, scripts, Detail::Calls, &Variant::correct));
     let world = faulty(world, faults).drop_obsolete(obsolete_at_sender, obsolete_at_receiver);
@@ -191,7 +196,7 @@ fn cp(setting: Setting, scripts: Scripts, faults: Faults) -> Model {
     })
 }
 
-/// The correct machine in AP.
+/// An AP world of the correct machine.
 fn ap(nodes: usize, scripts: Scripts, faults: Faults) -> Model {
     let make = &Variant::correct;
     let world = of_ap(world(nodes, Setting::AP, scripts, Detail::Order, make));
@@ -213,12 +218,12 @@ fn leaderless(reads: Level, scripts: Scripts) -> Model {
         .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
         .always_observed(RETURN_ONCE, |seen| !seen.ghost.violates(RETURN_ONCE))
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        // The network duplicates messages anyway, so retries matter only in recoveries.
+        // The network duplicates messages anyway, so retries matter only when progress is checked.
         .never("fire Retry")
 }
 
-/// Adds the property that the required nodes answer while faults persist. [`BOTH`] also requires
-/// linearizability.
+/// Builds the world of `make`, and adds `property`: the `required` nodes answer while faults
+/// persist. If `property` is [`BOTH`], it also requires linearizability.
 fn serving(property: &'static str, required: Required, make: impl Fn() -> Model) -> Model {
     let fair = make();
     make().always(property, move |state| {
@@ -259,8 +264,8 @@ fn buggy_unavailable_cp(bug: Bug, faults: Faults) -> Model {
     })
 }
 
-/// [`Bug::RewritesUnderLaterEpoch`] among two nodes. With this bug, a [`Message::Behind`] is
-/// obsolete only when its operation has ended.
+/// A world of two nodes with [`Bug::RewritesUnderLaterEpoch`]. With this bug, a [`Message::Behind`]
+/// is obsolete only when its operation has ended.
 fn buggy_rewriting(scripts: Scripts) -> Model {
     let make = &with(Bug::RewritesUnderLaterEpoch);
     let world = of_cp(world(2, CP, scripts, Detail::Calls, make));
@@ -274,8 +279,8 @@ fn buggy_rewriting(scripts: Scripts) -> Model {
     })
 }
 
-/// An AP world of two nodes with a seeded bug. [`CONVERGENCE`] is checked once all calls are made,
-/// so that traces show them.
+/// An AP world of two nodes with a seeded bug. [`CONVERGENCE`] is checked only after the clients
+/// have made all their calls, so that a counterexample shows those calls.
 fn buggy_ap(bug: Bug, scripts: Scripts, faults: Faults) -> Model {
     let make = &with(bug);
     let world = || of_ap(world(2, Setting::AP, scripts, Detail::Order, make));
@@ -534,8 +539,8 @@ fn ap_bugs() -> Vec<Check> {
     ]
 }
 
-/// The correct machine where an assumption is taken away, or with a property that its setting does
-/// not guarantee.
+/// Worlds in which the correct machine fails, because an assumption is taken away, or because its
+/// setting does not guarantee the property.
 fn weakened() -> Vec<Check> {
     let mut all = trade_offs();
     all.extend(lying_disks());
@@ -634,7 +639,8 @@ fn obligations() -> Vec<Obligation> {
         Obligation::obsolete("obsolete to a seeded bug that rewrites", || {
             buggy_rewriting(&[&[Put("A")]]).crashes(NodeSet::first(1), 1)
         }),
-        // A node that forgets its epoch may join again the one that a query asks it to join.
+        // A node that forgets its epoch may join that epoch again when an old query arrives, so the
+        // query is not obsolete.
         Obligation::obsolete("answered queries are obsolete to a forgetful node", || {
             buggy_cp(Bug::ForgetsEpoch, &[&[Put("A")]], CRASH)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)

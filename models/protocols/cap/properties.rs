@@ -27,9 +27,9 @@ pub(super) const ONE_VALUE: &str = "a tag names one value";
 pub(super) const ALONE: &str = "answers locally";
 /// A version that a node acknowledged, or a later one, is on its disk.
 pub(super) const STAYS: &str = "acknowledged writes stay";
-/// A node never answers with an earlier version than before.
+/// A node never returns a value that is older than a version which it has already returned.
 pub(super) const NOT_BACK: &str = "answers do not go back";
-/// A write has a later tag than everything its node had answered.
+/// A write has a later tag than every version that its node had returned before.
 pub(super) const EFFECTS_LATER: &str = "effects are later";
 /// Once faults have ended, all copies become equal.
 pub(super) const CONVERGENCE: &str = "convergence";

@@ -107,8 +107,8 @@ fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
     calls
 }
 
-/// A world of `nodes` nodes, which keep the completion records of `clients_max` clients for each
-/// key.
+/// A world of `nodes` nodes, which keep the completion records (latest replies) of `clients_max`
+/// clients for each key.
 fn world(
     nodes: usize,
     clients_max: u32,
@@ -127,7 +127,7 @@ fn world(
     world
 }
 
-/// A world of these nodes with its properties.
+/// A world of these nodes that checks linearizability and progress. The caller adds the clients.
 pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>, History> {
     recovering(World::new("", machines, History::default()))
         .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)

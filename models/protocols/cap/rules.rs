@@ -1,4 +1,5 @@
-//! The [trials](crate::trials) of a node in CP or in AP.
+//! The [trials](crate::trials) of a node in CP or in AP. Each gives inputs to a copy of the node,
+//! in every reachable state, and checks how the copy reacts.
 
 use quorate_protocols::storage::cap::{
     Call, Cap, Effect, Epoch, Event, KEY_BYTES_MAX, Message, Operation, PENDING_MAX, Pending,
@@ -35,7 +36,7 @@ fn refused(call_id: CallId, refusal: Refusal) -> Event {
     }
 }
 
-/// An epoch of this leader that is later than the node's own.
+/// An epoch that `leader` leads, and that is later than the epoch of `node`.
 fn later_epoch(node: &Trial<Cap>, leader: NodeId) -> Epoch {
     Epoch {
         number: node.state.durable.epoch.number + 1,
@@ -43,7 +44,7 @@ fn later_epoch(node: &Trial<Cap>, leader: NodeId) -> Epoch {
     }
 }
 
-/// A version that is later than those of the scripts in this epoch.
+/// A version in `epoch` that is later than any that the clients of a world write in that epoch.
 fn latest(epoch: Epoch, value: String) -> Version {
     let stamp = Some(Stamp {
         time: 100,
@@ -94,7 +95,8 @@ pub(super) fn refuses_exactly(node: &Trial<Cap>) -> bool {
     checks_lengths && is_deposed_after_its_claims(node)
 }
 
-/// True if a call that is rejected in every epoch is refused after `claims_max` epochs.
+/// True if the node refuses a call as `Deposed` after it has claimed `claims_max` epochs, and a
+/// rival has reported a later epoch each time.
 fn is_deposed_after_its_claims(node: &Trial<Cap>) -> bool {
     let Setting::Leader { claims_max, .. } = node.machine().setting else {
         return true;
@@ -117,8 +119,8 @@ fn is_deposed_after_its_claims(node: &Trial<Cap>) -> bool {
     reaction.events == [refused(CALL_ID, Refusal::Deposed)]
 }
 
-/// True if a full node refuses the next call as busy. Filling a node takes a thousand steps, so
-/// only nodes that have done nothing yet are tried.
+/// True if a node with `PENDING_MAX` pending operations refuses the next call as busy. Filling a
+/// node takes a thousand steps, so only nodes that have done nothing yet are tested.
 pub(super) fn is_busy_when_full(node: &Trial<Cap>) -> bool {
     node.state.durable.epoch != Epoch::default()
         || node.is_full_after(PENDING_MAX, get, |call_id| refused(call_id, Refusal::Busy))
@@ -253,15 +255,16 @@ pub(super) fn has_its_timers(node: &Trial<Cap>) -> bool {
         && node.ignores_timer(Timer::Retry(volatile.next))
         && node.ignores_timer(Timer::GiveUp(volatile.next))
         && volatile.pending.iter().all(|(number, pending)| {
-            // The operation of a deposed leader may begin again instead.
+            // The operation of a deposed leader may begin again, instead of resending to the
+            // members that it waits for.
             pending.epoch != node.state.durable.epoch
                 || node.clone().fire(Timer::Retry(*number)).receivers() == awaited(node, pending)
         })
 }
 
-/// Adds short and long values to the node's store. Then anti-entropy must reach every key twice
-/// within two rounds, whichever key it starts at, and each message must be short enough for a
-/// datagram.
+/// True if anti-entropy sends every version, in messages that fit a datagram. The trial adds short
+/// and long values to the node's store, and fires the timer twice for each key. Every version must
+/// be sent at least twice, whichever key anti-entropy starts at.
 pub(super) fn spreads_in_batches(node: &Trial<Cap>) -> bool {
     let Some(peer) = peers(node).iter().next() else {
         return true;

@@ -11,9 +11,10 @@ use quorate_checker::histories::{self, Operation, RegisterCall, RegisterReply};
 pub type Calls = histories::History<RegisterCall<Option<String>>, RegisterReply<Option<String>>>;
 type OneCall<'a> = Operation<'a, RegisterCall<Option<String>>, RegisterReply<Option<String>>>;
 
-/// True if there is an order of all calls that returned, and of any others, in which every get
-/// returns the latest put and the calls of each client keep their order. A put of unknown outcome
-/// may take effect at any time, or never.
+/// True if the calls are sequentially consistent: there is one order of them in which every get
+/// returns the latest put, and the calls of each client keep their order. The order must contain
+/// every call that returned. A put of unknown outcome may take effect at any time, or never.
+/// `client_of` gives the client of each operation id.
 pub fn is_sequential(calls: &Calls, client_of: &Map<u32, u64>) -> bool {
     let mut sessions: Vec<(Option<u64>, Vec<OneCall<'_>>)> = Vec::new();
     for operation in calls.operations() {

@@ -26,15 +26,17 @@ const BATCHES: &str = "anti-entropy sends everything in bounded batches";
 
 type Of<G> = World<Variant<Cap>, G>;
 
-/// Adds the trials that both settings have.
+/// Adds the checks of a single node's refusals, invalid messages and timers, which apply to both
+/// settings.
 fn with_trials<G: Ghost<Variant<Cap>>>(world: Of<G>) -> Of<G> {
     let world = trials::always(world, REFUSALS, refuses_exactly);
     let world = trials::always(world, INVALID, ignores_invalid_messages);
     trials::always(world, TIMERS, has_its_timers)
 }
 
-/// Adds [`PROMPT`], for a new call at n0. A write at a leader that does not know that it is
-/// deposed rightly waits for its timeout, so a write is made only while n0 does not lead.
+/// Adds [`PROMPT`]: in an idle cluster, n0 serves `call` before any timer fires. A leader that does
+/// not know that it is deposed rightly makes a write wait for its timeout. So if `call` is a write,
+/// it is made only while n0 does not believe that it leads.
 fn prompt<G: Ghost<Variant<Cap>>>(world: Of<G>, call: Call) -> Of<G> {
     let is_get = matches!(call, Call::Get { .. });
     let is_asked = move |state: &Snapshot<'_, Variant<Cap>, G>| {
@@ -69,7 +71,8 @@ fn ap(nodes: usize, scripts: Scripts, make: Make<'_, Cap>) -> Model {
     trials::always(with_trials(world), BATCHES, spreads_in_batches)
 }
 
-/// CP with commands, whose history is judged as that of a key-value store. There are no clients.
+/// A CP world for commands with request ids, whose history is checked against a key-value store.
+/// The caller adds the clients.
 fn commands(nodes: usize) -> Of<request_ids::History> {
     let machines = machines(nodes, Setting::CP, &Variant::correct);
     prompt(
@@ -91,7 +94,8 @@ fn increment(call_id: CallId) -> Call {
     }
 }
 
-/// A command of every kind with every outcome, and a retry of the last one.
+/// Commands that cover every kind of operation and every outcome, followed by a retry of the last
+/// one.
 fn every_command() -> Vec<Call> {
     trials::every_command(|call_id, request_id, operation| Call::Command {
         call_id,

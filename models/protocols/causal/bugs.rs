@@ -12,7 +12,7 @@ use quorate_protocols::storage::causal::{
 };
 use quorate_protocols::values::clock::{Stamp, Vector};
 
-/// A seeded bug. The registry describes each.
+/// A seeded bug. The checks in `mod.rs` and `served.rs` describe each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     MergedFirst,
@@ -43,7 +43,8 @@ pub(super) enum Bug {
     DirectAcknowledgementsOnly,
 }
 
-/// The member that joined later.
+/// The member whose counts `Bug::LaterMembersDropped` leaves out of stamps, as if it had joined
+/// later.
 const LATER: NodeId = NodeId(2);
 
 impl Mutation<Causal> for Bug {
@@ -186,7 +187,8 @@ impl Bug {
         Some(call)
     }
 
-    /// Changes an update, or handles it and returns true.
+    /// Applies the bug to an incoming update, which it may alter. Returns true if the update was
+    /// fully handled here, and false if the correct machine should handle it.
     fn mutate_update(
         self,
         correct: &Causal,
@@ -208,7 +210,8 @@ impl Bug {
                 held.insert(rank, update.clone());
             }
             Self::BatchByOneClock if is_new && !is_next => {
-                // A second copy has the rank of a node that does not exist.
+                // The hold-back queue is keyed by rank. To hold a duplicate too, give it the rank
+                // of a node that does not exist.
                 let copy = Stamp {
                     node: NodeId(rank.node.0 + 64),
                     ..rank
@@ -277,7 +280,8 @@ fn deliver(correct: &Causal, state: &mut State<Causal>, update: &Update, out: &m
     out.broadcast(others, &Message::Acknowledge(clock.clone()));
 }
 
-/// Delivers all held updates that are next by the present clock.
+/// Delivers all held updates that the current clock allows, without checking the clock again
+/// between them.
 fn deliver_batch(correct: &Causal, state: &mut State<Causal>, out: &mut Outbox<Causal>) {
     let clock = state.durable.clock.clone();
     let held = &mut state.volatile.held;
@@ -308,7 +312,8 @@ fn rank_by_own_count(
     state.durable.store = store;
 }
 
-/// Takes the update itself out of the counts of its stamp.
+/// Lowers the origin's count in the update's stamp by one, as if the stamp had been made before the
+/// update was counted.
 fn uncount(update: &mut Update) {
     let Version { origin, stamp, .. } = &mut update.version;
     let counts = stamp

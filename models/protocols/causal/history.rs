@@ -19,8 +19,9 @@ struct Sent {
     update: Update,
     /// The updates that happened before this update.
     past: Dots,
-    /// The earlier puts of its session, and the puts that its session had read.
+    /// The earlier puts of the session that made this update.
     puts: Dots,
+    /// The puts that the same session had read.
     gets: Dots,
 }
 
@@ -52,7 +53,7 @@ impl Session {
     }
 }
 
-/// The ghost: the updates that were sent, their deliveries, and the sessions.
+/// The history variable: the updates that were sent, their deliveries, and the sessions.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct History {
     sent: Map<Dot, Sent>,
@@ -84,8 +85,8 @@ impl fmt::Debug for History {
     }
 }
 
-/// A short notation for an operation: `x=A` is a put, `x=A?` one that did not return, and `x:A` a
-/// get.
+/// A short notation for an operation: `x=A` is a put, `x=A?` is a put that did not return, and
+/// `x:A` is a get that returned `A`.
 fn short(operation: &Operation<String, String>) -> String {
     match operation {
         Operation::Put {
@@ -298,7 +299,7 @@ impl History {
         })
     }
 
-    /// True if a node delivered two updates of another one.
+    /// True if a node delivered two updates from the same other node.
     pub(super) fn has_delivered_series(&self) -> bool {
         self.delivered.iter().any(|(node, dots)| {
             let others = dots.iter().filter(|dot| dot.node != *node);

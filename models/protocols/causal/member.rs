@@ -1,9 +1,9 @@
 //! A node of the causal store, with clients that carry their tokens from node to node.
 //!
-//! The scripts of a world are fixed, so their calls cannot carry the tokens of earlier answers.
-//! Instead the token is a message: the node that answers sends it to all nodes, and the next call
-//! of the session begins at its node when the token arrives there. A session whose token is lost
-//! ends.
+//! A token is the vector clock of the updates that a client has seen. The scripts of a world are
+//! fixed, so their calls cannot carry the tokens of earlier answers. Instead the token is a
+//! message: the node that answers sends it to all nodes, and the next call of the session begins at
+//! its node when the token arrives there. A session whose token is lost ends.
 
 use quorate_protocols::storage::causal::{self, Call, Causal, Durable, Event, Timer};
 use quorate_protocols::values::clock::Vector;
@@ -15,9 +15,9 @@ pub struct Member {
     /// The node itself.
     pub store: Variant<Causal>,
     /// False if a crash stops the node permanently. A node whose disk is still empty restarts
-    /// anyway.
+    /// anyway, because `boot` cannot tell that restart from the first start.
     pub(super) can_restart: bool,
-    /// The calls of each session with a token, in order.
+    /// For each client that carries a token, the ids of its calls in order.
     pub(super) sessions: Vec<Vec<CallId>>,
 }
 
@@ -137,7 +137,8 @@ impl Member {
         })
     }
 
-    /// The previous call of the session, if it has a token.
+    /// The call before `call_id` in its session. Returns `None` for a session's first call, and for
+    /// a client that carries no token.
     fn call_before(&self, call_id: CallId) -> Option<CallId> {
         let mut sessions = self.sessions.iter().flat_map(|calls| calls.windows(2));
         sessions.find_map(|pair| (pair[1] == call_id).then_some(pair[0]))

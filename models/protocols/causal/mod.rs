@@ -3,6 +3,10 @@
 //! There are two kinds of worlds. In the first, clients only put, and the broadcast among the nodes
 //! is checked. In the second, clients carry their tokens from node to node, and the guarantees of
 //! their sessions are checked.
+//!
+//! A put creates an *update*, whose *stamp* is a vector clock. A node holds an update back until it
+//! has delivered the update's causes, and keeps it in a log until all members have it. A client's
+//! *token* is the vector clock of the updates that the client has seen.
 
 use quorate_protocols::storage::causal::{Call, Causal, Timeouts};
 use quorate_protocols::values::clock::Vector;
@@ -37,7 +41,7 @@ pub const NO_CREATION: &str = "no creation";
 pub const FIFO: &str = "FIFO order";
 /// No node delivers an update before its causes.
 pub const CAUSAL_DELIVERY: &str = "causal delivery";
-/// Two stamps are ordered if and only if their updates are.
+/// One stamp is less than another if and only if its update happened before the other update.
 pub const CLOCK_ORDER: &str = "clock order iff happens-before";
 /// The hold-back queue is bounded, and holds no update that was already delivered.
 pub const BOUNDED: &str = "bounded hold-back queue";
@@ -66,7 +70,8 @@ pub const CONVERGENT: &str = "causal convergence";
 /// While a cut lasts, the members that are still connected by a path deliver the same updates, and
 /// also deliver a new update.
 const SERVES: &str = "serves while a cut lasts";
-/// While a cut lasts that leaves a path between any two members, all logs become empty.
+/// While a cut lasts, all logs become empty, provided that a path of working links still joins any
+/// two members.
 const FREED: &str = "logs are freed";
 
 type Model = World<Member, History>;
@@ -225,7 +230,8 @@ fn plain_broadcasts() -> Vec<Check> {
             .symmetric(THREE.all())
         }),
         Check::holds(38_482, 243_715, || {
-            // Not symmetric: at two nodes the puts may be concurrent, and node ids order them.
+            // The nodes are not symmetric here: puts at two different nodes may be concurrent, and
+            // node ids then order them.
             with_series(correct("series", THREE, &[&[Put("x", "A"), Put("x", "B")]]))
                 .describe("three nodes; one client puts twice")
         }),
@@ -344,8 +350,8 @@ fn session_worlds() -> Vec<Check> {
     ]
 }
 
-/// A world with a seeded bug. It keeps obsolete messages, since the reduction is proven for the
-/// correct machine.
+/// A world with a seeded bug. It keeps obsolete messages, since the reduction is justified only for
+/// the correct machine.
 fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
     broadcasts(&name_of(bug), cluster, clients, &with(bug))
 }

@@ -6,9 +6,10 @@ use quorate_protocols::values::clock::Vector;
 use super::member::{Member, Message};
 use crate::prelude::*;
 
-/// True if the sender knows that the receiver has every update that this update's stamp covers.
-/// This remains true, because disks keep what they acknowledge. A token is never obsolete: its
-/// client may arrive at any time.
+/// True if the sender does not need the message to arrive. For an update, that is so once the
+/// sender knows that the receiver has every update that its stamp covers. This remains true,
+/// because disks keep what they acknowledge. A client's session token is never obsolete, because
+/// the client's next call may need it at any time.
 pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {
@@ -19,8 +20,8 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<
     }
 }
 
-/// True if the receiver has the update, and knows that the sender has every update that the message
-/// covers.
+/// True if the message tells the receiver nothing new: it has the update, if the message carries
+/// one, and already knows of all the deliveries that the message reports.
 pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {

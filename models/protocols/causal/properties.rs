@@ -13,8 +13,8 @@ use super::{
 };
 use crate::prelude::*;
 
-/// The number of timers that may fire in a recovery. One timer at each node resends everything that
-/// another node may lack.
+/// The number of timers that may fire between the last fault and the goal of a progress property.
+/// One timer at each node resends everything that another node may lack.
 const ROUNDS: u32 = 6;
 
 /// Adds the properties of the broadcast among the nodes.
@@ -87,7 +87,8 @@ fn with_observed<const N: usize>(mut world: Model, properties: [&'static str; N]
     world
 }
 
-/// Adds the recovery of the nodes that have not stopped permanently.
+/// Adds `SURVIVORS`: once faults end, the nodes that have not stopped permanently deliver the same
+/// updates.
 pub(super) fn with_survivors(world: Model) -> Model {
     let all = NodeSet::first(world.len());
     world.recovers_with(
@@ -106,8 +107,8 @@ pub(super) fn with_survivors(world: Model) -> Model {
     )
 }
 
-/// The members that have a link to another one which works in both directions. Under a partial
-/// cut, paths of such links join all of them.
+/// The members that still have a link that works in both directions. A cut of one node or one link
+/// leaves all of these members connected by paths of such links.
 fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
     let has_link = |node: &NodeId| {
         all.iter()
@@ -116,7 +117,7 @@ fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
     all.iter().filter(has_link).collect()
 }
 
-/// Adds [`SERVES`] and [`FREED`], under every partial cut.
+/// Adds [`SERVES`] and [`FREED`], under every cut of one node or one link.
 pub(super) fn under_cuts(world: Model) -> Model {
     let all = NodeSet::first(world.len());
     let cuts = Cut::partial(all);
@@ -165,7 +166,8 @@ pub(super) fn under_cuts(world: Model) -> Model {
         )
 }
 
-/// Requires that the world reaches two causally ordered updates of different nodes.
+/// Requires a reachable state in which a node has delivered an *answer*: an update from a second
+/// node that depends on an update from a third.
 pub(super) fn with_answers(world: Model) -> Model {
     world.sometimes_observed("an answer is delivered where neither was made", |seen| {
         seen.ghost.has_delivered_answer()

@@ -1,4 +1,5 @@
-//! The [trials](crate::trials) of a node.
+//! The [trials](crate::trials) of a node. Each gives inputs to a copy of the node, in every
+//! reachable state, and checks how the copy reacts.
 
 use quorate_protocols::storage::causal::{
     COUNT_MAX, Call, Causal, Event, KEY_BYTES_MAX, Message, Refusal, Timer, Update,
@@ -14,12 +15,12 @@ fn others(node: &Trial<Causal>) -> NodeSet {
     causal.members.difference(causal.me.into())
 }
 
-/// The vector that covers `count` updates of one node.
+/// The vector clock that covers `count` updates of one node.
 fn counting(node: NodeId, count: u64) -> Vector {
     [(node, count)].into_iter().collect()
 }
 
-/// The vector that covers `by` more updates of `origin` than the node has delivered.
+/// The vector clock that covers `by` more updates of `origin` than the node has delivered.
 fn ahead(node: &Trial<Causal>, origin: NodeId, by: u64) -> Vector {
     counting(origin, node.state.durable.clock.get(origin) + by)
 }
@@ -109,8 +110,8 @@ fn gives_up_one_call(node: &Trial<Causal>) -> bool {
         && after.receive(peer, awaited).events.iter().any(is_answer)
 }
 
-/// True if a full node refuses the next call as busy. Filling a node takes a thousand steps, so
-/// only nodes that have done nothing yet are tried.
+/// True if a node with `WAITING_MAX` waiting calls refuses the next call as busy. Filling a node
+/// takes a thousand steps, so only nodes that have done nothing yet are tested.
 pub(super) fn is_busy_when_full(node: &Trial<Causal>) -> bool {
     let State { durable, volatile } = &node.state;
     let is_fresh =
@@ -155,9 +156,10 @@ pub(super) fn ignores_invalid_messages(node: &Trial<Causal>) -> bool {
         && survives_forged_stamps(node, peer)
 }
 
-/// Sends forged updates that no check can tell from valid ones: two have the same dot, and a later
-/// one has a lower rank than both. The node must deliver one update for each dot, and hold none of
-/// them back.
+/// True if the node copes with forged updates that no check can tell from valid ones. Two of them
+/// have the same dot (origin and counter), and one with a later dot has a lower rank (its place in
+/// the total order of updates) than both. The node must deliver one update for each dot, and hold
+/// none of them back.
 fn survives_forged_stamps(node: &Trial<Causal>, peer: NodeId) -> bool {
     if !node.state.volatile.held.is_empty() || !node.state.volatile.waiting.is_empty() {
         return true;

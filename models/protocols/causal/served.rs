@@ -20,7 +20,8 @@ use super::{
 use crate::prelude::*;
 use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS, Trial};
 
-/// Adds the property that the store of every running member passes a trial.
+/// Adds the property `name`: in every reachable state, `passes` is true for a copy of each running
+/// member's store. `passes` may give inputs to that copy.
 fn always(world: Model, name: &'static str, passes: fn(&Trial<Causal>) -> bool) -> Model {
     let stores: Vec<Variant<Causal>> = world.machines().map(|it| it.store.clone()).collect();
     let condition = trials::of_each_node(world.len(), move |index, state, timers| {
@@ -58,7 +59,8 @@ fn correct(nodes: usize, clients: &[Script]) -> Model {
         .crashes(NodeSet::first(nodes), 1)
 }
 
-/// Lets all timers fire before the recovery, and drops the properties that need a second call.
+/// Lets the `Inquire` timer fire during the search, and not only once faults end. Also drops the
+/// properties that need a second call.
 fn inquiring(world: Model) -> Model {
     of_one_put(world).fires_only_in_recovery(|_| false)
 }

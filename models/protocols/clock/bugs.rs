@@ -13,7 +13,7 @@ use quorate_protocols::values::clock::{
 use super::siblings::{Versioning, Write};
 use super::timestamping::{HybridRules, LamportRules, Rules, VectorRules};
 
-/// Rules with one bug. The registry describes each.
+/// The rules of a clock, with one seeded bug. The checks in `mod.rs` describe each bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Buggy<R> {
     pub(super) correct: R,
@@ -141,8 +141,8 @@ impl Rules for Buggy<HybridRules> {
     }
 }
 
-/// Seeded bugs of the rules for siblings. Their versions are a plain list, because a bug may keep
-/// versions that are not concurrent.
+/// Seeded bugs of the rules for siblings (concurrent versions of a key). These rules keep the
+/// versions in a plain list, because a bug may keep versions that are not concurrent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum SiblingsBug {
     NoDots,
@@ -152,7 +152,7 @@ pub(super) enum SiblingsBug {
     ArrivalWins,
 }
 
-/// The vector of a version, its own write included.
+/// The version vector of a version: the writes that it overwrites, plus its own write.
 fn vector(version: &Version<Write>) -> Vector {
     let Dot { node, counter } = version.dot;
     let mut vector = version.past.clone();

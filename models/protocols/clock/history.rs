@@ -1,4 +1,5 @@
-//! The happened-before relation, by causes alone, and the properties of the timestamps of events.
+//! Computes the happened-before relation from the causes of events, without any clock, and checks
+//! the events' timestamps against it.
 
 use quorate_protocols::values::clock::Relation;
 
@@ -6,14 +7,15 @@ use super::timestamping::{Event, EventId, Process, Rules};
 use super::{CLOCK_CONDITION, COUNTED, STRONG_CLOCK_CONDITION, UNIQUE};
 use crate::prelude::*;
 
-/// The ghost: all events so far, each with its timestamp and its causes.
+/// The history variable (ghost): all events so far, each with its timestamp and its causes.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History<R: Rules> {
     rules: R,
     /// The events, sorted so that the history does not depend on the interleaving.
     events: Vec<Stamped<R::Stamp>>,
     pub(super) has_refused: bool,
-    /// Violations are detected once, when an event is added, instead of in every state.
+    /// The violated properties. They are checked once, when an event is added, instead of in every
+    /// state.
     pub(super) violations: Violations,
 }
 
@@ -63,7 +65,7 @@ impl<R: Rules> History<R> {
         })
     }
 
-    /// True if a chain of causes runs through at least `nodes` nodes.
+    /// True if some event and its causes together span at least `nodes` nodes.
     pub(super) fn has_chain_through(&self, nodes: usize) -> bool {
         self.events.iter().any(|one| {
             let chain = one.before.iter().chain([&one.event]);

@@ -1,8 +1,9 @@
 //! The model of logical clocks, [`quorate_protocols::values::clock`].
 //!
-//! Clocks are values, so three small machines use them: processes [timestamp](timestamping) their
-//! events, replicas keep [siblings], and the [abstraction](tla_abstraction) of a published
-//! specification allows counts to be compared with TLC.
+//! A clock is a data type and not a protocol, so it is checked inside three small machines. In the
+//! first, processes [timestamp](timestamping) their events. In the second, replicas keep concurrent
+//! versions of a key as [siblings]. The third ports the [abstraction](tla_abstraction) of a
+//! published TLA+ specification, so that state counts can be compared with TLC's.
 
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::world::Byzantine;
@@ -37,7 +38,8 @@ pub const NOTHING_LOST: &str = "nothing concurrent is lost";
 pub const NOTHING_KEPT: &str = "nothing overwritten is kept";
 /// No hybrid clock is ahead of the fastest physical one.
 pub const BOUNDED: &str = "bounded by the physical clocks";
-/// A hybrid counter is at most the number of causes with the same physical time.
+/// The counter in an event's hybrid timestamp is at most the number of the event's causes whose
+/// timestamps have the same physical part.
 pub const COUNTED: &str = "the counter is bounded by causes";
 /// No hybrid clock is ahead of its physical one by more than the allowed drift.
 pub const WITHIN_DRIFT: &str = "within the drift";
@@ -126,7 +128,8 @@ fn durable<'a, R: Rules>(
     nodes.iter().filter_map(|node| node.durable())
 }
 
-/// The drift that nodes allow in worlds where it matters.
+/// The maximum amount by which a received timestamp may be ahead of the receiver's physical clock,
+/// in the worlds that have such a limit.
 const DRIFT_MAX: u64 = 1;
 
 const ANY_DRIFT: HybridRules = HybridRules {
@@ -178,7 +181,7 @@ struct Constants {
     skew: u64,
 }
 
-/// The TLA+ specification with N, STOP and EPS.
+/// The world of the TLA+ specification of hybrid clocks, with the given constants and receive rule.
 fn abstraction(
     name: &str,
     Constants {
@@ -199,7 +202,7 @@ fn abstraction(
             "hybrid clocks as specified for TLC: N = {processes}, STOP = {stop}, EPS = {skew}"
         ))
         .always_observed(CLOCK_CONDITION, |seen| seen.ghost.0)
-        // TypeOK and Boundedl of the specification.
+        // The invariants `TypeOK` and `Boundedl` of the specification.
         .always_of_nodes(BOUNDED, move |nodes| {
             let states = nodes.iter().filter_map(|node| node.up());
             let mut processes = states.flat_map(|state| &state.volatile);
@@ -208,8 +211,8 @@ fn abstraction(
                 process.now <= l && l < process.now + skew
             })
         })
-        // Boundedc of the specification. It limits the length of a causal chain of events that
-        // share one physical time.
+        // The invariant `Boundedc` of the specification. It limits the length of a causal chain of
+        // events that share one physical time.
         .always_of_nodes(COUNTED, move |nodes| {
             let states = nodes.iter().filter_map(|node| node.up());
             let mut all = states.flat_map(|state| &state.volatile);

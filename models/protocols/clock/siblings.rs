@@ -3,8 +3,9 @@
 //!
 //! The network models both replication and clients. A replica sends its versions to the others,
 //! which merge them. It also sends every replica the write that a client would make after reading
-//! at this replica. Such a write may arrive late, never or twice, as two clients may have read the
-//! same versions. So every order of reads and writes is among the runs.
+//! at this replica. Such a write may arrive late or never. It may also arrive twice, which stands
+//! for two clients that have read the same versions. So the search covers every order of reads and
+//! writes.
 
 use quorate_machine::{Never, Value};
 use quorate_protocols::values::clock::{Dot, Siblings, Vector};
@@ -23,7 +24,8 @@ pub(super) trait Versioning:
     /// Merges the versions of another replica.
     fn merge(&self, versions: &mut Self::Versions, other: &Self::Versions);
 
-    /// The context of a read.
+    /// The context that a read returns: a version vector of the writes that the client has then
+    /// seen.
     fn context(&self, versions: &Self::Versions) -> Vector;
 
     /// The values of a read.
@@ -68,8 +70,8 @@ impl fmt::Debug for Write {
     }
 }
 
-/// The writes that have reached a replica, each with all writes that it overwrites. The clocks are
-/// checked against this oracle.
+/// The writes that have reached a replica, each with all writes that it overwrites. This record
+/// uses no clocks, so it serves as the oracle against which the replica's versions are checked.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Known(Vec<(Write, Vec<Write>)>);
 

@@ -33,7 +33,8 @@ pub(super) trait Rules:
         }
     }
 
-    /// True if a counter in the timestamp is within the bound that the event's causes give.
+    /// True if the counter in `stamp` is no larger than the timestamps of the event's `causes`
+    /// justify. Only hybrid clocks have such a counter, so the default is true.
     fn is_counted(stamp: &Self::Stamp, causes: &mut dyn Iterator<Item = &Self::Stamp>) -> bool {
         let _ = (stamp, causes);
         true
@@ -106,8 +107,9 @@ impl Rules for HybridRules {
         clock.receive(now, *sent, self.drift_max).ok()
     }
 
-    /// Corollary 3 of the paper: if c = k, a chain of k events with the same l led to this one. At
-    /// time 0 the initial value of the clocks, 0.0, counts as one of them.
+    /// Checks Corollary 3 of the paper on hybrid clocks (Kulkarni et al.): if the counter is k,
+    /// then a chain of k events with the same physical part led to this event. At physical time 0,
+    /// the initial value of the clocks counts as one of those events.
     fn is_counted(stamp: &HybridTime, causes: &mut dyn Iterator<Item = &HybridTime>) -> bool {
         let initial = usize::from(stamp.physical == 0);
         let sharing = causes.filter(|cause| cause.physical == stamp.physical);
@@ -150,7 +152,8 @@ impl fmt::Debug for EventId {
     }
 }
 
-/// A message with its timestamp. It also names its send event, which the ghost needs.
+/// A message with its timestamp. It also names the event that sent it, from which the properties
+/// compute the happened-before relation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Message<S> {
     pub(super) sent: EventId,
@@ -160,8 +163,8 @@ pub(super) struct Message<S> {
 /// The spontaneous steps of a process.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Step {
-    /// An event that sends a message to everyone else. Where all copies are lost, it is a local
-    /// event.
+    /// An event that sends a message to all other processes. If all copies are lost, this amounts
+    /// to a local event.
     Send,
     /// The physical clock advances by one.
     Advance,
@@ -187,7 +190,7 @@ pub(super) struct Durable<C> {
     /// The number of events so far.
     pub(super) events: u64,
     pub(super) clock: C,
-    /// The physical time, and its highest value so far.
+    /// The physical time. `latest` is its highest value so far.
     pub(super) now: u64,
     pub(super) latest: u64,
 }

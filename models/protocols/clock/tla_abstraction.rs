@@ -3,9 +3,10 @@
 //! paper's receive rule.
 //!
 //! The specification keeps all processes in one state, so they are one machine here. Physical
-//! clocks stay within ε of each other. A process has room for one message, which the next one
-//! overwrites. Each step advances the physical clock of a process; then it sends a message, or
-//! receives the one it has, new or not.
+//! clocks stay within ε of each other. Each process has an inbox for one message, which the next
+//! message overwrites. Each step advances the physical clock of one process. That process then
+//! either sends a message, or receives the message in its inbox, even if it has received that
+//! message before.
 
 use quorate_protocols::values::clock::{Hybrid, HybridTime};
 
@@ -44,7 +45,8 @@ impl ReceiveRule {
     }
 }
 
-/// All processes. The constants of the specification are in brackets.
+/// A machine that simulates all processes. The fields' comments give the specification's names for
+/// them in parentheses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Abstraction {
     /// The number of processes (N).
@@ -165,7 +167,7 @@ impl Abstraction {
     }
 }
 
-/// The ghost: true if every event so far was later than its causes.
+/// The history variable (ghost): true if every event so far had a later timestamp than its causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct AreOrdered(pub(super) bool);
 

@@ -1,4 +1,9 @@
 //! Seeded bugs of the database.
+//!
+//! A *cell* is a replica's value or tombstone for one key, and a *stamp* is the timestamp of a
+//! write. A *hint* is a write that its coordinator keeps for the replicas that have not
+//! acknowledged it. Before replicas *collect* (remove) tombstones, they raise a *fence*: a stamp up
+//! to which they reject writes.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -42,7 +47,7 @@ pub(super) enum Bug {
     HintsOnlyOnTimeout,
     /// A hint is dropped when the first replica has acknowledged the write.
     HintForgottenTooEarly,
-    /// A delete removes the key.
+    /// A delete removes the key, and leaves no tombstone.
     NoTombstones,
     /// Tombstones are collected after a timeout, even if some replicas lack them.
     CollectedByTime,
@@ -56,7 +61,7 @@ pub(super) enum Bug {
     IgnoresAcceptedValue,
     /// A replica accepts a ballot that is older than the one it has promised.
     AcceptsLowerBallot,
-    /// A change returns when the first replica has accepted it.
+    /// A compare-and-set returns as soon as one replica has accepted its proposal.
     AnsweredWhenProposed,
     /// A transaction that changes nothing returns without a propose phase.
     NoOpSkipsPropose,
@@ -153,8 +158,9 @@ impl Mutation<Database> for Bug {
 }
 
 impl Bug {
-    /// Misinterprets a message between a coordinator and a replica, or handles it here and returns
-    /// `None`.
+    /// Applies the bug to a message of a plain read, a write or a repair. Returns the sender and
+    /// the message, possibly altered, for the correct machine to handle, or `None` if the bug has
+    /// consumed the message.
     fn mutate_message(
         self,
         correct: &Database,
@@ -219,7 +225,8 @@ impl Bug {
         Some((from, message))
     }
 
-    /// Stores a cell where the correct replica would not, or removes it.
+    /// Applies a write to `table` as a replica with this bug does: without comparing stamps, by
+    /// removing the key in place of storing a tombstone, or without checking the fence.
     fn store(self, table: &mut Table, key: String, cell: Cell) {
         match self {
             Self::StoreUnconditionally => {
@@ -236,7 +243,8 @@ impl Bug {
         }
     }
 
-    /// Misinterprets a message of a transaction, or handles it here and returns `None`.
+    /// Applies the bug to a message of a transaction. Returns the message, possibly altered, for
+    /// the correct machine to handle, or `None` if the bug has consumed it.
     fn mutate_ballot(
         self,
         state: &mut State<Database>,

@@ -6,7 +6,8 @@ use super::properties::{DELETED_STAYS, MONOTONIC, NEWER_WINS, REGULAR, RETURN_ON
 use super::{KEY, answered_call, call_id};
 use crate::prelude::*;
 
-/// History of the key `x`.
+/// The history variable for the key `x`: the stamps (timestamps) that calls have returned, and the
+/// properties that those calls have violated.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -113,7 +114,7 @@ impl Ghost<Variant<Database>> for History {
 }
 
 impl History {
-    /// The newest write that has returned.
+    /// The newest stamp of any write that has returned.
     pub(super) fn acknowledged(&self) -> Option<Stamp> {
         self.newest.written
     }

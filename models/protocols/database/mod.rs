@@ -36,7 +36,8 @@ use script::Script;
 /// The key of most worlds.
 pub(crate) const KEY: &str = "x";
 
-/// The maximum number of timers that fire in a recovery: a few for each pair of nodes.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property: a few for each pair of nodes.
 const ROUNDS: u32 = 30;
 
 /// A cluster, and the consistency levels of its clients.
@@ -100,7 +101,7 @@ const LEVEL_ONE: Cluster = Cluster {
     ..NO_READ_REPAIR
 };
 
-/// The shape of the trees that replicas compare.
+/// The shape of the Merkle trees that replicas compare in anti-entropy.
 const TREE: Shape = Shape {
     fan_bits: 1,
     bucket_max: 1,
@@ -236,17 +237,17 @@ fn answered_call(event: &Event) -> CallId {
 
 type Model<G = History> = World<Variant<Database>, G>;
 
-/// The id of the call after a recovery, and its clock reading. The value is larger than any that a
-/// script uses.
+/// The id and the clock reading of the call that is made once faults end, to check that the cluster
+/// serves again. The value is larger than any that a script uses.
 const NEW_CALL: u64 = 2_000;
 
-/// A write after a recovery.
+/// The write that is made once faults end, to check that the cluster serves again.
 pub(crate) fn new_write() -> Call {
     let writes = vec![(KEY.to_owned(), Some("Z".to_owned()))];
     write_call(writes, QUORUM, NEW_CALL, NEW_CALL)
 }
 
-/// True if the event is a successful answer to the call that is made after a recovery.
+/// True if the event is a successful answer to the call that is made once faults end (`NEW_CALL`).
 pub(crate) fn is_served(event: &Event) -> bool {
     answered_call(event) == NEW_CALL
         && matches!(
@@ -260,12 +261,14 @@ pub(crate) fn is_served(event: &Event) -> bool {
         )
 }
 
-/// Adds *new calls are served*: the calls in progress return, and then `call` succeeds.
+/// Adds *new calls are served*: once faults end, the calls in progress return, and then `call`
+/// succeeds.
 fn serving<G: Ghost<Variant<Database>>>(world: Model<G>, cluster: Cluster, call: Call) -> Model<G> {
     serving_in(world, cluster, call, |volatile| volatile)
 }
 
-/// As [`serving`], for a machine that contains a database.
+/// As [`serving`], for a machine that contains a database. `database` finds the database's state
+/// within the machine's volatile state.
 fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
     world: World<M, G>,
     cluster: Cluster,
@@ -295,7 +298,8 @@ fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
     )
 }
 
-/// A world of these clients, which serves a new write after any fault.
+/// A world with a client for each script in `ops`. Its only property is that a new write succeeds
+/// once faults end.
 fn clients<G: Ghost<Variant<Database>>>(
     name: &str,
     cluster: Cluster,
@@ -360,8 +364,8 @@ pub(crate) fn worst_placed(cut: &Cut, nodes: NodeSet) -> NodeSet {
     affected.iter().chain(able).take(1).collect()
 }
 
-/// Three replicas, two of which receive a write and a read. Then a cut begins, and a transaction
-/// must succeed while it lasts.
+/// A world of three replicas, in which clients make a write and a read at the first two. A cut may
+/// begin at any point, and a new transaction must succeed while the cut lasts.
 fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
         coordinators: 0,
@@ -715,8 +719,9 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
-/// The obligations of the reductions that the worlds use, checked in small worlds. A stamp names
-/// its writer and breaks ties by node id, so nodes that clients call are not symmetric.
+/// Checks, in small worlds, that the reductions used above (dropping obsolete messages, and
+/// symmetry) are sound. A stamp names its writer and breaks ties by node id, so nodes that clients
+/// call are not symmetric.
 fn obligations() -> Vec<Obligation> {
     let two = |cluster: Cluster| Cluster {
         replicas: 2,

@@ -7,7 +7,8 @@ use quorate_protocols::storage::database::{
 
 use crate::prelude::*;
 
-/// The database at one node, whatever machine embeds it.
+/// The database's state at one node. The node may run the database alone, or a larger machine that
+/// contains it.
 #[derive(Clone, Copy)]
 pub(crate) struct Replica<'a> {
     pub(crate) durable: Option<&'a Durable>,
@@ -15,7 +16,7 @@ pub(crate) struct Replica<'a> {
     pub(crate) volatile: Option<&'a Volatile>,
 }
 
-/// True if nobody waits for the effect of the message.
+/// True if the sender no longer waits for the message to be handled or answered.
 pub(super) fn obsolete_at_sender(
     envelope: &Envelope<'_, Message>,
     from: &NodeState<Variant<Database>>,
@@ -39,7 +40,7 @@ impl<'a> Replica<'a> {
         }
     }
 
-    /// True if nobody waits for the effect of the message.
+    /// True if the sender no longer waits for the message to be handled or answered.
     pub(crate) fn is_obsolete_sent(self, envelope: &Envelope<'_, Message>) -> bool {
         match envelope.message {
             Message::Write { operation, .. } => !self.awaits_written(*operation, envelope.to),
@@ -65,8 +66,8 @@ impl<'a> Replica<'a> {
             | Message::Entries { .. }
             | Message::Fenced { .. }
             | Message::Swept { .. } => true,
-            // A replica that has collected its tombstones says so in its answer, which ends the
-            // sender's collection.
+            // A replica that has already collected its tombstones says so in its answer, which ends
+            // the sender's collection. So the message matters until the sender has collected too.
             Message::Fence { group, upto } => self
                 .durable
                 .is_none_or(|disk| has_swept(disk, *group, *upto)),
@@ -197,7 +198,8 @@ impl<'a> Replica<'a> {
         }
     }
 
-    /// True if a rejection of this ballot makes a difference.
+    /// True if a rejection of this ballot would still affect the transaction: the ballot is the
+    /// current one, and has not reached its commit phase.
     fn can_be_preempted(self, operation: OperationId, ballot: Stamp) -> bool {
         match self.task(operation) {
             Some(Task::Transact(transaction)) => {
@@ -212,8 +214,8 @@ fn has_swept(disk: &Durable, group: NodeSet, upto: Stamp) -> bool {
     Some(upto) <= disk.fences.get(&group).and_then(|fence| fence.swept)
 }
 
-/// True if the disk has this cell or a newer one, or has collected its tombstones up to the cell's
-/// stamp.
+/// True if storing `cell` would change nothing: the disk has this cell or a newer one, or has
+/// collected its tombstones up to the cell's stamp and so rejects the cell.
 fn covers(disk: &Durable, key: &str, cell: &Cell) -> bool {
     let is_swept = |fence: &Fence| cell.stamp().is_some() && cell.stamp() <= fence.swept;
     disk.table.cell(key).covers(cell) || disk.fences.values().any(is_swept)

@@ -49,11 +49,13 @@ pub(crate) const SETTLED: &str = "strictly linearizable";
 /// A command and its retries all get the same reply, unless a reply says that the command's request
 /// id has expired.
 pub(super) const ONCE: &str = "a command has one result";
-/// The records of all replicas agree on when a command took effect.
+/// The completion records (stored replies) of all replicas agree on when a command took effect.
 pub(super) const ONE_MOMENT: &str = "a command takes effect at one moment";
-/// A command with a fresh request id is not reported as forgotten, unless its ballot is preempted.
+/// A command whose request id is used for the first time is never told that the id has expired,
+/// unless the command's ballot is preempted.
 pub(super) const NEW: &str = "fresh request ids do not expire";
-/// No replica accepts a proposal that a collected tombstone superseded.
+/// No replica accepts a Paxos proposal that is older than the tombstones that it has collected.
+/// Such a proposal could bring a deleted value back.
 pub(super) const GONE_STAYS: &str = "collected proposals are not resumed";
 
 /// A read returns nothing older than the writes of its client.

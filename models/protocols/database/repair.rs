@@ -74,7 +74,8 @@ fn repairing(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Databa
         )
 }
 
-/// A world of hints that do not expire before the recovery.
+/// A world in which hints alone must bring every write to all replicas. A hint is a write that its
+/// coordinator keeps for the replicas that missed it. No hint expires until faults end.
 fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
     clients(name, HINTS, ops, History::default(), make)
         .always_observed(RETURN_ONCE, |seen| !seen.ghost.violations.of(RETURN_ONCE))
@@ -171,7 +172,7 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
     )
 }
 
-/// A world of tombstones.
+/// A world with deletes, which checks that a deleted value never comes back.
 fn deleting(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
     world(name, cluster, ops, make)
         .except(MONOTONIC)

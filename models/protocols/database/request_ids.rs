@@ -1,5 +1,8 @@
 //! Commands with request ids. Each command takes effect once, even if it is retried at another
 //! coordinator or after other writes and deletes.
+//!
+//! Each version of a key carries *completion records*: the latest reply to each of up to
+//! `clients_max` clients. A cluster *remembers* a client while it has that client's record.
 
 use quorate_checker::histories::OperationId;
 use quorate_protocols::storage::database::{
@@ -230,7 +233,7 @@ fn buggy(cluster: Cluster, clients: &[CommandScript], bug: Bug) -> Model {
     world(&name_of(bug), cluster, clients, &with(bug))
 }
 
-/// True if the records of all replicas agree on when each command took effect.
+/// True if the completion records of all replicas agree on when each command took effect.
 fn commands_have_one_moment(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut moments: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     let mut disks = nodes.iter().filter_map(|node| node.durable());
@@ -303,8 +306,8 @@ const RETRYING_AND_FORGETTING: Cluster = Cluster {
     ..RETRYING
 };
 
-/// Two replicas that remember one client. Clients call the first replica, and commands are retried
-/// without limit.
+/// A world in which commands queue at one coordinator. Clients call the first of two replicas,
+/// which remember one client. Commands are retried without limit.
 fn queued(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
         retries_max: None,
@@ -316,7 +319,8 @@ fn queued(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Mo
         .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
 }
 
-/// A client makes a plain write with a fast clock, and then increments twice with a slow clock.
+/// A world in which a client makes a plain write with a fast clock, and then increments twice with
+/// a slow clock.
 fn fast_clock(name: &str, make: Make<'_, Database>) -> Model {
     world(
         name,
@@ -326,7 +330,8 @@ fn fast_clock(name: &str, make: Make<'_, Database>) -> Model {
     )
 }
 
-/// A client makes a write that fills the counter of the hybrid clock, and then increments.
+/// A world in which a client makes a write that fills the counter of the hybrid clock, and then
+/// increments.
 fn full_counter(name: &str, make: Make<'_, Database>) -> Model {
     let patient = Cluster {
         retries_max: None,

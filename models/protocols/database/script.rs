@@ -40,7 +40,8 @@ pub(crate) enum CommandOp {
     Get,
     /// Writes this value, without a request id.
     Write(&'static str),
-    /// Writes this value after a hybrid time whose counter is almost full.
+    /// Writes this value, and advances the hybrid logical clock to a time whose counter is almost
+    /// at its maximum.
     WriteAtFullCounter(&'static str),
     /// Sets the client's clock back to 1. This makes no call.
     SetClockBack,

@@ -1,4 +1,5 @@
-//! Sessions: clients that carry a token from node to node.
+//! Worlds of session guarantees. A client carries a *token*, which records the stamps that it has
+//! written and read, from each answer to its next call at any node.
 
 use quorate_protocols::storage::database::{
     Call, Database, Durable, Event, Message, Stamp, Timer, Token, Volatile,
@@ -360,7 +361,8 @@ pub(super) fn worlds() -> Vec<Check> {
             )
             .describe("two clients carry tokens, and their clocks are set back before they write")
             .symmetric(LEVEL_ONE.replicas())
-            // The goal covers only the calls whose token has arrived.
+            // The goal ignores calls that still wait for their token, because a lost token is not
+            // sent again.
             .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
                 let mut running = snapshot.running();
                 running.all(|(_, state)| state.volatile.database.pending.is_empty())

@@ -261,7 +261,8 @@ impl History {
         operations.iter().any(|one| is_applied(one.reply))
     }
 
-    /// True if a transaction saw a change that never returned.
+    /// True if a transaction saw the value of a compare-and-set that has not returned or has timed
+    /// out.
     fn is_finished_by_another(&self) -> bool {
         let operations = self.calls.operations();
         operations.iter().any(|one| {
@@ -328,7 +329,7 @@ pub(crate) fn script(ops: TransactionScript, call_ids: &mut CallId) -> Vec<Call>
     ops.iter().copied().map(call).collect()
 }
 
-/// A transaction after a recovery.
+/// The transaction that is made once faults end, to check that the cluster serves again.
 pub(crate) fn new_transaction() -> Call {
     Call::Transact {
         call_id: NEW_CALL,

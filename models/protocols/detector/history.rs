@@ -1,4 +1,5 @@
-//! The ghost of failure detectors: crashes, suspicions, and the number of mistakes.
+//! The history variable (ghost) of the failure detector's model. It records the crashes, the
+//! suspicions, and the number of mistakes, that is, suspicions of a live node.
 
 use quorate_checker::timed::TimedCluster;
 use quorate_protocols::membership::detector::Event;
@@ -11,10 +12,12 @@ use crate::prelude::*;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History {
     setting: Setting,
-    /// Ticks since each crash, up to the detection time.
+    /// For each crashed node, the ticks since its crash. The count stops just above the detection
+    /// time, which keeps the number of states finite.
     crashed: Map<NodeId, u64>,
     suspects: Map<NodeId, NodeSet>,
-    /// The number of times that the first node suspected the second, which was alive.
+    /// For each pair of nodes, the number of times that the first suspected the second while the
+    /// second was alive.
     mistakes: Map<(NodeId, NodeId), u32>,
 }
 
@@ -81,7 +84,7 @@ impl History {
         self.suspects.entry_or_insert_with(node, NodeSet::default)
     }
 
-    /// The live nodes, each with its suspects.
+    /// The live nodes, each with the nodes that it suspects.
     fn live(&self) -> impl Iterator<Item = (NodeId, NodeSet)> {
         let members = self.setting.members().iter();
         let live = members.filter(|node| !self.crashed.contains_key(node));

@@ -15,10 +15,10 @@ use crate::prelude::*;
 
 /// Once the detection time has passed, every live node permanently suspects a crashed node.
 const COMPLETENESS: &str = "strong completeness";
-/// A node wrongly suspects a live node only as often as its timeout must grow to become long
-/// enough.
+/// A node wrongly suspects a live node only a bounded number of times: each such mistake lengthens
+/// its timeout, until the timeout is long enough.
 const BOUNDED: &str = "mistakes are bounded";
-/// In a recovery, every live node comes to trust every live one.
+/// Once faults end, every live node comes to trust every other live node.
 const REVOKED: &str = "mistakes are revoked";
 
 type Model = World<TimedCluster<PartiallySynchronous>, History>;
@@ -63,10 +63,13 @@ const LONG_TIMEOUT_TWO: Setting = Setting {
     ..LONG_TIMEOUT
 };
 
-/// Chandra and Toueg's model as it appears among the TLA+ examples (`detector_chan96`): N = 3, T =
-/// 1, d0 = 2, a heartbeat every two ticks, Δ = Φ = 1. According to the example's page TLC takes
-/// more than two hours; this world takes less than a second. In the example, a process looks at its
-/// timeouts in every third tick; here, each timeout is a timer, and the timeouts are bounded.
+/// The parameters of Chandra and Toueg's model as it appears among the TLA+ examples
+/// (`detector_chan96`): N = 3, T = 1, d0 = 2, a heartbeat every two ticks, Δ = Φ = 1.
+///
+/// According to the example's page, TLC takes more than two hours; this world takes less than a
+/// second. The two models are not identical, though. In the example, a process looks at its
+/// timeouts in every third tick. Here, each timeout is a timer, and timeouts grow only up to a
+/// bound.
 const PUBLISHED: Setting = Setting {
     timeout: 2,
     delay_max: 1,
@@ -79,9 +82,9 @@ impl Setting {
         (1..=self.nodes as u64).map(NodeId).collect()
     }
 
-    /// The number of mistakes after which the timeout is longer than the longest interval between
-    /// two heartbeats: the first arrives one tick after it was sent, and the next one as late as
-    /// possible.
+    /// The number of wrong suspicions after which the timeout exceeds the longest gap between two
+    /// heartbeats. The gap is longest if one heartbeat arrives a tick after it was sent, and the
+    /// next one as late as possible.
     fn mistakes_max(self) -> u32 {
         let interval = self.heartbeat + self.delay_max - 1;
         (interval + 1)
@@ -89,14 +92,15 @@ impl Setting {
             .div_ceil(self.step)
     }
 
-    /// The ticks from a crash until it is detected: the last heartbeat arrives, and the timeout
-    /// passes.
+    /// The maximum number of ticks from a crash until it is detected: the longest delay of the last
+    /// heartbeat, plus the longest timeout.
     fn detection_ticks(self) -> u64 {
         u64::from(self.delay_max + self.timeout + self.step * self.steps_max)
     }
 }
 
-/// The maximum number of steps in a recovery, in which the next heartbeat of each node arrives.
+/// The maximum number of steps that may pass, once faults end, until no live node is suspected. The
+/// next heartbeat of each node must arrive within these steps.
 const ROUNDS: u32 = 60;
 
 fn world(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {

@@ -1,11 +1,13 @@
 //! The system model of failure detectors: a common clock, and a network with a bounded delay. The
-//! cluster is the only node of its world, n0; its members are n1 and so on.
+//! checker sees the whole cluster as a single node, n0, which simulates the members n1, n2 and so
+//! on.
 //!
-//! In an ordinary world any timer may fire at any time, and any message may be lost. A bound on
-//! mistakes needs a stronger model: Chandra and Toueg's partial synchrony, whose bounds the world
-//! knows and the members do not. One tick is a millisecond, and a timer fires after the shortest
-//! delay that [`Machine::delay`] allows. A message arrives once, between one and `delay_max` ticks
-//! after it was sent. The clock does not tick while a timer or a message is due.
+//! In the checker's usual model, any timer may fire at any time, and any message may be lost. A
+//! bound on wrong suspicions needs a stronger model: Chandra and Toueg's partial synchrony, in
+//! which delays have a bound that the members do not know. One tick is a millisecond, and a timer
+//! fires after the shortest delay that [`Machine::delay`] allows. A message arrives once, between
+//! one and `delay_max` ticks after it was sent. The clock does not tick while a timer or a message
+//! is due.
 //!
 //! Within a tick, the steps of one member happen in any order. The order between members does not
 //! matter, because no member sees in a tick what another one does in the same tick. So the members
@@ -206,8 +208,8 @@ impl SystemModel for PartiallySynchronous {
     }
 
     fn delay(action: &Action) -> Range<Duration> {
-        // In a recovery everything that is due happens before the clock ticks, and no member
-        // crashes.
+        // These delays order the actions in the fault-free run that checks progress: everything
+        // that is due happens before the clock ticks, and no member crashes.
         let micros = match action {
             Action::Deliver(_) => 0,
             Action::Fire(..) => 1,

@@ -230,7 +230,7 @@ fn remove_tombstones(disk: &mut Durable, is_removed: impl Fn(Dot) -> bool) {
     (disk.cells).retain(|_, cell| !cell.versions().iter().all(is_removed));
 }
 
-/// Changes every version.
+/// Applies `change` to every version on the disk.
 pub(super) fn edit(disk: &mut Durable, change: impl Fn(&mut Version<Value>)) {
     let edited = |cell: &Cell| {
         let mut versions = cell.versions().to_vec();

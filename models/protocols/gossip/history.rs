@@ -1,5 +1,6 @@
-//! The ghost of gossip: all acknowledged writes, and the latest that each node and each
-//! client has seen.
+//! The history variable (ghost) of gossip's model. It records all acknowledged writes, and the
+//! latest writes that each node and each client has seen. A write is identified by its *dot*: its
+//! node and its logical time.
 
 use std::fmt;
 
@@ -22,7 +23,7 @@ pub(super) const EFFECTS_WIN: &str = "effects win";
 /// A node never answers with an older value than before.
 pub(super) const NOT_BACK: &str = "answers do not go back";
 
-/// The history of the observed key of a world, and the violations that follow from it.
+/// The history of the one key that the properties observe, and the properties that it violates.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History {
     conflicts: Conflicts,
@@ -74,7 +75,7 @@ impl History {
         }
     }
 
-    /// The writes that none of the others supersedes.
+    /// Those of `dots` that no other write among `dots` supersedes, sorted.
     fn latest(&self, dots: impl IntoIterator<Item = Dot>) -> Vec<Dot> {
         let all: Vec<Dot> = dots.into_iter().collect();
         let is_latest = |dot: &Dot| !all.iter().any(|other| self.supersedes(*dot, *other));
@@ -105,8 +106,8 @@ impl History {
         now.iter().any(is_superseded) || before.iter().any(is_lost)
     }
 
-    /// The writes that a node has received: the writes that it has seen or stores, and the writes
-    /// that a stored version supersedes.
+    /// The writes that a node has received: those that its version vector `seen` covers, those that
+    /// it stores, and those that a stored version supersedes.
     pub(super) fn received<'a>(&'a self, disk: &'a Durable) -> impl Iterator<Item = Dot> + 'a {
         let cell = disk.cell(KEY);
         let all = self.writes.iter().map(|write| write.dot);
@@ -126,7 +127,7 @@ impl History {
         self.latest_values(self.writes.iter().map(|write| write.dot))
     }
 
-    /// Notes that a node and a client have seen these writes.
+    /// Records that `node` and `client` have seen these writes.
     fn see(&mut self, node: NodeId, client: u64, dots: &[Dot]) {
         let before = self.at_node.get(&node).into_iter().flatten();
         let latest = self.latest(before.chain(dots).copied());
@@ -195,7 +196,8 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                     value: write.flatten(),
                 });
                 self.writes.sort_unstable_by_key(|write| write.dot);
-                // A blind write supersedes what its node has only where the last writer wins.
+                // With siblings, a blind write stays concurrent with its node's values. It must
+                // supersede them only if the last writer wins.
                 if !is_blind || self.conflicts == Conflicts::LastWriterWins {
                     let wins = before.iter().all(|old| self.supersedes(*old, *dot));
                     self.violations.note(!wins, EFFECTS_WIN);

@@ -1,4 +1,12 @@
 //! Worlds, properties and seeded bugs of [`quorate_protocols::storage::gossip`].
+//!
+//! A write is *pushed* along a spanning tree that is rooted at the node that made it, and a node
+//! *bypasses* a child that does not acknowledge. Nodes also compare digests in periodic *exchanges*
+//! (anti-entropy). A node with a *partial view* exchanges mostly with a few members, and now and
+//! then *visits* any other.
+//!
+//! A *recovery* is the fair run without further faults that the checker starts from each reachable
+//! state, to check progress.
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::gossip::{
@@ -33,9 +41,12 @@ use script::{Op, Script};
 /// The key that the history observes.
 const KEY: &str = "x";
 
-/// The maximum number of timers that fire in a recovery: a few for each pair of nodes. Four nodes
-/// have twice as many pairs as three. Six nodes have partial views, where a tour of five visits
-/// takes as long as forty exchanges of each node.
+/// The maximum number of timers that fire in a recovery of up to three nodes: a few for each pair
+/// of nodes.
+///
+/// Larger worlds use multiples of this number. Four nodes have twice as many pairs as three. Six
+/// nodes have partial views, where visiting all five other nodes takes as long as forty exchanges
+/// of each node.
 const ROUNDS: u32 = 30;
 
 type Model = World<Variant<Gossip>, History>;
@@ -76,8 +87,9 @@ impl Setting {
     }
 }
 
-/// The bound of a node. It drops the digests of exchanges that [`Setting::meets`] does not allow. A
-/// node that may meet no other node begins no exchange.
+/// Restricts the exchanges of one node, to keep the world small. The node loses the digests of
+/// exchanges that [`Setting::meets`] does not allow, and begins no exchange if it may meet no other
+/// node.
 #[derive(Debug)]
 struct Receiver(Setting, NodeId);
 
@@ -134,7 +146,8 @@ const BLOCKS: Setting = Setting {
     block_size: 1,
     ..PUSH_PULL
 };
-/// In the tree of n0, n3 is a child of n2. Each node pushes to two of the three others.
+/// Four nodes with pushes and no exchanges. Each node pushes its writes to two of the three others,
+/// so one node is two hops away: in the tree of n0, n3 is a child of n2.
 const TREE: Setting = Setting {
     nodes: 4,
     exchange: None,
@@ -197,7 +210,8 @@ fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
     properties::all(world, conflicts, scripts)
 }
 
-/// A world of the correct machine, in which obsolete messages are dropped.
+/// A world of the correct machine. To save states, it drops obsolete messages: those that can no
+/// longer have any effect.
 fn correct(setting: Setting, scripts: &[Script], crashes: u32) -> Model {
     let nodes = setting.nodes;
     let gossip = setting.machine(NodeId(0));
@@ -596,8 +610,8 @@ fn bugs() -> Vec<Check> {
 
 const TWO_NODES: NodeSet = NodeSet::first(2);
 
-/// The correct machine where an assumption is taken away, or with a property that it does not
-/// guarantee.
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold, or
+/// because the property is one that it does not guarantee.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(RECOVERY, 1, || {
@@ -645,7 +659,8 @@ fn obligations() -> Vec<Obligation> {
                 0,
             ))
         }),
-        // A node that accepts late copies learns from every answer.
+        // A node with this bug can learn from any answer, however late, so this test of the rules
+        // for obsolete messages must fail.
         Obligation::obsolete("late copies are obsolete", || {
             let world = one_contact(buggy(Bug::TakesLateCopies, TWO, &[&[Delete]]));
             world.drop_obsolete(obsolete_at_sender, |sent, to| {

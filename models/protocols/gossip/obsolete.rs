@@ -1,5 +1,9 @@
-//! Obsolete messages of gossip. The rules rely on monotonicity: the writes that a node has seen
-//! only grow. Without crashes, so does its knowledge of each neighbour's side of the sweep tree.
+//! Decides which messages of gossip are *obsolete*: they can never again make a difference to their
+//! sender or their receiver. The checker drops such messages, which reduces the number of states.
+//!
+//! The rules rely on monotonicity: the set of writes that a node has seen only grows. Without
+//! crashes, so does what it has learned from *sweeps*, in which each neighbour in a tree reports
+//! which writes the members on its side of the tree have seen.
 
 use quorate_checker::state::{Envelope, NodeState};
 use quorate_checker::variant::Variant;
@@ -21,13 +25,14 @@ fn offers_nothing(digest: &Digest, to: &GossipNode) -> bool {
             .all(|it| digest.seen.get(*it) < seen(to, *it))
 }
 
-/// True if the node has an answer to the sweep in which it named this side.
+/// True if `node` no longer needs an answer to the sweep request in which it told `neighbour` that
+/// it knew the report `known`. The node has received another report since.
 fn is_answered(node: &GossipNode, neighbour: NodeId, known: Side) -> bool {
     let sweep = node.up().map(|state| &state.volatile.sweep);
     sweep.is_some_and(|it| it.side(neighbour) != known || it.pending.contains_key(&neighbour))
 }
 
-/// True if the sender ignores any answer.
+/// True if the sender would ignore any answer to the message, or expects none.
 pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &GossipNode) -> bool {
     match sent.message {
         Message::Fetch { after, .. } => after.counter < seen(from, after.node),
@@ -43,7 +48,8 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &GossipNode
     }
 }
 
-/// True if the receiver learns nothing from the message, and sends no answer that counts.
+/// True if the receiver learns nothing from the message. Any answer that it sends either matters to
+/// no node, or is covered by `obsolete_at_sender`.
 pub(super) fn obsolete_at_receiver(
     sent: &Envelope<'_, Message>,
     to: &GossipNode,

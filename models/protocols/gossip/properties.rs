@@ -22,24 +22,25 @@ pub(super) const SAME_STATE: &str = "same writes, same state";
 pub(super) const NOTHING_LOST: &str = "nothing is lost";
 /// A node never returns a value that is superseded or deleted by a write that it has received.
 pub(super) const NO_RESURRECTION: &str = "no resurrection";
-/// No call waits.
+/// A node answers each call at once, without waiting for another node.
 pub(super) const AT_ONCE: &str = "answers at once";
 /// Once faults have ended, all nodes have seen the same writes and store the same values, without
 /// tombstones.
 pub(super) const RECOVERY: &str = "recovery";
 
-/// Without anti-entropy, a new write reaches all running nodes, with the earlier ones of its
-/// origin.
+/// Even without anti-entropy, a new write reaches all running nodes, together with the earlier
+/// writes of the node that made it.
 pub(super) const REPAIRS: &str = "the tree repairs itself";
 
-/// A node with a partial view bypasses no more children than its limit.
+/// A node that knows only a partial view of the members bypasses no more unresponsive children in
+/// the push trees than its limit allows.
 pub(super) const BOUNDED_VIEWS: &str = "views are bounded";
 
 /// While a cut lasts, the members that are still connected by a path agree, and a new write at one
 /// of them reaches the others.
 pub(super) const SERVES: &str = "serves while a cut lasts";
-/// While a cut lasts that leaves a path between any two members, all members drop their tombstones
-/// and their tallies.
+/// While a cut lasts that leaves a path between any two members, all members drop their tombstones,
+/// and the tallies in which they tracked who has seen the deletes.
 pub(super) const FREED: &str = "tombstones are freed";
 
 pub(super) const SPREADS: &str = "a write reaches another node";
@@ -122,15 +123,16 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
     world
 }
 
-/// Adds [`RECOVERY`], which must succeed within `timers` timers, even if `failures` of the nodes in
-/// `may_fail` stay down.
+/// Adds the property [`RECOVERY`]. Once faults end, the nodes must converge before more than
+/// `timers` timers have fired, even if `failures` of the nodes in `may_fail` stay down.
 pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: NodeSet) -> Model {
     let gossip = world.machines().next().expect("a node").machine().clone();
     let goal = move |state: &State<'_>| {
         if state.running().count() < state.nodes().len() {
             return survivors_agree(state);
         }
-        // Pushes alone never tell a node that it has seen all writes.
+        // Without anti-entropy, a node never learns that it has seen all writes. So equal disks
+        // without tombstones are required only with anti-entropy.
         returns_all(state)
             && (gossip.exchange.is_none() || is_equal_and_clean(state, gossip.conflicts))
     };
@@ -170,11 +172,12 @@ fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
     all.iter().filter(has_link).collect()
 }
 
-/// Adds [`SERVES`] and [`FREED`], under every partial cut and every bridge.
+/// Adds the properties [`SERVES`] and [`FREED`], under every cut of one link or one node, and every
+/// partition whose sides are joined only by one bridging node.
 pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Duration) -> Model {
     let all = NodeSet::first(world.len());
     let mut cuts = Cut::partial(all);
-    // A bridge of three nodes is one cut link.
+    // With three nodes, a bridge is the same as one cut link, which is in the list already.
     if all.len() > 3 {
         let splits = Cut::all(all.len() as u64).into_iter();
         cuts.extend(splits.filter(|cut| matches!(cut, Cut::Bridge { .. })));
@@ -232,7 +235,8 @@ fn survivors_agree(state: &State<'_>) -> bool {
     returned.windows(2).all(|pair| pair[0] == pair[1])
 }
 
-/// True if every node is up, and returns what remains of all writes.
+/// True if every node is up, and returns exactly the values of the writes that no other write
+/// supersedes.
 fn returns_all(state: &State<'_>) -> bool {
     let remaining = state.ghost.remaining();
     let mut nodes = state.nodes();

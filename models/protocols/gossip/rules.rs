@@ -1,7 +1,13 @@
 //! Properties of the single [steps](crate::trials::steps) of gossip with siblings.
 //!
-//! Anti-entropy makes up for most mistakes of the other mechanisms, so the properties of states
-//! do not notice them.
+//! Anti-entropy makes up for most mistakes of the other mechanisms, so properties of states would
+//! miss those mistakes. These rules instead compare each step with what the protocol prescribes.
+//!
+//! Each write has a logical *time*, and its node is its *origin*. For each origin, a node's vector
+//! `seen` holds the time up to which the node has all writes of that origin. A *stray* is a stored
+//! write that is later than that time. A *repair* fetches the missing writes of one origin from a
+//! peer, in batches. *Sweeps* find the *stable* time, up to which all members have seen all writes,
+//! so that older tombstones can be removed.
 
 use quorate_protocols::storage::gossip::{
     BATCH_BYTES_MAX, Batch, Call, Cell, Cursor, Digest, Durable, Event, Exchange, Gossip,
@@ -25,7 +31,8 @@ pub(super) const TIMERS: &str = "timers match the state";
 pub(super) const PUSHES: &str = "pushes follow the tree";
 /// A node fetches only what it lacks, in bounded batches, from one peer at a time.
 pub(super) const FETCHES: &str = "repairs fetch what is missing";
-/// A node asks for a report only while it needs one, and reports only what is new.
+/// In a sweep, a node asks a neighbour for a report only while it needs one, and reports only what
+/// the neighbour does not know yet.
 pub(super) const SWEEPS: &str = "sweeps carry only news";
 
 type Step<'a> = crate::trials::steps::Step<'a, Gossip>;
@@ -60,14 +67,16 @@ pub(super) const RULES: &[Rule<Gossip>] = &[
 
 /// A node that is a member of no world.
 const OUTSIDER: NodeId = NodeId(99);
-/// The prefix of the keys of the invalid updates among the [extra inputs](extra_inputs).
+/// The key that marks an update among the [extra inputs](extra_inputs) as invalid.
 const INVALID: &str = "invalid";
 
-/// The key of an extra put whose context names a write of another key. Both keys then have the same
-/// time in an answer, and a batch must not end between them.
+/// The key of an extra put whose context names a write of another key. In the answer to a fetch,
+/// both keys then sort at the same time. This tests that a batch does not end between two such
+/// keys.
 const TIED: &str = "tied";
 
-/// Calls at the limits, rare messages, and messages that no member sends.
+/// The inputs on which the rules are also checked in each state: calls at the limits, rare
+/// messages, and messages that no member sends.
 pub(super) fn extra_inputs(gossip: &Gossip, state: &VariantState<Gossip>) -> Vec<GossipInput> {
     let put = |key: &str, value_bytes: usize, overwrites| Call::Put {
         call_id: 0,
@@ -102,7 +111,8 @@ fn peer_of(gossip: &Gossip) -> NodeId {
     NodeId(u64::from(gossip.me.0 == 0))
 }
 
-/// An update whose keys have all been deleted and swept since.
+/// An update that carries no data, as if all its keys had since been deleted and their tombstones
+/// removed.
 fn without_cells(origin: NodeId, after: u64, upto: u64) -> Update {
     Update {
         origin,
@@ -173,8 +183,9 @@ fn rare_messages(gossip: &Gossip, state: &VariantState<Gossip>) -> Vec<GossipInp
     inputs
 }
 
-/// The messages that compete with a repair, if a [rare message](rare_messages) has just begun one.
-/// After the put of [`TIED`], the fetch that gets both keys.
+/// The inputs to try directly after `step`. If a [rare message](rare_messages) has just begun a
+/// repair, these are the messages and the timer that could interfere with the repair. After the put
+/// of [`TIED`], the input is a fetch whose answer has both tied keys.
 pub(super) fn follow_ups(step: &Step<'_>) -> Vec<GossipInput> {
     if matches!(&step.input, Input::Call(Call::Put { key, .. }) if key == TIED) {
         let from = peer_of(step.machine);
@@ -270,7 +281,8 @@ fn invalid_messages(gossip: &Gossip, state: &VariantState<Gossip>) -> Vec<Gossip
         message(OUTSIDER, Message::Push(valid)),
     ];
     inputs.extend(defective.map(|update| message(peer, Message::Push(update))));
-    // The node has seen all writes up to the stable time, so the peer made none at this time.
+    // The node has seen all writes up to the stable time. So a message with an unseen write of the
+    // peer at that time must be invalid.
     let stable = state.volatile.sweep.stable;
     if seen < stable && state.volatile.repairs.is_empty() {
         let unseen = Update {
@@ -405,8 +417,9 @@ fn timers_match(step: &Step<'_>) -> bool {
         && (is_exchange || !step.started.iter().any(is_postponed))
 }
 
-/// If the step begins an exchange, checks that the following exchanges miss no peer, repeat no peer
-/// too early, and stay within the view.
+/// If the step begins an anti-entropy exchange, checks that the following exchanges go to each peer
+/// exactly once before they repeat any. With a partial view, the peers are the members of the view,
+/// except for the visits that go to all members.
 fn exchanges_take_turns(step: &Step<'_>) -> bool {
     let gossip = step.machine;
     let group = match step.input {
@@ -512,7 +525,9 @@ fn pushes_follow_the_tree(step: &Step<'_>) -> bool {
         && step.after.volatile.unacknowledged == unacknowledged
 }
 
-/// True if the node stores a push, and counts it as seen or else plans to fetch what it skipped.
+/// True if the node handles a pushed update correctly. An update that it has seen changes nothing.
+/// Any other update is stored, and is either counted as seen or, if earlier writes are missing,
+/// leads to a repair.
 fn takes_push(step: &Step<'_>, from: NodeId, update: &Update) -> bool {
     let seen = step.before.durable.seen.get(update.origin);
     let seen_after = step.after.durable.seen.get(update.origin);
@@ -533,7 +548,8 @@ fn takes_push(step: &Step<'_>, from: NodeId, update: &Update) -> bool {
     is_stored(step, update) && seen_after == seen && repair_after == begun.or(Some(&new))
 }
 
-/// True if each version of the update is stored after the step, or is superseded, or is old.
+/// True if each version of the update is stored or superseded after the step, or had been seen
+/// before the step.
 fn is_stored(step: &Step<'_>, update: &Update) -> bool {
     update.cells.iter().all(|(key, cell)| {
         let stored = step.after.durable.cell(key).context();
@@ -570,7 +586,8 @@ pub(super) fn fetches_what_is_missing(step: &Step<'_>) -> bool {
     }
 }
 
-/// The fetch that continues a repair. Batches are large only while none was lost.
+/// The fetch that continues a repair, with its receiver. It asks for a large batch only if the
+/// answer has begun to arrive and the repair is not being retried.
 fn fetch_of(disk: &Durable, origin: NodeId, repair: Repair) -> (NodeId, Message) {
     let after = Dot {
         node: origin,
@@ -585,7 +602,8 @@ fn fetch_of(disk: &Durable, origin: NodeId, repair: Repair) -> (NodeId, Message)
     (repair.peer, fetch)
 }
 
-/// True if the node fetches again, and gives up on the peer after the last retry.
+/// True if the node, when its repair timer fires, fetches again, and gives up on the peer after the
+/// last retry.
 fn retries(step: &Step<'_>, origin: NodeId) -> bool {
     let Some(mut repair) = step.before.volatile.repairs.get(&origin).copied() else {
         return false;
@@ -627,7 +645,9 @@ fn asks_only_for_news(step: &Step<'_>, digest: &Digest) -> bool {
     step.sent.iter().all(|(_, message)| is_needed(message))
 }
 
-/// True if only the last batch counts as seen, and the node asks one peer for each next batch once.
+/// True if the node handles a batch of an answer correctly. Its `seen` vector advances only with
+/// the last batch. For an earlier batch, it asks for the next batch once, and ignores batches that
+/// compete with the answer that it is following.
 fn follows_one_answer(step: &Step<'_>, from: NodeId, update: &Update, batch: Batch) -> bool {
     let Update { origin, upto, .. } = *update;
     let seen_after = step.after.durable.seen.get(origin);
@@ -656,9 +676,11 @@ fn follows_one_answer(step: &Step<'_>, from: NodeId, update: &Update, batch: Bat
         && step.sent == [fetch_of(&step.after.durable, origin, next)]
 }
 
-/// True if the answer to a fetch has the next keys that the origin wrote, and as many as fit.
+/// True if the node answers a fetch with one batch, which has the next keys that the origin wrote,
+/// and as many of them as fit.
 fn sends_one_batch(step: &Step<'_>, after: Dot, cursor: Option<Cursor>, is_bulk: bool) -> bool {
-    /// More than the encoding adds to the key and the values of a cell in these worlds.
+    /// An upper bound on the bytes that the encoding adds to the key and the values of a cell in
+    /// these worlds.
     const OVERHEAD_BYTES: usize = 64;
     let disk = &step.before.durable;
     let seen = disk.seen.get(after.node);
@@ -696,7 +718,8 @@ fn sends_one_batch(step: &Step<'_>, after: Dot, cursor: Option<Cursor>, is_bulk:
         (Batch::Last, None) => cursor.is_some(),
         (Batch::Until(_), None) | (Batch::Only | Batch::Last, Some(_)) => false,
     };
-    // A cursor beyond the end of its answer has passed writes that the node has seen since.
+    // If the cursor is beyond the end of its answer, it has skipped writes that this node has seen
+    // only since. The answer must then keep its old end.
     let passed = cursor.filter(|cursor| cursor.upto < cursor.until);
     due.starts_with(&update.cells)
         && (fits || count == 1 || time(&due[count - 2]) == time(&due[count - 1]))
@@ -719,7 +742,8 @@ fn sweeps_carry_only_news(step: &Step<'_>) -> bool {
         let Message::Report { known, side, seen } = message else {
             return true;
         };
-        // A report carries the seen writes only if the side's closing time has advanced.
+        // A report carries the vector of seen writes only if its `closed` time is later than the
+        // one that the receiver knows.
         let expected = (known.closed < side.closed).then(|| step.after.durable.seen.clone());
         side != known
             && known.closed <= side.closed

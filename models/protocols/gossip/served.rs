@@ -1,7 +1,13 @@
 //! The worlds whose machines come from [`Gossip::new`], as those of `quorate serve` do.
 //!
-//! Only sizes are scaled down. The number of members is such a size: a world with partial views
-//! takes the settings of a cluster of [`LARGE`] members.
+//! Only sizes are scaled down to keep the worlds small. The number of members is such a size: a
+//! world with partial views has few members, but takes the settings of a cluster of [`LARGE`]
+//! members.
+//!
+//! A *recovery* is the fair run without further faults that the checker starts from each reachable
+//! state, to check progress. An *exchange* is one round of anti-entropy between two nodes. *Sweeps*
+//! over a tree, and *polls* if the sweeps stall, find the *stable* logical time, up to which all
+//! members have seen all writes. Tombstones up to that time are removed.
 
 use std::collections::VecDeque;
 
@@ -24,14 +30,16 @@ use crate::trials::steps::{CutOff, Inputs, Step, VariantState, unbounded, with_r
 
 /// After one exchange without a loss, two nodes have seen the same writes.
 const ONE_EXCHANGE: &str = "one exchange suffices";
-/// Every member has seen all writes up to the time that some node considers stable. Also, if a node
-/// considers a side of the sweep tree closed up to some time, it has seen everything that the
-/// members of that side will ever write up to that time.
+/// If some node considers a time stable, every member has indeed seen all writes up to that time.
+///
+/// Also, a node may consider the members behind one of its neighbours in the sweep tree *closed* up
+/// to some time. It must then have seen every write up to that time that those members will ever
+/// make.
 const STABLE: &str = "stable times are true";
 /// Without a loss, a write reaches all N members by N − 1 pushes.
 const ONE_PUSH_EACH: &str = "a write takes one push for each member";
 
-/// The smallest cluster with partial views.
+/// The size of the smallest cluster in which each node has only a partial view of the members.
 const LARGE: usize = 65;
 
 /// The machines and the clients of a world.
@@ -40,9 +48,10 @@ struct Scenario {
     machine: fn(NodeId) -> Gossip,
     /// The [calls](call) of the client at n0, of the client at n1, and so on. May be empty.
     scripts: &'static [Script],
-    /// The number of times that each value repeats its letter.
+    /// The length of each written value, which repeats the letter from the script that many times.
     value_bytes: usize,
-    /// True if the rules are also checked for the messages of the world.
+    /// True if the rules for single steps are checked for the messages in the network too, and not
+    /// only for timers and extra inputs.
     has_message_rules: bool,
 }
 
@@ -68,7 +77,8 @@ const THREE: Scenario = Scenario {
     ..TWO
 };
 
-/// Four members. Each has the next two in its view, and only visits the third.
+/// Four members with partial views. Each has the next two members in its view, and meets the
+/// remaining one only in its occasional visits to the whole group.
 const PARTIAL: Scenario = Scenario {
     machine: |me| {
         let large = Gossip::new(me, Group::first(LARGE));
@@ -94,7 +104,8 @@ const DEEP_TREE: Scenario = Scenario {
     ..TWO
 };
 
-/// Seventeen siblings and four other keys, then a put that replaces the siblings, and a delete.
+/// A script that reaches the limits: seventeen concurrent puts of one key, puts of four other keys,
+/// then a put that replaces the concurrent values, and a delete.
 const MANY_WRITES: Script = &[
     BlindPut("a"),
     BlindPut("b"),
@@ -170,8 +181,8 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
         })
 }
 
-/// The neighbour of `from` on whose side `to` is, in the tree that sweeps use. `from` itself if the
-/// two are the same.
+/// The neighbour of `from` that lies on the path to `to`, in the tree that sweeps use. Returns
+/// `from` if the two nodes are the same.
 fn towards(gossip: &Gossip, from: NodeId, to: NodeId) -> NodeId {
     let parent = |node: &NodeId| gossip.members.parent(gossip.radix, NodeId(0), *node);
     let mut ancestors = std::iter::successors(Some(to), parent);
@@ -200,8 +211,9 @@ fn cut_off(name: &str, scenario: Scenario) -> Model {
         .never("deliver Push Update")
 }
 
-/// Delivers all messages that a step causes and that `arrives` lets pass, and returns the steps.
-/// `states` holds the states of all nodes, and is updated by each step.
+/// Gives the input `first` to its node, and then delivers every resulting message for which
+/// `arrives` is true, until none is left. Returns the steps taken. `states` holds the states of all
+/// nodes, and is updated by each step.
 fn settle<'a>(
     machines: &'a [Variant<Gossip>],
     states: &mut [VariantState<Gossip>],
@@ -268,7 +280,8 @@ fn exchange_suffices(
     all_seen.merge(&before[other].durable.seen);
     let values = |node: usize, key: &str| after[node].durable.values(key);
     let mut keys = (after[one].durable.cells.keys()).chain(after[other].durable.cells.keys());
-    // Strays are compared only between nodes that have seen the same writes.
+    // An exchange compares strays (writes that arrived ahead of a gap) only if both nodes have seen
+    // the same writes. So only then must their values be equal afterwards.
     let has_same_values = before[one].durable.seen != before[other].durable.seen
         || keys.all(|key| values(one, key) == values(other, key));
     let messages = steps.len() - 1;
@@ -300,7 +313,8 @@ fn with_broadcast(world: Model) -> Model {
     })
 }
 
-/// Requires the recovery of a large world with only these nodes failing, one at a time.
+/// Replaces the recovery property by one that is cheaper in a large world: at most one node, from
+/// `may_fail`, stays down. The recovery may fire up to `timers` timers.
 fn recovers_despite(world: Model, timers: u32, may_fail: &[u64]) -> Model {
     let may_fail = may_fail.iter().copied().map(NodeId).collect();
     properties::recovers(world.except(RECOVERY), timers, 1, may_fail)
@@ -327,7 +341,8 @@ fn under_cuts(world: Model) -> Model {
 }
 
 /// The bound of a node that loses the digests of exchanges, and gets polls only from the nodes with
-/// adjacent ids. Of three nodes, the one in the middle must then pass on what the others know.
+/// adjacent ids. Among three nodes, the one in the middle must then pass on what the other two
+/// know.
 #[derive(Debug)]
 struct AdjacentPolls(NodeId);
 
@@ -381,7 +396,7 @@ pub(super) fn worlds() -> Vec<Check> {
             )
             .fires_only_in_recovery(|timer| *timer == Timer::Overdue)
             .crashes(NodeId(0), 1);
-            // The rules of steps need a peer.
+            // The rules for single steps are left out, because they need a peer.
             properties::all(world, gossip.conflicts, &[&[Put("A"), Get, Delete, Get]])
                 .except(SPREADS)
                 .except(COEXIST)

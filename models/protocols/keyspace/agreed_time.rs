@@ -1,8 +1,10 @@
-//! A member of PBFT that signs a request with a time from the future.
+//! Worlds in which a faulty member of PBFT signs a request with a time from the future. Executing
+//! that request would make keys expire early.
 //!
 //! Four replicas begin with a key that has a deadline. The faulty member skips every check of
 //! clocks, and otherwise follows the protocol. The worlds of `pbft` cover all other Byzantine
-//! behaviour. Until the recovery, n3 takes no part, no timer fires, and the view does not change.
+//! behaviour. During the search, n3 takes no part, no timer fires, and the view does not change.
+//! These bounds are lifted in the fault-free runs that check progress.
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::ghost::NoGhost;
@@ -84,7 +86,8 @@ impl Bound<Replica> for Bounds {
         true
     }
 
-    /// Answers are lost as well, since no property here looks at them.
+    /// Loses all messages to n3. Answers to clients are lost as well, since no property here looks
+    /// at them.
     fn is_lost(&self, _: NodeId, message: &Message) -> bool {
         self.me == SILENT || matches!(message, Message::Answer(_))
     }
@@ -104,8 +107,8 @@ fn write(client: u64, now: u64) -> pbft::Call {
     }
 }
 
-/// The `faulty` member signs one request with the latest time that every replica accepts, and one
-/// with a time after the deadline.
+/// A world in which the `faulty` member signs one request with the latest time that every replica
+/// accepts, and one with a time after the deadline.
 fn world(faulty: NodeId, others: Host) -> Model {
     let sizes = Sizes::of(4);
     let watermarks = Watermarks {

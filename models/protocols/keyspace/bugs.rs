@@ -77,7 +77,8 @@ impl Mutation<Server> for Bug {
                     ..
                 }),
             ) => batch.now = 0,
-            // A read works on a copy, so the key is removed from the copy only.
+            // Marking the read as logged lets it remove the expired key. But a read works on a copy
+            // of the keyspace, so the key is removed from that copy only.
             (
                 Self::ExpiresWithoutLog,
                 Input::Call(Call::Read {
@@ -164,7 +165,8 @@ pub(super) enum ReplicaBug {
     StampsNeverDropped,
 }
 
-/// True if the command begins with a watch of a key that already has a stamp.
+/// True if the command begins with a watch of a key that is already watched, and so has a stamp
+/// (the number that a watch returns).
 fn renews_watch(command: &replica::Command, before: &State<replica::Replica>) -> bool {
     let replica::Command::Transactions { transactions, .. } = command else {
         return false;

@@ -1,4 +1,5 @@
-//! The comparison of clocks by which a member decides whether its time may enter the log.
+//! The comparison of clocks. A member probes the clocks of the others, and puts its own time into
+//! log entries only if enough of them agree with it.
 //!
 //! The worlds `expiry-*` show what clients can rely on if all clocks are within a bound. The worlds
 //! here show that a clock beyond the bound is not used. All members are alike, so only n0 sends
@@ -10,6 +11,7 @@ use quorate_protocols::values::wall_clock::{Comparison, Message, Witnesses};
 
 use crate::prelude::*;
 
+/// If only one clock is wrong, the member with that clock never puts its time into the log.
 const STAMPS_NOTHING: &str = "one wrong clock stamps nothing";
 const SERVE: &str = "members with right clocks serve, and no others";
 
@@ -140,12 +142,12 @@ impl Mutation<Member> for Bug {
 
 type Model = World<Variant<Member>, NoGhost>;
 
-/// A world of `count` Raft members, in which n0 sends `rounds` rounds of probes before the
-/// recovery.
+/// A world of `count` Raft members, in which n0 sends `rounds` rounds of probes during the search.
+/// Once faults end, n0 probes on, and must come to serve if and only if its clock is right.
 ///
-/// In the recovery n1 may be down, which leaves most of the running clocks right in every world. If
-/// other nodes could fail, as many right as wrong clocks might be left, and no comparison can
-/// decide such a tie.
+/// This must hold even if n1 stays down, because in every world most of the remaining clocks are
+/// still right. No other node may stay down: that might leave as many right as wrong clocks, and no
+/// comparison can decide such a tie.
 fn members(count: usize, rounds: u64) -> Model {
     let all = NodeSet::first(count);
     let member = |me: NodeId| {
@@ -180,7 +182,8 @@ fn one_wrong(wrong: NodeId) -> Model {
 }
 
 /// Of five members, two have clocks that step ahead by the same amount. These two may agree with
-/// each other before they have heard from the other members, so only the recovery is checked.
+/// each other before they have heard from the other members, so `STAMPS_NOTHING` does not hold
+/// here, and only `SERVE` is checked.
 fn two_wrong() -> Model {
     members(5, 1)
         .client_at(JUDGE, [SetClock(AHEAD)])

@@ -41,7 +41,7 @@ pub(super) fn scan(count: u64, pattern: impl AsRef<[u8]>) -> Action {
     Action::Scan(count, Bytes::from(&pattern))
 }
 
-/// A batch of one transaction, which is logged if it writes.
+/// A batch of one transaction. The batch goes through the log if it writes.
 pub(super) fn transaction(now: u64, steps: &[Step]) -> Command {
     let transactions = [steps.into()].into();
     Command::Transactions { now, transactions }
@@ -53,7 +53,8 @@ pub(super) fn one_by_one(now: u64, steps: &[Step]) -> Command {
     Command::Transactions { now, transactions }
 }
 
-/// A batch of one transaction, which is logged although it may only read.
+/// A batch of one transaction. The batch goes through the log even if it only reads, so it can
+/// remove expired keys.
 pub(super) fn logged(now: u64, steps: &[Step]) -> Operation {
     Operation::Batch(Batch {
         now,
@@ -303,7 +304,8 @@ pub(super) fn backlog() -> Model {
     )
 }
 
-/// A replica that keeps `watches_max` stamps, and accepts `commands_max` watches and writes.
+/// A replica that remembers at most `watches_max` watched keys, and accepts `commands_max` watches
+/// and writes.
 fn keeping(watches_max: u64, commands_max: u64) -> Replica {
     let limits = Limits {
         watches_max,
@@ -315,7 +317,9 @@ fn keeping(watches_max: u64, commands_max: u64) -> Replica {
     }
 }
 
-/// A write of `x`, and for each key a watch and a check against every possible stamp.
+/// Commands that write `x`, watch each of the `keys`, and check each key against every possible
+/// stamp. A stamp is the number that a watch returns, by which a later transaction checks that the
+/// key is unchanged.
 fn watches_and_checks(keys: &[&str]) -> Vec<Command> {
     let mut commands = vec![transaction(NOW, &[on("x", set("1", Expiry::Never))])];
     for key in keys {
@@ -376,7 +380,8 @@ fn pattern_costs() -> Model {
         alone(60, "*b".into()),
         alone(60, "a".repeat(59) + "b"),
         alone(1, "[bcdefghijklmnopqrstuvwxyz]".into()),
-        // The outcome of this scan is within the limit, but not together with the work of matching.
+        // The cost of this scan's result is within the limit, but exceeds it when the work of
+        // matching is added.
         alone(40, "?".repeat(40)),
         // The work of this scan alone exceeds the limit, so the matching is cut short.
         alone(200, "?".repeat(200)),

@@ -14,7 +14,8 @@ use crate::prelude::*;
 /// After any failure that Raft tolerates, a command on another key after the deadline removes the
 /// expired key and all of its rows, at every running member.
 pub(super) const FREED: &str = "expired keys are freed";
-/// Expired keys are also freed at the well-connected members while a cut lasts.
+/// While some links stay down, expired keys are still freed at the members that are connected to
+/// every possible leader.
 pub(super) const FREED_UNDER_CUTS: &str = "expired keys are freed while a cut lasts";
 
 type Member = Variant<Server>;
@@ -36,8 +37,9 @@ fn has_only_later_write(member: &NodeState<Member>) -> bool {
     })
 }
 
-/// True if all running `members` know a leader, and no node has a pending call. Even a node that
-/// receives nothing could otherwise forward the write of `x` after the later write.
+/// True if all running `members` know a leader, and no node has a pending call. The second
+/// condition covers all nodes, because even one that receives nothing could forward a pending write
+/// of `x` after the write of `y`.
 fn are_idle(world: &Snapshot<'_, Member, History>, members: NodeSet) -> bool {
     world.running().all(|(id, state)| {
         let role = &state.volatile.raft.role;

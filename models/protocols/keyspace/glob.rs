@@ -1,4 +1,4 @@
-//! The specification of glob patterns, after `stringmatchlen` of Redis. It is written to be
+//! The specification of glob patterns, modelled on `stringmatchlen` of Redis. It is written to be
 //! obviously correct, and takes exponential time.
 
 /// True if the pattern matches the whole key.
@@ -22,7 +22,8 @@ pub(super) fn matches(pattern: &[u8], key: &[u8]) -> bool {
     }
 }
 
-/// The bytes of a class, and the pattern after its closing bracket, which may be missing.
+/// Parses a character class, given the pattern after its `[`. Returns the bytes in the class, and
+/// the pattern after the closing `]`. A class without a `]` extends to the end of the pattern.
 fn split_class(mut class: &[u8]) -> (Vec<u8>, &[u8]) {
     let mut members = Vec::new();
     loop {

@@ -38,11 +38,13 @@ pub(super) const TICK: CallId = 100;
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
     calls: histories::History<Operation, Option<Reply>>,
-    /// True if the world is about one key that was written at time 0, with a deadline.
+    /// True if the world checks the expiry of one key, which was written at time 0 with a deadline.
+    /// Otherwise the world checks linearizability.
     is_timed: bool,
     /// The real time, which is taken from the latest call.
     time: u64,
-    /// The reads that were sent after another had missed the key.
+    /// The reads that were sent after another read had missed the key. These reads must miss it
+    /// too.
     after_expiry: BTreeSet<CallId>,
     pub(super) has_expired: bool,
     pub(super) violations: Violations,

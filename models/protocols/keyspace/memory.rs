@@ -1,5 +1,6 @@
 //! The worlds of one [`Replica`] that concern its use of memory: the quota, flushes, the removal of
-//! expired keys in slices, and the packing of rows into pages.
+//! expired keys a few at a time, and the packing of the keyspace's rows (its stored entries) into
+//! pages.
 
 use quorate_checker::variant::Mutation;
 use quorate_protocols::values::keyspace::{Limits, Packing};
@@ -65,9 +66,9 @@ fn quota() -> Model {
     })
 }
 
-/// A world in which remembered replies count towards the quota. The value of `x` fits the quota,
-/// and one reply with that value fits the quarter of the quota that replies may use. `y` fits only
-/// while no such reply is remembered.
+/// A world in which the replies that sessions remember for retries count towards the quota. Replies
+/// may use a quarter of the quota, which is enough for one reply with the value of `x`. The value
+/// of `y` fits the quota only while no such reply is remembered.
 fn replies(commands_per_moment: u64) -> Model {
     let once =
         |client, serial, step| Command::Once(RequestId::new(client, serial), logged(NOW, &[step]));
@@ -92,7 +93,8 @@ fn replies(commands_per_moment: u64) -> Model {
 fn flushes() -> Model {
     let limits = Limits {
         expired_max: 1,
-        // Two stamps fit, unless one was renewed.
+        // There is room for two watched keys, unless one watch was renewed, which takes 8 more
+        // bytes.
         watch_bytes_max: 108,
         packing: TINY_PAGES,
         ..Limits::DEPLOYED

@@ -1,9 +1,10 @@
 //! The model of [`quorate_protocols::values::keyspace`], on the machines that `quorate serve` runs.
 //!
 //! Raft and PBFT themselves have larger worlds of their own. The worlds here begin after the first
-//! election, and heartbeats, retries by timers and view changes happen only in their recoveries.
-//! The commands themselves are tried on one replica without consensus, in `commands.rs`. In both
-//! kinds of world, replies are compared with `specification.rs`.
+//! election. Heartbeats, retries by timers and view changes happen only in *recoveries*: the fair
+//! runs without further faults that the checker starts from every reachable state to check
+//! progress. The commands themselves are tried on one replica without consensus, in `commands.rs`.
+//! In both kinds of world, replies are compared with `specification.rs`.
 
 mod agreed_time;
 mod bugs;
@@ -126,8 +127,8 @@ fn calls(
     })
 }
 
-/// A world of these machines and clients. `call` converts a call of PBFT into a call of `M`. In a
-/// recovery, all calls must return `within` the given time, even if `failures` nodes stay down.
+/// A world of these machines and clients. `call` converts a call of PBFT into a call of `M`. Once
+/// faults end, all calls must return `within` the given time, even if `failures` nodes stay down.
 fn world<M: Machine>(
     machines: Vec<Variant<M>>,
     clients: &[Client],
@@ -242,7 +243,8 @@ impl Mutation<Server> for Bounds {
     }
 }
 
-/// The election of n0 and the commit of its no-op, then the first call of the first client.
+/// The steps with which a world begins. In the first seven, n0 is elected and commits its no-op. In
+/// the rest, n0 commits the first call of the first client.
 const PREFIX: [&str; 10] = [
     "n0's timer fires: Raft(Election)",
     "n1 receives from n0: RequestPreVote",
@@ -291,7 +293,8 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         };
         server(node).within(bounds).bounded(bounds)
     });
-    // The recovery gets two seconds, too short for a call to return by being given up.
+    // Once faults end, calls must return within two seconds. That is too short for a call to return
+    // by being given up.
     let world = world(
         bounded.collect(),
         clients,
@@ -299,8 +302,8 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         members - all.majority(),
         Duration::from_secs(2),
     );
-    // Late votes still change the state: like any message, they make the leader write its log. So
-    // `deliver Vote` is not in this list.
+    // These kinds of steps never change the state in a cluster of two. `deliver Vote` is not among
+    // them, because a late vote, like any message, makes the leader write its log to disk.
     let elections = "deliver RequestVote,fire Raft Election,fire Raft Quorum";
     let idle = elections
         .split(',')
@@ -321,7 +324,7 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         .begins_after(&PREFIX[..7])
 }
 
-/// The leader may crash between sending an entry and writing it.
+/// A world in which the leader may crash between sending an entry and writing it.
 fn leader_crash() -> Model<Server> {
     let world = raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false).crashes(0..1, 1);
     world.sometimes("a follower has an entry that its leader lost", |it| {

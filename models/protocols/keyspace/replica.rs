@@ -1,8 +1,12 @@
-//! One replica without consensus, and the ghost that compares each step with the specification.
+//! One replica without consensus, and the ghost (the checker's observer of a run) that compares
+//! each of its steps with the specification.
 //!
 //! With Raft, every order of commands leads to a different state, because the log records the
 //! order. Here, orders that lead to equal contents share one state, so that a world can try all
 //! short sequences of many commands.
+//!
+//! A watch of a key returns a number, the key's *stamp*. A later transaction checks the stamp, and
+//! aborts if the key no longer has it.
 
 use std::sync::Arc;
 
@@ -21,7 +25,8 @@ use crate::prelude::*;
 
 /// Each reply is that of the specification.
 pub(super) const REPLIES: &str = "replies are as specified";
-/// The replica has the values, deadlines and sessions of the specification, and no further rows.
+/// The replica has the values, deadlines and sessions of the specification, and stores nothing
+/// else.
 pub(super) const CONTENTS: &str = "contents are as specified";
 /// The size estimates by which messages are split are upper bounds on the encoded sizes.
 pub(super) const SIZES: &str = "sizes bound encodings";
@@ -37,13 +42,13 @@ const REPLY_HEAD_BYTES: usize = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Replica {
-    /// The limits for commands without a request id. Commands with a request id have the deployed
-    /// limits.
+    /// The limits for commands without a request id. Commands with a request id always have
+    /// `Limits::DEPLOYED`.
     pub(super) limits: Limits,
     /// The number of sessions that are kept.
     pub(super) clients_max: u32,
-    /// The number of commands that share a moment, which is their position in the log. This is one
-    /// in Raft, and a whole batch in PBFT.
+    /// The number of commands that share a *moment*, that is, a position in the log. In Raft each
+    /// command has its own moment, and in PBFT all commands of a batch share one.
     pub(super) commands_per_moment: u64,
     /// The number of commands after which only reads are accepted, or `None` if the world is finite
     /// anyway.
@@ -220,7 +225,8 @@ pub(super) struct Twin {
     /// The reply of the specification, if the replica gave a different reply.
     missed_reply: Option<Reply>,
     has_exceeded_size: bool,
-    /// The watches that clients rely on, in the worlds that judge them.
+    /// The watches that clients rely on. This is `Some` only in the worlds that check watches,
+    /// which do not compare the replica with the specification.
     watchers: Option<Watchers>,
 }
 
@@ -256,7 +262,8 @@ impl Watchers {
                     stamp: *stamp,
                     newer_watches: 0,
                 };
-                // A second stamp would end the watch that returned the first.
+                // Watching a key again must return the same stamp, since a new stamp would end the
+                // earlier watch.
                 let earlier = self.watches.insert(key.clone(), watch);
                 self.has_ended_early |= earlier.is_some_and(|it| it.stamp != *stamp);
             } else if let Action::Unchanged(stamp) = action {
@@ -408,6 +415,7 @@ fn has_contents(world: &WithoutMessages<'_, Variant<Replica>, Twin>) -> bool {
 
 /// A world in which a client sends any of these commands to the replica, in any order and as often
 /// as it likes. The client is a Byzantine node, because Byzantine nodes have exactly this freedom.
+/// The caller adds the properties.
 fn unjudged(replica: Replica, commands: Vec<Command>, watchers: Option<Watchers>) -> Model {
     let twin = Twin {
         settings: replica,

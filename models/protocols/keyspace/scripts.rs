@@ -10,7 +10,7 @@ use super::commands::{on, set};
 use super::{Model, PREFIX, raft, raft_call, world};
 use crate::prelude::*;
 
-/// A batch of one transaction, which is logged if it writes.
+/// A batch of one transaction at the time `now`. The batch goes through the log if it writes.
 fn at(now: u64, steps: &[Step]) -> Operation {
     Operation::Batch(Batch::new(now, [steps.into()].into()))
 }

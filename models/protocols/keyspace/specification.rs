@@ -20,19 +20,22 @@ use crate::kv::OneStore;
 pub(super) struct Keys {
     pub(super) values: BTreeMap<Bytes, Bytes>,
     pub(super) deadlines: BTreeMap<Bytes, u64>,
-    /// The stamps of the keys that were watched and have not been written since. A key without a
-    /// value may have a stamp too.
+    /// The stamp of each key that was watched and has not been written since. A stamp is the number
+    /// that a watch returns, by which a later transaction checks that the key is unchanged. A key
+    /// without a value may have a stamp too.
     pub(super) stamps: BTreeMap<Bytes, u64>,
-    /// The number of the latest watch of each key that has a stamp.
+    /// For each key that has a stamp, the serial number of its latest watch. The keys with the
+    /// oldest watches lose their stamps first.
     latest_watches: BTreeMap<Bytes, u64>,
     last_watch: u64,
     /// The expired keys that still take memory. These keys have no value, so no command can see
     /// them.
     pub(super) backlog: BTreeMap<Bytes, Unfreed>,
-    /// The earliest time at which a batch runs while there is a backlog.
+    /// While there is a backlog, the time of the latest logged batch. A batch with an earlier time
+    /// runs at this time instead. 0 if there is no backlog.
     backlog_time: u64,
     quota: Option<u64>,
-    /// The size of the long replies that sessions remember.
+    /// The total size of the replies of more than 128 bytes that sessions remember for retries.
     pub(super) reply_bytes: u64,
 }
 
@@ -429,7 +432,7 @@ impl Transaction<'_> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Sessions {
     pub(super) of: BTreeMap<u64, Session>,
-    /// The moment up to which sessions have expired.
+    /// The moment (the position in the log) up to which sessions have expired.
     pub(super) forgotten: u64,
 }
 
@@ -437,7 +440,8 @@ pub(super) struct Sessions {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Session {
     pub(super) serial: u64,
-    /// The operation, or `None` for an installed session, whose record has only a digest.
+    /// The operation, or `None` for a session that came from a state transfer or a journal, which
+    /// keep only a digest of the operation.
     pub(super) operation: Option<Operation>,
     pub(super) reply: Reply,
     pub(super) moment: u64,
@@ -509,8 +513,8 @@ impl Sessions {
     }
 }
 
-/// Normalizes a command, so that a retry equals its original: a write becomes a batch, and a batch
-/// loses its time.
+/// Normalizes a command, so that a retry compares equal to its original: a write becomes a batch,
+/// and the time of a batch is set to 0.
 fn as_batch(operation: &Operation) -> Operation {
     let set = |value: &String, condition| Action::Set(value.into(), condition, Expiry::Never);
     let alone = |key: &String, action| [[(Bytes::from(key), action)].into()].into();

@@ -20,9 +20,9 @@ pub(super) enum Bug {
     NeverStops,
     /// The holder counts its term from the answer, not from the request.
     CountsFromAnswer,
-    /// An answer to an earlier attempt counts for the last one.
+    /// The holder accepts the answer to an earlier request as the answer to its latest one.
     AcceptsStaleReply,
-    /// The authority grants a renewal without a new term.
+    /// The authority grants a renewal, but does not restart its timer for the term.
     RenewalNotExtended,
     /// A restarted authority has lost its grant.
     GrantForgotten,
@@ -44,7 +44,7 @@ pub(super) enum Bug {
     DenialIsFinal,
     /// A request is sent once, and awaited forever.
     NoRetries,
-    /// A holder does not stop while its write is unanswered.
+    /// A holder keeps the lease past the end of its term while its write is unanswered.
     WaitsForResource,
 }
 
@@ -170,7 +170,7 @@ impl Bug {
     }
 }
 
-/// True if a new lease is about to begin at the node that had all earlier ones.
+/// True if `request` would begin a new lease at `from`, and `from` has held all earlier leases.
 fn is_from_the_only_holder(state: &State<Lease>, from: NodeId, request: &RequestId) -> bool {
     let authority = &state.durable.authority;
     let latest = authority.latest.get(&from);

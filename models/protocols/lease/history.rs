@@ -1,4 +1,5 @@
-//! The ghost of leases: the holders, the tokens, and the drift of the clocks.
+//! The history variable (ghost) of the lease model. It records the holders, the fencing tokens, and
+//! the drift of the clocks. A *term* is the time for which a lease is granted.
 
 use quorate_checker::timed::TimedEvent;
 use quorate_protocols::membership::lease::{Call, Epoch, Event, Lease, Outcome, RequestId, Timer};
@@ -27,9 +28,10 @@ type Writer = (NodeId, Epoch);
 pub(super) struct History {
     /// The maximum number of ticks that a holder's clock may lose in a term.
     drift: u64,
-    /// The call whose acquisition of the lease sets `succeeded`.
+    /// The id of the successor's call, if the world has a successor: an extra client that asks for
+    /// the lease last. `succeeded` is set when that call acquires the lease.
     successor: Option<CallId>,
-    /// The requests whose terms are counted by the nodes that sent them.
+    /// The requests for which the sender is timing a term, each with its sender.
     counting: BTreeSet<(NodeId, RequestId)>,
     /// The holders, with their requests.
     holders: BTreeSet<(NodeId, RequestId)>,
@@ -42,7 +44,8 @@ pub(super) struct History {
     writer: Option<Writer>,
     /// The writers before the last one.
     earlier_writers: BTreeSet<Writer>,
-    /// A holder's clock has lost more than the bound in a term that both counted.
+    /// A holder's clock has lost more than `drift` ticks in a term that both the holder and the
+    /// authority timed.
     pub(super) drifted: bool,
     /// Two nodes held the lease at once, before any clock had drifted past the bound.
     pub(super) overlapped: bool,
@@ -138,8 +141,9 @@ impl History {
         self.leased > Epoch(1)
     }
 
-    /// Counts a tick. The assumption is checked at the end of the authority's term: a holder that
-    /// still counts the same term must have counted all its ticks except for the permitted drift.
+    /// Counts a tick of this node's clock. The bound on drift is checked at the end of the
+    /// authority's term: a holder that is still timing the same term must be at most `drift` ticks
+    /// behind.
     fn on_tick(&mut self, node: NodeId) {
         let Some(term) = &mut self.term else {
             return;
@@ -159,8 +163,8 @@ impl History {
         }
     }
 
-    /// Records that the authority begins a term. The term matters only if the holder counts it,
-    /// too.
+    /// Records that the authority begins a term. The term is tracked only if the holder is timing
+    /// it too, since otherwise there are no two clocks to compare.
     fn on_term(&mut self, to: NodeId, request: RequestId) {
         let is_counted = self.counting.contains(&(to, request));
         self.term = is_counted.then_some(Term {
@@ -229,7 +233,7 @@ impl History {
     }
 }
 
-/// The ghost of the worlds without clocks.
+/// Lets the worlds without clocks use the same history.
 impl Ghost<Variant<Lease>> for History {
     fn call_id(call: &Call) -> Option<CallId> {
         <Self as Ghost<TimedLease>>::call_id(call)
@@ -273,8 +277,8 @@ impl Ghost<TimedLease> for History {
         }
     }
 
-    /// A crashed node holds no lease and times no term. A restarted authority counts a whole term
-    /// again.
+    /// Forgets the leases and terms of a crashed holder. If the authority crashed, the tick counts
+    /// start over, because a restarted authority waits for a whole term again.
     fn on_crash(&mut self, node: NodeId) {
         self.counting.retain(|(other, _)| *other != node);
         self.holders.retain(|(other, _)| *other != node);

@@ -1,9 +1,11 @@
 //! The model of [`quorate_protocols::membership::lease`].
 //!
-//! The terms of leases are [timed](quorate_checker::timed): a tick is a millisecond, and a term
-//! lasts three ticks. Clocks may drift by any amount. The [history](History) notes when they drift
-//! past the bound; from then on *one holder at a time* is not required, but all other properties
-//! still are.
+//! An *authority* grants the lease to one *holder* at a time, for a fixed time, the *term*. Each
+//! lease has a fencing *token*, with which its holder writes to a *resource*.
+//!
+//! Terms are [timed](quorate_checker::timed): a tick is a millisecond, and a term lasts three
+//! ticks. Clocks may drift by any amount. The [history](History) records when they drift past the
+//! bound; from then on *one holder at a time* is not required, but all other properties still are.
 
 use quorate_checker::state::Client;
 use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
@@ -30,11 +32,12 @@ const LARGER: &str = "each lease has a larger token";
 const NEVER_FALL: &str = "accepted tokens never decrease";
 /// Once a later holder has written, no earlier one writes.
 const NO_INTERLEAVING: &str = "holders do not interleave";
-/// A write is refused only because of a larger token.
+/// The resource refuses a write only if it has accepted a larger token.
 const ONLY_DEPOSED: &str = "only stale tokens are refused";
-/// In a recovery, the only node that asks gets the lease, whichever node had it and crashed.
+/// Once faults end, a node gets the lease if no other node asks for it, even if the previous holder
+/// has crashed.
 const PASSES_ON: &str = "a lease passes on";
-/// In a recovery, every call at a running node returns.
+/// Once faults end, every call at a running node returns.
 const CALLS_RETURN: &str = "calls return";
 /// While a cut lasts, all calls and leases end, and a node that reaches the authority acquires the
 /// lease.
@@ -50,9 +53,10 @@ const RESOURCE: NodeId = NodeId(3);
 const TERM: u64 = 3;
 /// The maximum number of ticks that a holder's clock may lose in a term.
 const DRIFT: u64 = 1;
-/// The call id of the successor, an extra client that acquires the lease in a recovery.
+/// The call id of the successor, an extra client that acquires the lease once faults have ended.
 const SUCCESSOR: CallId = 1000;
-/// The maximum number of timers that fire in a recovery, ticks included.
+/// The maximum number of timers, ticks included, that may fire between the last fault and the goal
+/// of a progress property.
 const ROUNDS: u32 = 80;
 
 /// The bounds of a world.
@@ -64,7 +68,8 @@ struct Bounds {
     attempts: u32,
     /// The maximum number of crashes, across all nodes.
     crashes: u32,
-    /// The drift for which *one holder at a time* is required.
+    /// The maximum number of ticks that a holder's clock may lose in a term while
+    /// *one holder at a time* is still required.
     drift: u64,
 }
 
@@ -83,7 +88,7 @@ impl Bounds {
     }
 }
 
-/// The calls of one client. Each value is written once.
+/// Translates the operations of one client into calls. Each write gets a unique value.
 fn script(client: usize, ops: Script) -> Vec<Call> {
     let call = |(place, op): (usize, Op)| {
         let call_id = u64::try_from(10 * client + place).expect("a few");
@@ -201,13 +206,13 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         })
 }
 
-/// A world with a successor, which calls only in recoveries. Once all other clients are done, the
-/// successor gets the lease from whatever state they left.
+/// A world with a successor: an extra client that asks for the lease. Once faults have ended and
+/// all other clients are done, the successor must get the lease, whatever state they left.
 ///
-/// The property is not required once the successor has called, since the network may have lost all
-/// its requests. Nor is it required while other clients still ask, since they may get the lease.
-/// Finally, the node that the successor calls (the second node, in a recovery) must not already
-/// hold the lease.
+/// This is required only from states in which the successor has not called yet, since the network
+/// may otherwise have lost all its requests. Nor is it required while other clients still ask,
+/// since they may get the lease instead. Finally, n1, the node that the successor then calls, must
+/// not already hold the lease.
 fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
     const IDLE: Client = Client {
         next: 0,
@@ -287,8 +292,8 @@ pub fn protocol() -> Suite {
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {
-    // A retry only repeats messages that are already in the network, so retries matter only in
-    // recoveries.
+    // A retry only repeats messages that are already in the network, so it never changes the state
+    // during the search. Retries matter only in the runs that check progress.
     world(name, bounds, &Variant::correct).never("fire Retry")
 }
 

@@ -1,8 +1,11 @@
 //! Properties of the single [steps](crate::trials::steps) of leases, and the untimed world that
 //! checks them.
 //!
-//! The other properties judge events alone. These rules tie events, outcomes, messages and timers
-//! to what a node really does.
+//! The other properties see only the events that nodes emit. These rules check that the events,
+//! outcomes, messages and timers match what a node really does.
+//!
+//! Here, a *holder* is any node that may ask for the lease, whether or not it has the lease. A
+//! *term* is the time for which a lease is granted.
 
 use quorate_protocols::membership::Membership;
 use quorate_protocols::membership::lease::{
@@ -24,7 +27,8 @@ use crate::trials::steps::{Inputs, Rule, VariantState, with_rules};
 const TRUTHFUL: &str = "outcomes are truthful";
 /// A holder sends each request at once, and again until it is answered.
 const REPEATED: &str = "requests are repeated until answered";
-/// The authority and the resource answer each message of a holder as specified, and no other.
+/// The authority and the resource answer each message of a holder as specified, and ignore the
+/// messages of other nodes.
 const SPECIFIED: &str = "grants and writes follow the specification";
 /// A timer is set exactly while the node waits for something.
 const TIMERS: &str = "timers match the state";
@@ -54,7 +58,8 @@ const RULES: &[Rule<Lease>] = &[
 /// A node with no part in the protocol.
 const OUTSIDER: NodeId = NodeId(4);
 
-/// Every kind of call, and every kind of message: current or stale, from the right node or not.
+/// The inputs on which the rules are also checked in each state: every kind of call, and every kind
+/// of message, current or stale, from the right node or from an outsider.
 fn extra_inputs(_: &Lease, state: &VariantState<Lease>) -> Vec<Input<Variant<Lease>>> {
     let call_id = SUCCESSOR;
     let value = |bytes| "v".repeat(bytes);
@@ -77,7 +82,7 @@ fn extra_inputs(_: &Lease, state: &VariantState<Lease>) -> Vec<Input<Variant<Lea
     };
     let holder = NodeId(0);
     let number = state.volatile.requests.max(1);
-    // Of two incarnations and two tokens, at most one is the present one.
+    // Try two incarnations and two tokens, so that at least one of each is not the current one.
     for count in [1, 2] {
         let epoch = Epoch(count);
         let request = RequestId {
@@ -121,7 +126,7 @@ fn request_id(step: &Step<'_>, number: u64) -> RequestId {
     }
 }
 
-/// The reason for which a holder must refuse a call.
+/// The reason for which a holder must refuse a call, or `None` if it must accept the call.
 fn refusal(holder: &Holder, call: &Call) -> Option<Outcome> {
     let is_busy = match (call, &holder.holding) {
         (Call::Write { value, .. }, _) if VALUE_BYTES_MAX < value.len() => {
@@ -150,7 +155,7 @@ fn pending(holder: &Holder) -> Vec<CallId> {
     calls
 }
 
-/// The token that the step grants for the request with this number.
+/// The token, if the step delivers the authority's grant of the request with this number.
 fn granted(step: &Step<'_>, number: u64) -> Option<Epoch> {
     let (AUTHORITY, Message::Granted { request, epoch }) = step.message()? else {
         return None;
@@ -165,7 +170,8 @@ fn fails(step: &Step<'_>, number: u64) -> bool {
         || step.fires(&Timer::Stop(number))
 }
 
-/// The calls that the step must end with their outcomes, and the token that the node then holds.
+/// Returns the calls that must end in this step, each with its outcome, and the token that the node
+/// must hold afterwards.
 fn outcomes(step: &Step<'_>) -> (Vec<(CallId, Outcome)>, Option<Epoch>) {
     let holder = &step.before.volatile;
     let mut ended = Vec::new();
@@ -240,7 +246,7 @@ fn answers_truthfully(step: &Step<'_>) -> bool {
             .is_none_or(|it| it.attempts == attempts)
 }
 
-/// The numbers of the requests whose terms a holder counts.
+/// The numbers of the requests whose terms a holder is timing.
 fn counted(holder: &Holder) -> BTreeSet<u64> {
     let mut numbers = BTreeSet::from_iter(holder.acquiring.as_ref().and_then(|it| it.number));
     if let Some(holding) = &holder.holding {
@@ -250,8 +256,8 @@ fn counted(holder: &Holder) -> BTreeSet<u64> {
     numbers
 }
 
-/// True if the events report exactly which terms begin, are held and end. The ghost relies on these
-/// events.
+/// True if the events report exactly which terms begin, are held and end. The properties of the
+/// other worlds rely on these events.
 fn reports_terms(step: &Step<'_>) -> bool {
     let before = &step.before.volatile;
     let after = &step.after.volatile;
@@ -447,8 +453,9 @@ fn delays_fit(step: &Step<'_>) -> bool {
 
 // The world.
 
-/// A world with the terms of a deployment, in which any timer may fire at any time. Clocks may
-/// therefore drift by any amount, and *one holder at a time* is not checked.
+/// A world that checks the rules, with the lease settings of a real deployment. Any timer may fire
+/// at any time. Clocks may therefore drift by any amount, and *one holder at a time* is not
+/// checked.
 fn world(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
     let node = |me| {

@@ -10,6 +10,6 @@ pub(super) enum Op {
     Acquire,
     /// Renews the lease.
     Renew,
-    /// Writes a value to the resource that no other call writes.
+    /// Writes to the resource a value that no other call writes.
     Write,
 }

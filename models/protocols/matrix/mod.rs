@@ -9,8 +9,8 @@
 //! | property | it holds if |
 //! |---|---|
 //! | linearizable | each call takes effect at one moment between call and return |
-//! | sequential | all calls take effect in one order, which keeps that of each client's own |
-//! | read your writes | a client reads what it wrote, or something later in the order of tags |
+//! | sequential | all calls take effect in one order, which keeps each client's own order |
+//! | read your writes | a client reads what it wrote, or a later version |
 //! | available | every live node answers, though the fault persists |
 //! | convergent | once faults have ended, all copies become equal |
 //!
@@ -47,7 +47,7 @@ pub enum Fault {
     Cut,
 }
 
-/// A guarantee: see the table above.
+/// A guarantee. The table in the module's documentation defines each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the table above has them")]
 pub enum Property {
@@ -58,9 +58,9 @@ pub enum Property {
     Convergent,
 }
 
-/// The levels, in the order of the table.
+/// The levels, in the order in which the matrix is printed.
 pub const LEVELS: [Level; 3] = [Level::Local, Level::Quorum, Level::All];
-/// The faults, in the order of the table.
+/// The faults, in the order in which the matrix is printed.
 pub const FAULTS: [Fault; 3] = [Fault::None, Fault::Crash, Fault::Cut];
 const PROPERTIES: [Property; 5] = [
     Property::Linearizable,
@@ -158,7 +158,8 @@ impl Mutation<Cap> for NoTimeouts {
 
 type Model = World<Variant<Cap>, History>;
 
-/// The worlds of a cell, and the properties checked in each.
+/// The clients' scripts for each world of a cell, and the properties that are checked in that
+/// world.
 const SCRIPTS: [(Scripts, &[Property]); 4] = [
     (&[&[Put("A")], &[Get, Get]], OF_SESSIONS),
     (&[&[Put("A"), Put("B"), Get]], OF_SESSIONS),
@@ -172,8 +173,8 @@ const OF_SESSIONS: &[Property] = &[
     Property::ReadYourWrites,
 ];
 
-/// The maximum number of timers that fire in a recovery, in which each node sends its copy to every
-/// other node a few times.
+/// The maximum number of timers that may fire between the last fault and convergence. It lets each
+/// node send its copy to every other node a few times.
 const ROUNDS: u32 = 40;
 
 fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
@@ -215,7 +216,7 @@ fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
     properties.iter().fold(make(), add)
 }
 
-/// The guarantees at two levels and under one fault.
+/// The guarantees for one level of gets, one level of puts and one fault.
 #[derive(Clone, Debug)]
 pub struct Cell {
     /// The levels and the fault of this cell.
@@ -278,7 +279,7 @@ impl Cell {
 #[derive(Clone, Debug)]
 pub struct Matrix(pub Vec<Cell>);
 
-/// Computes the matrix: every state of every world of every cell.
+/// Computes the matrix, by searching every state of every world of every cell.
 ///
 /// # Panics
 ///
@@ -321,7 +322,8 @@ fn describe(place: Place) -> String {
     format!("a get needs {reads}, a put needs {writes}; {fault}")
 }
 
-/// The refuted cells, registered like seeded bugs so that each has a trace.
+/// A suite with one check for each refuted property of each cell. The checks are listed as seeded
+/// bugs, so that each has a trace.
 pub fn protocol() -> Suite {
     let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
     let bugs = all.filter_map(|(place, property)| {

@@ -1,4 +1,5 @@
-//! The refuted cells.
+//! The expected violations in the CAP matrix. Each name consists of the level of gets, the level of
+//! puts, the fault, and the violated property.
 
 use std::borrow::Cow;
 

@@ -13,9 +13,9 @@ use crate::singleton::hold_without_lease;
 pub(super) enum Bug {
     /// The service gets no views from SWIM.
     ViewsNotForwarded,
-    /// The service gets no views with more members than before.
+    /// The service learns from SWIM that members have died, but not that they are alive again.
     OnlyFailuresForwarded,
-    /// A node that runs the service takes the first token without a request.
+    /// A node that runs the service uses the first fencing token without asking for a lease.
     NoLease,
     /// The resource accepts any token.
     NoFence,
@@ -23,11 +23,13 @@ pub(super) enum Bug {
     TrustsNonWorkers,
     /// A node that holds the lease does not renew it.
     NeverRenews,
-    /// No worker pings, and the authority passes over no worker.
+    /// No worker pings the authority, and the authority never notices a silent worker. So a worker
+    /// that is cut off from the authority never leaves the service to another.
     NeverGivesWay,
     /// A worker counts the authority's answer to a ping as an answer from the resource, too.
     IgnoresResource,
-    /// A worker that has given way tries again after a while, although no ping was answered.
+    /// A worker that has given up the service because its pings went unanswered tries again after a
+    /// while, although there is still no answer.
     ReturnsUnanswered,
 }
 

@@ -1,7 +1,11 @@
 //! The model of [`quorate_protocols::membership`].
 //!
-//! In the worlds of the singleton service the adversary controls the failure detectors. Here the
-//! detector is SWIM: the view of a worker comes from probes, answers and updates.
+//! This protocol runs a singleton service on top of SWIM. One of the *workers* runs the service: it
+//! gets a lease from an *authority*, and writes to a *resource*.
+//!
+//! In the singleton service's own model, the checker makes up the views of the failure detectors.
+//! Here the detector is SWIM, so the view of a worker results from real probes, answers and
+//! updates.
 
 use std::fmt;
 
@@ -37,14 +41,17 @@ type Model = World<Variant<Membership>, History>;
 const WORKERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
-/// The retry timer. It matters only in recoveries, because a retry repeats messages that are
-/// already in the network.
+/// The name of the step in which the retry timer fires. That step never changes the state during
+/// the search, because a retry repeats messages that are already in the network.
 const RETRY: &str = "fire Singleton Lease Retry";
-/// The timer for another lease request. The bounds leave no node a further request.
+/// The name of the step in which a node's timer asks for the lease again. In most worlds the bounds
+/// allow no further request, so that the step has no effect.
 const KEEP_LEASE: &str = "fire Singleton KeepLease";
-/// The timer that matters only while a cut lasts, and so waits for the recovery.
+/// The name of the step in which SWIM asks a live member about a dead one. That matters only while
+/// a cut lasts, so the timer fires only in the runs that check progress.
 const INQUIRE: &str = "fire Swim Inquire";
-/// The maximum number of timers that fire in a recovery.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property.
 const ROUNDS: u32 = 400;
 
 /// The history of the service, and whether any worker was declared dead or revived in another
@@ -112,8 +119,9 @@ struct Bounds {
     /// The maximum number of probes of each worker per boot. The length of the slice is the number
     /// of workers.
     probes: &'static [u64],
-    /// The maximum number of pings that each of the first workers sends to the authority and the
-    /// resource. Only a worker's last ping can arrive. Other workers ping only in recoveries.
+    /// For each worker in the order of ids, the maximum number of pings that it sends to the
+    /// authority and the resource. All but the last of a worker's pings are lost. Workers beyond
+    /// the end of the slice ping only in the runs that check progress.
     pings: &'static [u64],
     /// The number of requests for the lease after which the timer `KeepLease` no longer fires.
     requests: u64,
@@ -137,7 +145,8 @@ const WITHOUT_WRITES: Bounds = Bounds {
     ..PROBED
 };
 
-/// The bounds of one node. Only timers begin probes and repeat requests.
+/// The bounds of one node. They are enforced by holding back timers, which suffices because only
+/// timers begin probes and repeat requests.
 #[derive(Clone, Copy, Debug)]
 struct NodeBounds {
     me: NodeId,
@@ -157,7 +166,8 @@ impl NodeBounds {
 
 impl Bound<Membership> for NodeBounds {
     fn is_beyond(&self, state: &State<Membership>, timer: &Timer) -> bool {
-        /// The range of probe numbers of one incarnation.
+        /// The size of the range of probe numbers that each incarnation uses. So a probe number
+        /// modulo this size counts the probes since boot.
         const NUMBERS: u64 = 1 << 32;
         match timer {
             Timer::Swim(swim::Timer::Probe { .. }) => {
@@ -169,7 +179,8 @@ impl Bound<Membership> for NodeBounds {
             Timer::Singleton(singleton::Timer::Ping) => {
                 self.pings_of(self.me) <= state.volatile.singleton.links.pings
             }
-            // Only the first worker is passed over, and only in a world with pings.
+            // The authority may time out only on the pings of the first worker, and only in a world
+            // with pings.
             Timer::Singleton(singleton::Timer::Silence(worker)) => {
                 self.pings.is_empty() || *worker != NodeId(0)
             }
@@ -261,8 +272,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         world = world.always_observed(name, move |seen| !seen.ghost.service.violations.of(name));
     }
     let workers = NodeSet::first(bounds.probes.len());
-    // With the served settings, exactly half of the workers stay active only if the first worker is
-    // among them.
+    // With the settings of a deployment, a side with exactly half of the workers stays active only
+    // if it has the first worker. So of two workers, the first must not fail.
     let is_tied = bounds.is_served && workers.len() == 2;
     let may_fail = workers.difference(NodeSet::first(is_tied.into()));
     let call_id = 100;
@@ -299,7 +310,7 @@ fn live_workers(swim: &swim::Volatile) -> NodeSet {
     live.map(|(node, _)| *node).collect()
 }
 
-/// True if the service's view of this node has the members that SWIM believes alive.
+/// True if, at this node, the service's view has exactly the members that SWIM believes alive.
 fn views_agree(node: &NodeState<Variant<Membership>>) -> bool {
     node.up().is_none_or(|state| {
         let view = state.volatile.singleton.view.as_ref();
@@ -405,8 +416,8 @@ fn bugs() -> Vec<Check> {
             buggy(Bug::ViewsNotForwarded, "views-not-forwarded", &[1, 1])
                 .describe("the service gets no views from SWIM")
         }),
-        // One client writes twice. The first writes of two nodes with one token would look
-        // identical to the resource.
+        // One client writes twice. A single write each would not expose two nodes that share a
+        // token, because the resource would take the second node's write for a duplicate.
         Check::violates(ONE_WRITER, 13, || {
             buggy(Bug::NoLease, "no-lease", &[1, 2])
                 .describe("a worker that runs the service asks for no lease")

@@ -1,4 +1,11 @@
 //! The worlds whose nodes come from [`Membership::new`], as those of `quorate serve` do.
+//!
+//! One of the *workers* runs the service: it gets a lease from an *authority*, and writes to a
+//! *resource*. Workers ping both. The authority *passes over* a worker whose pings have stopped, so
+//! that another worker runs the service.
+//!
+//! A *recovery* is the fair run without further faults that the checker starts from each reachable
+//! state, to check progress.
 
 use quorate_protocols::membership::singleton::{self, Role};
 use quorate_protocols::membership::split_brain::Roster;
@@ -11,7 +18,8 @@ use crate::prelude::*;
 use crate::singleton::{SERVES, has_its_timers, linked_workers, role_in};
 use crate::trials::steps::{Inputs, Rule, VariantState, with_rules};
 
-/// Once SWIM's view has settled, the lowest worker of a majority runs the service, and no other.
+/// Once SWIM's view has been stable for the settling time, the worker with the lowest id in a
+/// majority runs the service, and no other worker does.
 const MAJORITY: &str = "the majority runs the service";
 /// The authority and the resource neither appear in SWIM's views nor receive SWIM's messages.
 const WORKERS_ONLY: &str = "only workers take part in SWIM";
@@ -23,12 +31,14 @@ const WRITE_FREED: &str = "a pending write is freed";
 /// The longest time from a cut until the service runs again: see [`Membership::new`].
 const FAILOVER: Duration = Duration::from_millis(3_100);
 
-/// The probe timer. The bounds leave no worker a further probe.
+/// The name of the step in which SWIM's probe timer fires. Worlds whose bounds allow no further
+/// probe declare that this step has no effect.
 const PROBE: &str = "fire Swim Probe";
-/// The ping timer. The bounds leave no worker a further ping.
+/// The name of the step in which a worker's ping timer fires. Worlds whose bounds allow no further
+/// ping declare that this step has no effect.
 const PING: &str = "fire Singleton Ping";
-/// The timer that fires at the lease authority when a worker's pings have stopped. The authority
-/// then tells the other workers to run the service without that worker.
+/// The name of the step in which the authority's timer fires because a worker's pings have stopped.
+/// The authority then tells the other workers to run the service without that worker.
 const SILENCE: &str = "fire Singleton Silence";
 
 type Step<'a> = crate::trials::steps::Step<'a, Membership>;
@@ -44,7 +54,8 @@ const RULES: &[Rule<Membership>] = &[
     },
 ];
 
-/// Two workers that probe only in the recovery. Of two, only the first can stay active alone.
+/// Two workers that probe only in the recovery. If they are separated, only the first can stay
+/// active.
 const TWO: Bounds = Bounds {
     is_served: true,
     probes: &[0, 0],
@@ -60,7 +71,8 @@ const THREE: Bounds = Bounds {
     ..TWO
 };
 
-/// A call to read the view, and the news that a worker is dead, from every node.
+/// The inputs on which the rules are also checked in each state: a call to read the view, and a
+/// message from each node which says that the first worker is dead.
 fn extra_inputs(
     node: &Membership,
     _: &VariantState<Membership>,
@@ -167,7 +179,8 @@ fn without_pings(world: Model) -> Model {
     world.never(PING).never(SILENCE)
 }
 
-/// A world of two workers, which must also be stable from its start.
+/// A world of two workers, with the additional property that the cluster is stable if no fault
+/// occurs after its start.
 fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     let crashes = u32::from(!bounds.can_crash.is_empty());
     without_pings(world(name, bounds, make))
@@ -183,7 +196,8 @@ fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         })
 }
 
-/// The first worker gets the lease, and the second then believes it dead.
+/// The steps that lead to a state in which the first worker has the lease, and the second believes
+/// it dead.
 const DEPOSED: &[&str] = &[
     "n0's timer fires: Singleton(Settle",
     "n2's timer fires: Singleton(Settle",
@@ -239,8 +253,9 @@ fn no_write_is_pending(state: &Snapshot<'_, Variant<Membership>, History>) -> bo
     })
 }
 
-/// Adds [`SERVES`], under each of the `cuts` that leaves a worker that could run the service. The
-/// other cuts disconnect the authority or the resource, which are not replicated.
+/// Adds the property [`SERVES`], under each of the `cuts` that leaves a worker that could run the
+/// service. The other cuts are skipped: they disconnect the authority or the resource, which are
+/// not replicated, so no progress is possible.
 fn serves_despite_cuts(world: Model, mut cuts: Vec<Cut>) -> Model {
     let first = world.machines().next().expect("a worker").machine();
     let lease = first.singleton.lease.clone();
@@ -271,7 +286,8 @@ fn serves_despite_cuts(world: Model, mut cuts: Vec<Cut>) -> Model {
     })
 }
 
-/// Three workers have decided, and the first has asked for the lease.
+/// The steps that lead to a state in which all three workers have decided on their roles, and the
+/// first has asked for the lease.
 const DECIDED: &[&str] = &[
     "n0's timer fires: Singleton(Settle",
     "n1's timer fires: Singleton(Settle",
@@ -303,8 +319,8 @@ fn frees_writes(world: Model) -> Model {
     )
 }
 
-/// The first of two workers holds the lease, and then five of its pings go unanswered. The
-/// authority passes it over, and tells the second worker.
+/// The steps by which the first of two workers gets the lease, and then five of its pings go
+/// unanswered. The authority passes it over, and tells the second worker.
 const UNANSWERED: &[&str] = &[
     "n0's timer fires: Singleton(Settle",
     "n1's timer fires: Singleton(Settle",

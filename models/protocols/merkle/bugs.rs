@@ -1,5 +1,5 @@
-//! The rules of clients, and the tree of a log: correct, or with one bug. The registry describes
-//! each seeded bug.
+//! The rules of clients and the construction of a log's tree, each either correct or with one
+//! seeded bug. The checks in `mod.rs` describe each bug.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -33,13 +33,13 @@ pub(super) enum Relation {
     Agree,
     /// The heads belong to different lists, and the log signed both heads.
     Forked,
-    /// A proof is needed.
+    /// The sizes differ, so only a consistency proof can tell.
     Unknown,
 }
 
 impl FollowerRules {
-    /// True if the proof, said to be for `claimed` entries, shows that the older log is a prefix of
-    /// the newer.
+    /// True if these rules accept `proof` as showing that the list of `older` is a prefix of the
+    /// list of `newer`. `claimed` is the older size for which the log says that it made the proof.
     pub(super) fn extends(
         self,
         older: &Head<Term>,
@@ -137,8 +137,8 @@ impl Tree {
         }
     }
 
-    /// The levels of a tree whose last node is paired with itself if it has no sibling, from the
-    /// entries up.
+    /// The levels of the tree, from the leaves up, for the seeded bugs that pair a last node
+    /// without a sibling with itself. Returns `None` for all other kinds of tree.
     fn levels_with_last_twice(self, entries: &[Vec<u8>]) -> Option<Vec<Vec<Term>>> {
         if !matches!(self, Self::DuplicatesLastNode | Self::AllThree) {
             return None;
@@ -193,7 +193,8 @@ impl Tree {
             included_root(&hasher, &entry, index, size, path).as_ref() == Some(&head.root)
         };
         match self {
-            // All paths are as long as the tree is high, and the index gives the sides.
+            // In this tree every path is as long as the tree is high, so the bits of the index say
+            // on which side each digest is.
             Self::DuplicatesLastNode => sided_root(hasher, &entry, index, &path.0) == head.root,
             Self::SidesFromThePath | Self::AllThree => {
                 sided_root(hasher, &entry, proven.index, &path.0) == head.root
@@ -207,8 +208,8 @@ impl Tree {
     }
 }
 
-/// The root to which a path leads if the bits of `sides` say on which side of each digest it
-/// continues.
+/// Computes the root from an entry and its inclusion path. If bit `i` of `sides` is set, the path's
+/// digest `i` is the left sibling; otherwise it is the right sibling.
 fn sided_root(hasher: TreeHash, entry: &[u8], sides: u64, path: &[Term]) -> Term {
     let levels = path.iter().enumerate();
     levels.fold(hasher.leaf(entry), |root, (level, digest)| {

@@ -78,8 +78,9 @@ impl Byzantine<Follower> for Accuser {
     }
 }
 
-/// A log that answers readers with anything it can derive from lists of at most `size_max` entries.
-/// With `any_size` it also signs heads whose size differs from the length of their list.
+/// A Byzantine log, which answers readers with anything it can derive from lists of at most
+/// `size_max` entries. If it is created with `any_size`, it also signs heads whose size differs
+/// from the length of their list.
 pub(super) struct LyingLog(BTreeSet<reader::Message>);
 
 impl LyingLog {
@@ -137,8 +138,8 @@ fn proofs(tree: Tree, list: &[String]) -> Vec<Proven> {
     proofs.collect()
 }
 
-/// The variants of a list in which two sibling entries are replaced by one entry: the bytes that
-/// hash to their parent node.
+/// The variants of a list in which two sibling entries are replaced by one entry, whose bytes are
+/// their two digests. Without domain separation, such a list has the same root as the original.
 fn with_nodes(tree: Tree, list: &[String]) -> Vec<Vec<String>> {
     let pairs = (0..list.len() / 2).map(|pair| {
         let [left, right] = [0, 1].map(|side| tree.root(&list[2 * pair + side..=2 * pair + side]));

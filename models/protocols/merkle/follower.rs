@@ -1,5 +1,6 @@
-//! A log, and clients that follow it: they keep its head, accept a newer one with a proof of
-//! consistency, and compare heads with each other.
+//! A log, and clients that follow it. A client keeps the log's *head* (its size and root hash),
+//! accepts a newer head with a proof of consistency, and compares heads with other clients to find
+//! out whether the log has forked.
 //!
 //! The log sends the answers to all possible requests, so requests are not modelled: a request that
 //! was not made is equivalent to an answer that was lost.
@@ -118,7 +119,8 @@ fn log_of(entries: &[String]) -> Log<Term> {
     log
 }
 
-/// The answers of the log of these entries, at all its sizes: small ones first.
+/// All answers that a log with these entries can give: one for each size that it has had and each
+/// smaller size that a client may know. Answers with smaller heads come first.
 pub fn answers(entries: &[String]) -> Vec<Message> {
     let log = log_of(entries);
     let mut answers = Vec::new();
@@ -245,7 +247,8 @@ impl Follower {
                 } else if mine.size == 0
                     || (mine != head && self.rules.extends(&mine, &head, older, proof))
                 {
-                    // The first head cannot be verified.
+                    // A client's first head is accepted without a proof, since there is no older
+                    // head to check it against.
                     accept(durable, head, out);
                 }
             }
@@ -266,7 +269,8 @@ impl Follower {
         }
     }
 
-    /// Compares the head of another client, one at a time.
+    /// Compares the head of another client with this client's own. The head is ignored while an
+    /// earlier comparison still awaits its proof.
     fn on_gossip(&self, durable: &mut Durable, theirs: Head<Term>, out: &mut Outbox<Self>) {
         if durable.trust != Trust::Trusted || durable.head.size == 0 || theirs.size == 0 {
             return;
@@ -289,7 +293,8 @@ fn accept(durable: &mut Durable, head: Head<Term>, out: &mut Outbox<Follower>) {
     out.emit(Event::Accepted(head));
 }
 
-/// Trusts the log, and follows the larger of two consistent heads.
+/// Records that the head `theirs` is consistent with the client's own. The client trusts the log
+/// again, and follows the larger of the two heads.
 fn agree(durable: &mut Durable, theirs: Head<Term>, out: &mut Outbox<Follower>) {
     durable.trust = Trust::Trusted;
     out.emit(Event::Agreed(theirs.clone()));

@@ -1,4 +1,4 @@
-//! The ghosts of clients.
+//! The history variables (ghosts) that record what the clients of a log accepted, and check it.
 
 use quorate_protocols::values::merkle::Head;
 
@@ -15,7 +15,7 @@ use crate::prelude::*;
 pub(super) struct Followed {
     last: Map<NodeId, Head<Term>>,
     pub(super) has_accepted_twice: bool,
-    /// Two clients with different heads agreed.
+    /// Two clients with different heads found them consistent.
     pub(super) has_agreed_by_proof: bool,
     pub(super) has_accused: bool,
     pub(super) violations: Violations,
@@ -65,8 +65,8 @@ impl Ghost<Follower> for Followed {
     }
 }
 
-/// The lists and entries that clients read, of a log that has lists of at most `size_max` of some
-/// letters.
+/// The lists and entries that clients have read. The log's lists consist of at most `size_max`
+/// entries from `letters`, so the list behind a root can be found by trying them all.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Read {
     pub(super) tree: Tree,

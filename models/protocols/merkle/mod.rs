@@ -1,8 +1,13 @@
 //! The model of Merkle trees, [`quorate_protocols::values::merkle`].
 //!
-//! Trees are values, so two small machines use them: [followers](follower) keep the head of a log
-//! that may fork, and [readers](reader) verify the entries that a log shows. Hashes are
-//! [symbolic](symbolic_hash), and [`specification`] has the definitions of RFC 9162.
+//! A tree is a data type and not a protocol, so it is checked inside two small machines:
+//! [followers](follower) keep the head of a log that may fork, and [readers](reader) verify the
+//! entries that a log shows. Hashes are [symbolic](symbolic_hash), and [`specification`] has the
+//! definitions of RFC 9162.
+//!
+//! A *head* is the size and the root hash of a list of entries, signed by the log. A log *forks* if
+//! it signs the heads of two lists of which neither is a prefix of the other. A client that has
+//! evidence of a fork *accuses* the log.
 
 use quorate_protocols::values::merkle::Head;
 
@@ -27,10 +32,11 @@ use crate::prelude::*;
 /// If a client accepted two heads, the list of the first head is a prefix of the list of the
 /// second.
 pub const APPEND_ONLY: &str = "accepted heads are append-only";
-/// If two clients agreed, then the list of one is a prefix of the other's list.
+/// If two clients found their heads consistent, then the list of one is a prefix of the other's
+/// list.
 pub const AGREEMENT: &str = "clients that agree share a history";
-/// After two clients have compared heads of a fork, one accuses the log or waits for a proof that
-/// does not exist.
+/// After two clients have compared heads from different branches of a fork, one of them accuses the
+/// log or waits for a consistency proof that does not exist.
 pub const FORK_FOUND: &str = "a fork is found";
 /// No client accuses a log that only appends.
 pub const NEVER_ACCUSED: &str = "an honest log is never accused";
@@ -40,7 +46,8 @@ pub const CATCHES_UP: &str = "clients catch up";
 const UNDER_CUTS: &str = "clients catch up while a cut lasts";
 /// No two lists share a root.
 pub const ONE_LIST: &str = "a root has one list of entries";
-/// An entry that a client reads at an index is at that index in the list to which the head commits.
+/// If a client accepts an entry for an index, then the entry is at that index in the list to which
+/// the head commits.
 pub const IN_PLACE: &str = "inclusion proofs are sound";
 /// The only inclusion proof that is accepted is the one that the log computes.
 pub const ONE_FORM: &str = "a proof has one form";
@@ -55,7 +62,7 @@ fn nodes_of(clients: usize) -> NodeSet {
     NodeSet::first(clients + 1).difference([LOG].into_iter().collect())
 }
 
-/// A log and its clients.
+/// A world of a log that appends `entries`, and of `clients` clients that follow it.
 fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules) -> Followers {
     let clients = nodes_of(clients);
     let entries = entries.iter().map(|entry| (*entry).into()).collect();
@@ -79,7 +86,7 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
         })
 }
 
-/// A log that only appends.
+/// A world whose log only appends, and so must never be accused.
 fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) -> Followers {
     let size = entries.len() as u64;
     followers(name, entries, clients, rules)
@@ -102,7 +109,8 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
         })
 }
 
-/// A log that appends two entries, and two clients. Progress is checked under each lasting cut.
+/// A world of two clients and a log that appends two entries. Progress is checked under each
+/// lasting cut.
 fn under_cuts(name: &str, rules: FollowerRules) -> Followers {
     honest(name, 2, &["a", "b"], rules).tolerates_cuts(
         UNDER_CUTS,
@@ -116,9 +124,10 @@ fn under_cuts(name: &str, rules: FollowerRules) -> Followers {
     )
 }
 
-/// A log that shows each client any list of at most `size_max` entries.
+/// A world whose log is Byzantine, and shows each client any list of at most `size_max` entries.
 fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) -> Followers {
-    // Each client gossips once.
+    // The fork must be found within one timer for each client, at which the client sends its head
+    // to the others.
     let rounds = u32::try_from(clients).unwrap_or(u32::MAX);
     followers(name, &[], clients, rules)
         .byzantine(
@@ -150,14 +159,14 @@ fn has_hidden_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
     })
 }
 
-/// A log that only appends, a correct client, and a Byzantine client that tries to make the correct
-/// one accuse the log.
+/// A world of a log that only appends, a correct client, and a Byzantine client that tries to make
+/// the correct one accuse the log.
 fn accused(name: &str, forged_max: usize) -> Followers {
     honest(name, 2, &["a", "b", "a"], FollowerRules::Correct)
         .byzantine([NodeId(2)].into_iter().collect(), Accuser { forged_max })
 }
 
-/// A client that reads twice from a log which answers anything.
+/// A world of a client that reads twice from a Byzantine log, which may give any answer.
 fn reading(name: &str, letters: &[&'static str], size_max: usize, tree: Tree) -> Readers {
     let log = LyingLog::new(tree, letters, size_max, false);
     reading_from(log, name, letters, size_max, tree)

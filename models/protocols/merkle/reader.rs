@@ -1,5 +1,5 @@
-//! Clients that read from a log which may answer anything: an entry with its proof, or the whole
-//! list.
+//! Clients that read either one entry with its proof, or the whole list, from a log that may give
+//! any answer.
 
 use quorate_protocols::values::merkle::Head;
 
@@ -36,13 +36,13 @@ pub(super) enum Timer {
 pub(super) enum Event {
     /// The entry at the requested index.
     Entry(u64, Proven),
-    /// The list under a root.
+    /// A root hash, and the list of entries that hashes to it.
     List(Term, Vec<String>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Volatile {
-    /// The number of answers.
+    /// The number of answers that the client has accepted.
     reads: u64,
     /// The request in progress.
     request: Option<Timer>,
@@ -101,7 +101,8 @@ impl Machine for Reader {
 }
 
 impl Reader {
-    /// Allows one request at a time.
+    /// Sets a timer for each possible request if the client may make another one, and cancels these
+    /// timers otherwise. So at most one request is in progress.
     fn set_timers(&self, volatile: &Volatile, out: &mut Outbox<Self>) {
         let entries = (0..=self.index_max).map(Timer::ReadEntry);
         for timer in entries.chain([Timer::ReadList]) {

@@ -1,4 +1,5 @@
-//! The definitions of RFC 9162, word for word: the oracle for the tree.
+//! The definitions of RFC 9162, transcribed literally. They are the oracle against which the real
+//! Merkle tree is checked.
 
 use quorate_protocols::values::merkle::{Hasher, Head};
 
@@ -150,7 +151,7 @@ pub fn list(head: &Head<Term>) -> Option<Vec<&[u8]>> {
     is_list.then_some(entries)
 }
 
-/// True if both heads have a list, and the first is a prefix of the second.
+/// True if both heads commit to a list, and the list of `older` is a prefix of the list of `newer`.
 pub fn is_prefix(older: &Head<Term>, newer: &Head<Term>) -> bool {
     match (list(older), list(newer)) {
         (Some(older), Some(newer)) => newer.starts_with(&older),

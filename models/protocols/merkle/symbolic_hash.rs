@@ -41,7 +41,8 @@ impl Term {
     }
 }
 
-/// The input of the hash of an inner node.
+/// The bytes from which an inner node's digest is computed: the digests of its two children,
+/// concatenated.
 pub fn joined(left: &Term, right: &Term) -> String {
     format!("{left:?}{right:?}")
 }
@@ -70,7 +71,8 @@ impl Hasher for SymbolicHash {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Proven {
     pub(super) head: Head<Term>,
-    /// The index and the size that the path is said to be for. The correct client knows both.
+    /// The index that the log claims the path is for; `size` is the claimed size of the list. Only
+    /// seeded bugs rely on these two fields, because a correct client already knows both values.
     pub(super) index: u64,
     pub(super) size: u64,
     pub(super) entry: String,

@@ -21,7 +21,7 @@ pub(super) enum Bug {
     AcceptorForgets,
     /// An acceptor does not record its promises.
     AcceptsLowerBallot,
-    /// Ballots of one round are equal, whichever node leads them.
+    /// Acceptors treat all ballots of one round as equal, whichever node leads them.
     BallotsShared,
     /// An acceptor does not answer a leader that was preempted.
     RefusesSilently,
@@ -66,8 +66,8 @@ pub(super) enum Bug {
     IncarnationForgotten,
     /// A participant that has aborted votes again.
     PreparesAgain,
-    /// An abort ends every transaction in doubt that holds its keys. Here all transactions write
-    /// one key.
+    /// An abort ends every in-doubt transaction that locks one of the aborted transaction's keys.
+    /// In these worlds all transactions write the same key, so it ends all of them.
     AbortByKey,
     /// A participant votes yes although another transaction holds the keys.
     LocksNothing,
@@ -338,7 +338,7 @@ impl Bug {
         None
     }
 
-    /// Mutates the handling of a timer. Returns true if the timer was fully handled here.
+    /// Applies the bug to a timer. Returns true if the timer was fully handled here.
     fn mutate_timer(
         self,
         correct: &PaxosCommit,
@@ -419,8 +419,9 @@ fn abort(state: &mut State<PaxosCommit>, transaction: Transaction, out: &mut Out
     }
 }
 
-/// Of the new promise and the earlier ones, overwrites the values of the higher ballot with those
-/// of the lower. The correct machine then proposes the values of the lowest ballot.
+/// Makes a leader prefer the values of the lowest ballot. Compares a new promise (`accepted` and
+/// `values`) with the best one so far, and overwrites the one of the higher ballot with the other.
+/// The correct machine then proposes the values of the lower ballot.
 fn prefer_lowest(leading: &mut Leading, accepted: &mut Ballot, values: &mut Values) {
     let Phase::One {
         accepted: highest,

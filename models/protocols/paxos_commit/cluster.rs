@@ -27,7 +27,7 @@ pub(super) struct Cluster {
 pub(super) enum Coordinator {
     /// A node without another role.
     Apart,
-    /// Any of the first n participants.
+    /// Any of the first participants may coordinate. The field says how many.
     Among(usize),
 }
 
@@ -35,7 +35,7 @@ pub(super) enum Coordinator {
 pub(super) enum Acceptors {
     /// The given number of nodes, which have no other role.
     Apart(usize),
-    /// The first n nodes, whatever their other roles are.
+    /// The given number of nodes, counted from n0, whatever their other roles are.
     First(usize),
 }
 
@@ -181,7 +181,7 @@ impl Cluster {
         }
     }
 
-    /// The nodes and clients, without properties.
+    /// A world with the nodes and clients of this cluster, and no properties yet.
     pub(super) fn world(
         self,
         name: &str,

@@ -1,8 +1,9 @@
 //! The model of [`quorate_protocols::commit::paxos_commit`].
 //!
 //! Leaders may preempt each other forever, so a world has a last round, and no ballot begins after
-//! that round. The search reaches every state within this bound. Recoveries have no bound: from
-//! each of these states the unbounded machine continues.
+//! that round. The search reaches every state within this bound. Progress is checked without the
+//! bound: from each of these states, the machine continues in a fair, fault-free run with as many
+//! rounds as it needs.
 
 use quorate_protocols::commit::paxos_commit::{Message, PaxosCommit};
 
@@ -30,8 +31,9 @@ type Participant = Variant<PaxosCommit>;
 type Member = NodeState<Participant>;
 type Model = World<Participant, History>;
 
-/// The kind of step in which the retry timer fires. This timer matters only in recoveries, because
-/// a retry repeats messages that are already in the network.
+/// The kind of step in which the retry timer fires. The step normally changes no state, because a
+/// retry repeats messages that are already in the network. It matters only when progress is
+/// checked.
 const RETRY: &str = "fire Retry";
 
 /// Applies the reductions: drops obsolete messages, and treats acceptors without another role as
@@ -69,8 +71,8 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
 }
 
 /// A world with a seeded bug and with reductions, for traces that are too long to find otherwise.
-/// The network could have lost any dropped message, so each trace is a real run of the buggy
-/// machine.
+/// The reductions are justified only for the correct machine. But the network could have lost any
+/// dropped message, so each trace is still a real run of the buggy machine.
 fn buggy_reduced(bug: Bug, cluster: Cluster) -> Model {
     let world = reduced(buggy(bug, cluster, &[&[Transact("A")]]), cluster);
     world.drop_obsolete(obsolete_at_sender, |sent, to| {
@@ -152,7 +154,8 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-/// Both participants have voted yes, and they are the only acceptors that have accepted the votes.
+/// A fixed run from which worlds begin. At its end both participants have voted yes, and they are
+/// the only acceptors that have accepted the votes.
 const VOTED: [&str; 4] = [
     "client 0 calls n0",
     "n1 receives from n0: Prepare",

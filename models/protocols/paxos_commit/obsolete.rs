@@ -1,8 +1,9 @@
 //! Obsolete messages of Paxos Commit.
 //!
-//! Each rule relies on state that only grows. For an acceptor, that is its promises, and its values
-//! within one ballot. For a leader, it is the answers within a ballot; a leader never returns to an
-//! earlier ballot. For a participant, it is its votes and decisions.
+//! A message that is obsolete must stay obsolete, so each rule relies on state that only grows. For
+//! an acceptor, that state is its promises, and its values within one ballot. For a leader, it is
+//! the answers within a ballot; a leader never returns to an earlier ballot. For a participant, it
+//! is its votes and decisions.
 
 use quorate_protocols::commit::paxos_commit::{Acceptance, Ballot, Message, Phase, Values};
 use quorate_protocols::commit::two_phase_commit::{Branch, Transaction};

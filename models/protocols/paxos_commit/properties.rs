@@ -15,12 +15,12 @@ use crate::two_phase_commit::{
 /// A participant remembers each transaction for which it voted yes.
 pub(super) const VOTES_KEPT: &str = "yes votes are kept";
 
-/// The maximum number of timers that fire in a recovery. For each of two transactions, a
-/// coordinator resends its requests up to twenty times before it begins a ballot. Each node in
-/// doubt also begins a ballot, and may be preempted.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. For each of two transactions, a coordinator resends its requests up to twenty times
+/// before it begins a ballot. Each node in doubt also begins a ballot, and may be preempted.
 pub(super) const ROUNDS: u32 = 80;
 
-/// The nodes and clients of a cluster, and the properties that do not depend on restarts.
+/// A world of this cluster, with the properties that hold whether or not crashed nodes restart.
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
     let world = cluster.world(name, clients, make);
     let world = with_properties(world, clients, |disk| &disk.branches)
@@ -87,9 +87,9 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
     )
 }
 
-/// A world in which nodes that crash never restart. The property *recovery* would restart these
-/// nodes, so *AC5* replaces it. *AC5* covers the transactions that have begun, and holds while at
-/// most `tolerated` acceptors have crashed.
+/// A world in which nodes that crash never restart. The check of *recovery* would restart these
+/// nodes, so *AC5* (non-blocking) replaces it: the surviving nodes decide every transaction that
+/// has begun, as long as at most `tolerated` acceptors have crashed.
 pub(super) fn stopping(
     name: &str,
     cluster: Cluster,
@@ -161,7 +161,7 @@ fn is_settled(node: &Member) -> bool {
     })
 }
 
-/// Goal of *recovery*: no client waits, and every node that runs is settled.
+/// The goal of the property *recovery*: no client waits, and every node that runs is settled.
 fn everything_is_settled(snapshot: &Snapshot<'_, Participant, History>) -> bool {
     nobody_waits(snapshot.clients)
         && snapshot

@@ -1,8 +1,9 @@
 //! The audit: a layer around a replica that compares each step with the [rules](super::rules).
 //!
-//! A step that breaks a rule panics, and the message names the violated properties. Unlike a
-//! condition on states, a panic also ends a recovery. So the long runs of the recoveries are
-//! audited too, with their view changes, checkpoints and retransmissions.
+//! A step that breaks a rule panics, and the message names the violated properties. A panic is used
+//! because the checker also notices it in the long fault-free runs with which it checks progress,
+//! where it evaluates no conditions on states. So those runs are audited too, with their view
+//! changes, checkpoints and retransmissions.
 
 use quorate_checker::state::{Failure, FailureKind};
 use quorate_checker::variant::{Mutation, Variant};

@@ -23,7 +23,8 @@ pub(super) enum Scope {
     Safety,
 }
 
-/// Bounds a world by a last view, in which no replica suspects the primary.
+/// Bounds a world by a last view, in which no replica suspects the primary, and cuts each replica
+/// down to the given `scope`.
 #[derive(Debug)]
 pub(super) struct Bounds {
     pub(super) last_view: View,

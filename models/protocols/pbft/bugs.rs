@@ -1,4 +1,6 @@
 //! Seeded bugs of a replica.
+//!
+//! An *order* is a pre-prepare: the primary's assignment of a batch to a sequence number.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -23,7 +25,7 @@ use super::symbolic::{Symbolic, enough, signature};
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// The primary's prepare counts, although its pre-prepare is its vote.
+    /// The primary's prepare counts, although its pre-prepare already counts as its vote.
     PrimaryPrepares,
     /// A repeated prepare counts again.
     VotesCountTwice,
@@ -54,12 +56,12 @@ pub(super) enum Bug {
     /// Nobody suspects the primary.
     NoViewChange,
     /// A replica starts the timer of a view change at once, without waiting for a quorum to join
-    /// it.
+    /// the view change.
     TimesOutAlone,
     /// A restart forgets the replica's own votes for checkpoints.
     CheckpointVoteForgotten,
-    /// When a primary forms a batch, it does not count the votes that were waiting for the same
-    /// batch at an earlier sequence number.
+    /// A primary forms a batch that it was missing at an earlier sequence number, but does not then
+    /// count the votes that were waiting there for this batch.
     LateBatchUnnoticed,
     /// A committed batch is executed before earlier ones.
     ExecutesOutOfOrder,
@@ -101,11 +103,12 @@ pub(super) enum Bug {
     OldSerialUnanswered,
     /// Each message from the primary restarts a backup's view-change timer, as a heartbeat would.
     TalkingPrimaryTrusted,
-    /// Only an execution resets the timeout.
+    /// The view-change timeout shrinks again only when a batch is executed, so it stays long in an
+    /// idle cluster.
     IdleTimeoutStays,
     /// A primary orders new batches regardless of the bytes already in flight.
     FlightUnlimited,
-    /// Long messages are repeated as often as short ones.
+    /// Large messages are retransmitted as often as small ones.
     LongMessagesRepeated,
 }
 
@@ -285,7 +288,8 @@ impl Bug {
         });
     }
 
-    /// Misinterprets a message, or handles it here and returns `None`.
+    /// Applies the bug to a received message. Returns the message, possibly altered, for the
+    /// correct replica to handle, or `None` if the message was dropped or handled here.
     #[expect(clippy::too_many_lines, reason = "one table of short cases")]
     fn mutate_message(
         self,
@@ -519,7 +523,7 @@ fn each_change(new_view: &mut NewView, mutate: impl Fn(&mut ViewChange)) {
     new_view.changes = changes.collect();
 }
 
-/// The certificate of the earliest view, for each sequence number.
+/// For each sequence number, the assignment in the certificate of the earliest view.
 fn oldest<'a>(prepared: impl Iterator<Item = &'a Certificate>) -> Vec<Assignment> {
     let mut oldest: BTreeMap<Sequence, Assignment> = BTreeMap::new();
     for Certificate { assignment, .. } in prepared {

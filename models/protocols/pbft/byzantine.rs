@@ -1,4 +1,7 @@
-//! Byzantine nodes: every message that they can sign, to every correct replica.
+//! Byzantine nodes, which send every message that they can sign to every correct replica.
+//!
+//! An *order* is a pre-prepare. An *answer* is a replica's reply to an ordered request, and a
+//! *reading* is its reply to an optimistic read.
 //!
 //! A Byzantine node has no state. It sends any message that it can sign, to anyone, at any time,
 //! repeatedly and with different content. Only the signatures of *others* depend on the past: the
@@ -19,8 +22,9 @@
 //!
 //! Correct replicas refuse all other messages at once, so those messages change nothing: forged
 //! signatures, invalid certificates and quorums, and new views with other orders. For worlds whose
-//! replicas skip these checks, [`Forger::forges`] adds such messages. Worlds that combine correct
-//! replicas with this forger assume these refusals. The worlds of [`super::served`] check them.
+//! replicas skip these checks, [`Forger::forges`] adds such messages. The other worlds that use
+//! this forger assume that correct replicas do refuse them. The worlds of [`super::served`] check
+//! that assumption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +53,7 @@ pub(super) struct Forger {
     pub(super) requests: Vec<Signed<Request>>,
     /// The batches that Byzantine primaries order.
     pub(super) batches: Vec<Batch>,
-    /// The ordered requests of correct clients.
+    /// The requests of correct clients that get a sequence number, each with the client's node.
     pub(super) ordered: Vec<(NodeId, Request)>,
     /// The replies that Byzantine replicas give to the `ordered` requests.
     pub(super) replies: Vec<Reply>,

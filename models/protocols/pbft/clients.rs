@@ -18,7 +18,7 @@ use super::script::{Op, Script};
 use super::{Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds};
 use crate::kv::RETRY;
 
-/// The number of timers that may fire in a recovery.
+/// Once faults end, every call must return before more than this many timers have fired.
 const ROUNDS: u32 = 60;
 
 /// The messages that Byzantine replicas send to correct ones, in a world with correct clients.
@@ -28,7 +28,7 @@ pub(super) enum Behaviour {
     Silent,
     /// Replies to clients.
     Replies,
-    /// Orders and votes.
+    /// Pre-prepares, prepares and commits, in addition to replies.
     Votes,
     /// Everything that Byzantine replicas can sign.
     All,
@@ -119,8 +119,9 @@ pub(super) fn clients(
         .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)
 }
 
-/// A world with one client that uses optimistic reads. There are only as many sequence numbers as
-/// the client has other requests, so that no read is ordered before the recovery.
+/// A world with one client that uses optimistic reads. The world has sequence numbers only for the
+/// client's writes. So a read cannot fall back to being ordered like a write, except in the
+/// fault-free runs that check progress.
 pub(super) fn optimistic_reader(
     name: &str,
     cluster: &Cluster,

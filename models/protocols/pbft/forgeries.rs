@@ -1,10 +1,13 @@
 //! The messages that a correct node must refuse, in the worlds of [`super::served`].
 //!
 //! Each forgery has one defect and is otherwise valid, so that only a single check keeps it from
-//! having an effect. For the valid parts the adversary may use the signature of any node, even one
-//! that was never made. That is more than a Byzantine node can do. This is sound here because none
-//! of these messages may have an effect, and it makes the lists of forgeries independent of the
-//! run.
+//! having an effect. For the valid parts the adversary may use the signature of any node, even a
+//! signature that the node never made. A real Byzantine node cannot do that. It causes no false
+//! violations here, because none of these messages may have an effect, and it makes the lists of
+//! forgeries independent of the run.
+//!
+//! An *order* is a pre-prepare. An *answer* is a replica's reply to an ordered request, and a
+//! *reading* is its reply to an optimistic read.
 
 use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
@@ -180,7 +183,8 @@ pub(super) fn false_votes(to: NodeId, batch: &Batch) -> Vec<Message> {
         [
             missigned(backup, vote(good)),
             signed(OUTSIDER, vote(good)),
-            // A replica counts its own vote anyway, so an echo would count twice.
+            // The receiver's own vote, sent back to it. A replica counts its own vote anyway, so
+            // this copy would count twice.
             signed(to, vote(good)),
             signed(backup, vote(altered(&good, |it| it.digest = UNKNOWN))),
             signed(backup, vote(altered(&good, |it| it.view = View(4)))),
@@ -293,7 +297,7 @@ fn view_change(view: View, checkpoint: Checkpoint) -> ViewChange {
     }
 }
 
-/// Invalid view changes of node 1 for view 4, and an echo of the receiver's own view change.
+/// Invalid view changes of node 1 for view 4, and a view change in the name of the receiver.
 pub(super) fn false_view_changes(
     replica: &Replica,
     to: NodeId,
@@ -344,8 +348,8 @@ fn new_view(view: View, changes: Map<NodeId, Signed<ViewChange>>) -> NewView {
     }
 }
 
-/// Invalid new-view messages for view 1, whose primary is node 1. The last message is an echo: a
-/// new-view message in the name of the receiver.
+/// Invalid new-view messages for view 1, whose primary is node 1. The last message is a new-view
+/// message in the name of the receiver.
 pub(super) fn false_new_views(to: NodeId, checkpoint: Checkpoint) -> Vec<Message> {
     let view = View(1);
     let primary = NodeId(1);

@@ -2,18 +2,21 @@
 //!
 //! There are two kinds of worlds. In the worlds about safety ([`properties`]) up to f replicas and
 //! all clients are Byzantine, and send everything that they can sign ([`byzantine`]). In the others
-//! (`clients.rs`) correct clients wait for replies, which adds linearizability and recovery.
+//! (`clients.rs`) correct clients wait for replies, so linearizability and the return of every call
+//! are checked too.
 //!
 //! The worlds of [`served`] check the properties of both kinds, with the settings of a deployment.
-//! There Byzantine replicas send what must be refused ([`forgeries`]), and every step is
-//! [audited](audit).
+//! There Byzantine replicas send invalid messages that must be refused ([`forgeries`]), and every
+//! step is [audited](audit).
 //!
 //! A world has a last view, in which nobody suspects the primary, and a few sequence numbers
 //! ([`bounds`]).
 //!
 //! In these modules, an *order* is a pre-prepare: the primary's assignment of a batch to a sequence
 //! number. A *vote* is a prepare, a commit or a checkpoint message. An *answer* is a replica's
-//! reply to an ordered request, and a *reading* is its reply to an optimistic read.
+//! reply to an ordered request, and a *reading* is its reply to an optimistic read. A *recovery* is
+//! a fair run without further faults, which the checker starts from every reachable state to check
+//! progress.
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Suite};
@@ -71,18 +74,18 @@ pub const STABLE: &str = "stable checkpoints are correct";
 pub const BOUNDED: &str = "the log is bounded";
 /// Clients see one store, on which each command takes effect once.
 pub const LINEARIZABLE: &str = "linearizable";
-/// In a recovery, every call returns.
+/// Once faults end, every call returns.
 pub const EXECUTED: &str = "requests are executed";
-/// In a recovery a new request is executed, even if the maximum tolerated number of replicas stay
-/// down.
+/// Once faults end, a new request is executed, even if the maximum tolerated number of replicas
+/// stay down.
 pub const SERVES: &str = "a quorum serves";
 /// Every call returns, in whatever order messages arrive and timers fire, if the last primary is
 /// correct.
 pub const FAIR_RUNS: &str = "requests are executed on every fair run";
 /// A message that is invalid, stale or repeated changes nothing and causes no output.
 pub const REFUSES: &str = "invalid messages have no effect";
-/// The signatures, proofs and sizes in each message of a correct node are valid, and the node's
-/// disk supports the votes that it sends.
+/// The signatures, proofs and sizes in each message of a correct node are valid, and each vote that
+/// the node sends is backed by the state on its disk.
 pub const SENDS_VALID: &str = "sent messages are valid";
 /// A node uses each valid message. The node takes each action, and sends the resulting messages, in
 /// the first step in which it can.
@@ -100,7 +103,8 @@ pub const REASONS: &str = "refusals have their reasons";
 /// Whatever requests a client sends to correct replicas, the replicas keep their view, and no
 /// request stays pending.
 pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
-/// Under each lasting cut, the replicas that reach a quorum serve, and their views stop changing.
+/// While some links stay down permanently, the replicas that still reach a quorum serve, and their
+/// views stop changing.
 pub const SERVES_DESPITE_CUT: &str = "serves while a cut lasts";
 /// In a view with a working primary, each replica returns to the shortest timeout, even if no
 /// client calls.
@@ -282,9 +286,12 @@ impl Cluster {
         }
     }
 
-    /// Adds [`SERVES`]. Recoveries run the whole replica, without a last view. Unless checkpoints
-    /// free sequence numbers, recoveries also get a wider window. Worlds of [`Scope::Safety`] lack
-    /// the replica's timers, so in those worlds all replicas restart first.
+    /// Adds [`SERVES`].
+    ///
+    /// Its recoveries run the whole replica, without a last view. If the world has no checkpoints
+    /// to free sequence numbers, recoveries also get a wider window between the watermarks. Worlds
+    /// of [`Scope::Safety`] leave out the replica's timers, so there all replicas restart first,
+    /// which sets the timers.
     fn recovering<G: Ghost<Variant<Replica>>>(
         &self,
         world: World<Variant<Replica>, G>,
@@ -591,7 +598,8 @@ fn isolated() -> Cluster {
     }
 }
 
-/// Worlds of millions of states, unless their steps are fused.
+/// Worlds that have millions of states, unless each step that sends and emits nothing is fused with
+/// the visible step that it leads to.
 fn large_worlds() -> Vec<Check> {
     let three_views = |byzantine| Cluster::four(byzantine, 3);
     let checkpoints = |byzantine| Cluster::four(byzantine, 2).checkpoints(2).one_request();
@@ -663,9 +671,9 @@ fn large_worlds() -> Vec<Check> {
     list
 }
 
-/// The obligations of dropping obsolete messages, for a world with one view. In such a world the
-/// messages in flight follow from the states of the replicas, so dropping messages saves no states,
-/// and no saving is required.
+/// Checks that dropping obsolete messages is sound in a world with one view. Unlike
+/// `Obligation::obsolete`, this does not require that dropping saves states. It saves none in such
+/// a world, where the messages in flight follow from the states of the replicas.
 fn obsolete_in_one_view<W: Into<AnyWorld>>(
     name: &'static str,
     make: impl Fn() -> W + Send + Sync + 'static,

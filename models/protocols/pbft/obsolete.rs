@@ -1,8 +1,9 @@
-//! Obsolete messages of PBFT.
+//! The conditions under which a message of PBFT is obsolete: it can never affect its receiver
+//! again, so the checker may drop it.
 //!
 //! The conditions rely on the parts of a replica's state that only grow: its view; within a view,
-//! the accepted orders and their stages; the stable checkpoint; and, if no replica crashes, the
-//! counted votes.
+//! the accepted orders (pre-prepares) and their stages; the stable checkpoint; and, if no replica
+//! crashes, the counted votes.
 
 use quorate_checker::state::{Envelope, NodeState};
 use quorate_checker::variant::Variant;
@@ -127,7 +128,9 @@ impl Obsolete {
         }
     }
 
-    /// True if the client no longer waits for the answer, or has counted it.
+    /// True if the client no longer waits for the answer, or has counted it. `counted` is the
+    /// client's volatile state, if no crash can erase it, and `has` tells whether a waiting call
+    /// has the answer.
     fn is_counted(
         &self,
         counted: Option<&Volatile>,

@@ -130,7 +130,9 @@ impl Safety {
         Check::holds(unique, generated, move || self.build())
     }
 
-    /// A check with fused steps. It keeps only the properties of the history, such as *agreement*.
+    /// A check with fused steps: to save states, each step that sends and emits nothing is merged
+    /// into the visible step that it leads to. The check keeps only the properties of the history,
+    /// such as *agreement*.
     pub(super) fn holds_fused(self, unique: usize, generated: usize) -> Check {
         Check::holds(unique, generated, move || {
             (self.build().only_observed().fuse_invisible_steps())
@@ -139,8 +141,9 @@ impl Safety {
         })
     }
 
-    /// Two checks: a deep one with all properties, and a default one with fused steps. Each
-    /// argument gives the expected numbers of states and transitions.
+    /// Two checks: one with all properties, which runs only with `--deep`, and a smaller one with
+    /// fused steps, which always runs. Each argument gives the expected numbers of states and
+    /// transitions.
     pub(super) fn holds_twice(self, all: (usize, usize), fused: (usize, usize)) -> [Check; 2] {
         [
             self.clone().holds(all.0, all.1).deep(),
@@ -182,7 +185,7 @@ pub(super) fn is_supported(nodes: &Nodes<'_>, count: usize) -> bool {
     })
 }
 
-/// True if two replicas accepted different orders for one sequence number of one view.
+/// True if two replicas accepted different pre-prepares for one sequence number of one view.
 fn has_equivocation(now: &Snapshot<'_, Variant<Replica>, History>) -> bool {
     let active = || {
         let disks = now.running().map(|(_, state)| &state.durable);

@@ -3,7 +3,10 @@
 //! PBFT tolerates faults, so it also hides mistakes. A replica that counts a forged vote is rarely
 //! the one that breaks agreement, and a vote that is never sent is made up for by retransmission or
 //! a view change. These rules state the duties of a single node, and fail at the step that neglects
-//! a duty. The rules call none of the protocol's handlers or predicates.
+//! a duty. The rules call none of the protocol's handlers or predicates, so that a mistake there
+//! cannot hide itself.
+//!
+//! An *order* is a pre-prepare: the primary's assignment of a batch to a sequence number.
 
 mod sending;
 mod states;
@@ -225,7 +228,7 @@ impl Step<'_> {
             && fetching.all(|fetching| fetching.stable.checkpoint.sequence < sequence)
     }
 
-    /// Checks the effects of a valid message that no rule on states implies.
+    /// Checks those effects of a valid message that the rules in `states` do not already cover.
     fn check_effect(&self, message: &Message, found: &mut Breaches) {
         let before = &self.before.volatile;
         let after = &self.after.volatile;
@@ -284,8 +287,9 @@ impl Step<'_> {
         let old = &self.before.durable.service;
         let new = &self.after.durable.service;
         for event in self.events() {
-            // A later batch of the same step may expire the session of a request whose id claims a
-            // future sequence number.
+            // Only the last batch of the step is checked. If a request's id claims a future
+            // sequence number, a later batch may expire its session, and the request would no
+            // longer look done.
             if let Event::Executed {
                 sequence, batch, ..
             } = event
@@ -453,8 +457,8 @@ fn client_of(request: &Signed<Request>) -> Client {
 }
 
 /// True if the request can no longer be executed. That is the case if the request or a later one of
-/// its client was executed, if its session may have expired, or if no sequence number is later than
-/// its id.
+/// its client was executed, or if its session may have expired. It is also the case if the `since`
+/// of its id is `u64::MAX`, because a request takes effect only at a sequence number above `since`.
 fn has_had_its_turn(service: &Service, request: &Signed<Request>) -> bool {
     let request_id = request.value.request_id;
     let last = service.sessions.get(&client_of(request));

@@ -5,9 +5,10 @@
 //! is [audited](super::audit).
 //!
 //! With these settings, a world in which everything may happen is too large. So each world begins
-//! with the disks that one earlier run has left, and explores one phase of the protocol: the
-//! [inputs of other phases](Scenario::happens) wait for the recovery. Each recovery runs the whole
-//! protocol, and is audited too.
+//! with the disks that one earlier run has left, and explores one phase of the protocol. The
+//! [inputs of other phases](Scenario::happens) are held back until the *recovery*: the fair run
+//! without further faults that the checker starts from every reachable state to check progress.
+//! Each recovery runs the whole protocol, and is audited too.
 
 use std::collections::VecDeque;
 
@@ -46,13 +47,13 @@ const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
 
-/// The properties that the ghost, [`History`], checks.
+/// The properties that [`History`], the checker's record of a run, checks.
 const OF_HISTORY: [&str; 4] = [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY];
 
 /// The number of timers that may fire in a recovery: enough to replace two primaries.
 const ROUNDS: u32 = 400;
 
-/// The size of a page: exactly two keys of one letter with values of one letter.
+/// The size of a page of a state transfer. Exactly two one-letter keys with one-letter values fit.
 const PAGE_BYTES_MAX: usize = 132;
 
 /// A node of a deployment with the given number of replicas, scaled down.
@@ -76,14 +77,16 @@ struct Scenario {
     /// The settings of each node.
     nodes: Vec<Replica>,
     past: Past,
-    /// Returns true if a node handles this input before the recovery. It is asked only about timers
-    /// and about messages from correct nodes.
+    /// Returns true if a node handles this input during the search. Other inputs are held back
+    /// until the recovery. Calls and the messages of Byzantine nodes are always handled, whatever
+    /// this function returns.
     happens: fn(NodeId, &State<Replica>, &Input<Replica>) -> bool,
     /// The Byzantine replica, and its messages with their receivers.
     byzantine: Option<(NodeId, Vec<(NodeId, Message)>)>,
     bug: Option<Bug>,
-    /// False for a seeded bug that must show in a recovery. The audit would end that recovery at
-    /// the first wrong step, before the bug has done its harm.
+    /// Whether each step is audited. This is false for a seeded bug that must show as a failed
+    /// recovery, because the audit would end that recovery at the first wrong step, before the bug
+    /// has done its harm.
     is_audited: bool,
 }
 
@@ -152,7 +155,8 @@ impl Past {
     }
 }
 
-/// The bounds of one node in a [`Scenario`].
+/// Restricts one node to the phase of a [`Scenario`]: the node starts from `disk`, and handles only
+/// the inputs that `happens` allows.
 #[derive(Debug)]
 struct Phase {
     disk: Durable,
@@ -299,7 +303,7 @@ impl Scenario {
     }
 }
 
-/// Adds the properties of the ghost, and those of the audit.
+/// Adds the properties that `History` checks, and those of the audit.
 fn with_history_and_audit(mut world: Model) -> Model {
     for property in OF_HISTORY {
         world = world.always_observed(property, move |seen| !seen.ghost.violates(property));
@@ -332,7 +336,8 @@ fn call(client: u64, serial: u64, operation: Operation) -> Call {
     }
 }
 
-/// The call of a client that has seen a replica execute up to this sequence number.
+/// Marks `call` as made by a client that has seen a replica execute up to `sequence`. The request
+/// can take effect only at a later sequence number.
 fn since(sequence: u64, mut call: Call) -> Call {
     call.request_id.since = sequence;
     call
@@ -393,7 +398,8 @@ fn is_commit_at(sequence: u64, message: &Message) -> bool {
     matches!(message, Message::Commit(commit) if commit.value.0.sequence == Sequence(sequence))
 }
 
-/// True for every message except an early commit, whose receiver has not yet prepared the batch.
+/// True if the input is a message, unless it is a commit whose receiver has not yet prepared the
+/// batch.
 fn is_in_turn(state: &State<Replica>, input: &Input<Replica>) -> bool {
     message(input).is_some_and(|message| {
         let certificates = &state.durable.certificates;
@@ -484,7 +490,8 @@ fn false_orders(name: &str) -> Model {
     )
 }
 
-/// Three puts, after which the checkpoint at 2 can be stable and one batch follows it.
+/// Three puts. With a checkpoint every two sequence numbers, they lead to a checkpoint at sequence
+/// number 2 and one batch after it.
 fn three_puts() -> [Call; 3] {
     [
         call(1, 1, put("x", "1")),
@@ -738,7 +745,7 @@ fn late_batch(name: &str) -> Model {
     };
     let mut scenario = Scenario::four(happens, None);
     let calls = [call(1, 1, increment("x")), call(2, 1, increment("x"))];
-    // Node 1 misses the first batch, and nobody commits it. The second order reaches nobody.
+    // Node 1 misses the first batch, and nobody commits it. The second pre-prepare reaches nobody.
     scenario.past = Past::of(&scenario.nodes, &calls, |to, message| {
         to == N1
             || matches!(message, Message::Commit(_))
@@ -823,7 +830,8 @@ fn flood(name: &str) -> Model {
     scenario.past = Past::of(&scenario.nodes, &calls, |to, message| {
         to == N2 && is_commit_at(3, message)
     });
-    // The window ends at 6.
+    // The high watermark is 6, so the first of these votes is within the window, and the others are
+    // beyond it.
     let votes = [6, 8, 10].map(|sequence| Message::Checkpoint(signed(N3, unknown(sequence))));
     let reads = [
         call(0, 1, get("o")),

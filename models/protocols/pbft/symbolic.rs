@@ -18,8 +18,9 @@ pub enum Symbolic {
     /// Every signature is accepted.
     Ignored,
     /// The key of this node. A signature is a hash of the signer and the statement, and a proof
-    /// lists its signers, so that the protocol's own [`Keys::join`] and [`Keys::proves`] run. This
-    /// tells apart states that differ only in who signed a proof.
+    /// lists its signers, so that the protocol's own [`Keys::join`] and [`Keys::proves`] run. The
+    /// price is more states, since states that differ only in who signed a proof are no longer
+    /// equal.
     Of(NodeId),
 }
 
@@ -63,7 +64,8 @@ impl Keys for Symbolic {
         let mut encoding = postcard::to_stdvec(value).expect("statements can be encoded");
         let mut digest = [0; 32];
         if digest.len() <= encoding.len() {
-            // Only recoveries and named signatures make values this large.
+            // Values this large occur only with `Symbolic::Of`, and in the long runs that check
+            // progress.
             encoding = fingerprint(&encoding).to_le_bytes().into();
         }
         digest[..encoding.len()].copy_from_slice(&encoding);

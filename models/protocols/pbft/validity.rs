@@ -160,7 +160,7 @@ pub(super) fn latest_stable(changes: &Map<NodeId, Signed<ViewChange>>) -> Sequen
     lows.max().unwrap_or_default()
 }
 
-/// The set O of §4.4: the orders with which a view must start.
+/// The set O of §4.4: the assignments of the pre-prepares with which a view must start.
 pub(super) fn orders(view: View, changes: &Map<NodeId, Signed<ViewChange>>) -> Vec<Assignment> {
     let certificates = changes.values().flat_map(|change| &change.value.prepared);
     let mut prepared: Vec<Assignment> = certificates.map(|one| one.assignment).collect();

@@ -184,8 +184,9 @@ fn view_changes() -> Vec<Check> {
     ]
 }
 
-/// Checks that a search with fused steps finds each violation of a property that fusing preserves,
-/// including the violations of deep checks.
+/// Checks that fusing steps, a reduction of the search, hides no seeded bug. The reduced search
+/// must find each violation of a property that fusing preserves, including those of the checks that
+/// run only with `--deep`.
 pub(super) fn are_found_fused() -> Result<(), String> {
     let options = Options {
         stop: Stop::AtViolation,
@@ -224,8 +225,8 @@ pub(super) fn obligations() -> Vec<Obligation> {
         Obligation::new(name, move || {
             for (byzantine, (unique, generated)) in (0..).zip(counts) {
                 let cluster = Cluster::four(byzantine, 2).with(bug);
-                // Recoveries are not bounded by the last view, so they would hit the bug in the
-                // third view.
+                // `SERVES` is left out. The runs that check it are not bounded by the last view, so
+                // they would hit the bug in the third view.
                 let world = check(name, cluster).holds(unique, generated).world();
                 let names = world.properties().iter().map(|property| property.name);
                 let safety: Vec<_> = names.filter(|name| *name != SERVES).collect();

@@ -1,7 +1,7 @@
 //! Pre-vote, check-quorum, no-ops, `ReadIndex` and pipelining together, as in a deployed cluster.
 //!
-//! These worlds are too large for a search of every state. They have no snapshots
-//! and no changes of members, and no client reads.
+//! Because they are large, these worlds are searched with subsumption, a reduction that skips
+//! states, instead of state by state. They have no snapshots, no membership changes and no reads.
 
 use quorate_checker::check::Check;
 use quorate_protocols::consensus::raft::{Elections, Flow, Leadership};

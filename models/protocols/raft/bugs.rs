@@ -63,8 +63,8 @@ pub(super) enum Bug {
     ReadReusesRound,
 }
 
-/// A world with a seeded bug. It has no reductions, because reductions are designed for the correct
-/// machine and could hide the bug.
+/// A world with a seeded bug. The world uses no reductions (symmetry, dropping obsolete messages),
+/// because they are designed for the correct machine and could hide the bug.
 pub(super) fn buggy(
     bug: impl Mutation<Raft> + Copy,
     name: &str,

@@ -29,7 +29,7 @@ const HEALTHY: Cluster = Cluster {
     ..NO_OPS
 };
 
-/// The election of node 0.
+/// The steps with which a world begins: node 1 elects node 0, and receives its first entry.
 const ELECTION: [&str; 6] = [
     "n0's timer fires: Election",
     "n1 receives from n0: RequestPreVote",
@@ -39,7 +39,7 @@ const ELECTION: [&str; 6] = [
     "n1 receives from n0: AppendEntries",
 ];
 
-/// The election of node 0 without pre-votes.
+/// The steps of `ELECTION` for a cluster without pre-votes.
 const DIRECT_ELECTION: [&str; 4] = [ELECTION[0], ELECTION[3], ELECTION[4], ELECTION[5]];
 
 fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_, Raft>) -> Model {

@@ -1,5 +1,6 @@
-//! The history variables of Raft. They are needed because Figure 3 of the paper states properties
-//! of a whole run, not of one state.
+//! The history variables of Raft: what the checker remembers of a run, computed from the events
+//! that nodes emit. They are needed because Figure 3 of the paper states properties of a whole run,
+//! not of one state.
 
 use std::fmt;
 
@@ -51,8 +52,8 @@ pub(super) struct History<A: Application = KeyValues> {
 
 impl<A: Application> History<A> {
     /// The store that results from applying the entries up to `commit`. The store keeps the
-    /// sessions of at least `clients_max` clients. Returns `None` if any of those entries is not
-    /// committed.
+    /// sessions of at least `clients_max` clients. Returns `None` if any entry up to `commit` is
+    /// not committed.
     pub(super) fn store(&self, commit: Index, clients_max: u32) -> Option<Store<A>> {
         let entries = usize::try_from(commit.0).ok()?;
         let mut store = Store::default();
@@ -125,7 +126,8 @@ impl<A: Application> AsRef<Self> for History<A> {
 }
 
 impl<A: Application, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> for History<A> {
-    /// Returns `None`, so that clients do not wait for replies. This saves states.
+    /// Returns `None`, so that clients make their next call without waiting for a reply. The world
+    /// then has fewer states.
     fn call_id(_: &Call<A>) -> Option<CallId> {
         None
     }
@@ -199,7 +201,7 @@ impl<A: Application> AsRef<History<A>> for ClientHistory<A> {
     }
 }
 
-/// The client whose calls change the members and transfer the leadership.
+/// The client id of the operator, whose calls change the members and transfer the leadership.
 pub(super) const OPERATOR: u64 = 7;
 
 const CALLS_MAX: u64 = 16;

@@ -51,8 +51,8 @@ type Model = World<Timed<Member, Timeouts>, LeaseHistory>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Timeouts {
-    /// False if this node's election timer need not be timed, because it does not matter when the
-    /// timer fires.
+    /// Whether this node may campaign. If it may not, its election timer is not timed, because it
+    /// does not matter when that timer fires.
     pub(super) campaigns: bool,
 }
 
@@ -102,8 +102,9 @@ impl<M: HasTimers> Timing<M> for Timeouts {
 /// The nodes that campaign for the second term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rival {
-    /// Node 1 campaigns, after it has promised the leader not to vote. Node 2 is free to vote,
-    /// because it receives nothing from the leader.
+    /// Only node 1 campaigns, although its acknowledgements promise the leader not to support an
+    /// election for a while. Node 2 has made no such promise, because it receives nothing from the
+    /// leader.
     Follower,
     /// Nodes 1 and 2 campaign, and may vote for each other.
     Another,
@@ -113,7 +114,7 @@ enum Rival {
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     rival: Rival,
-    /// The number of rounds that heartbeats may begin.
+    /// The number of heartbeat rounds that the leader may begin. Each round can renew the lease.
     rounds: u64,
     /// The number of times that node 1 may crash.
     crashes: u32,
@@ -158,7 +159,7 @@ const CLIENTS: Bounds = Bounds {
     ..ONE_ROUND
 };
 
-/// The bounds of one node.
+/// Applies the world's `Bounds` to one node: limits its heartbeats, and loses some messages to it.
 #[derive(Debug)]
 struct NodeBounds {
     me: NodeId,
@@ -191,8 +192,8 @@ const LEASED: Cluster = Cluster {
     ..NO_OPS
 };
 
-/// The election of node 0, and the commit of its first entry. Node 2 has been up for longer than a
-/// lease lasts, and has promised nothing.
+/// The steps with which each world begins: node 0 is elected, and commits its first entry. Node 2
+/// has been up for longer than a lease lasts, so no promise keeps it from voting.
 const BEGINNING: [&str; 14] = [
     "n0's timer fires: Tick",
     "n0's timer fires: Tick",
@@ -210,8 +211,9 @@ const BEGINNING: [&str; 14] = [
     "n0 receives from n1: Appended",
 ];
 
-/// Node 2 receives the leader's first entry, without which it could not be elected. Node 2 then
-/// waits until its promise not to vote has expired.
+/// Steps that follow `BEGINNING` if node 2 campaigns. Node 2 receives the leader's first entry,
+/// without which it could not be elected. Node 2 then waits until its promise not to vote has
+/// expired.
 const ENTRY_OF_ANOTHER: [&str; 4] = [
     "n2 receives from n0: AppendEntries",
     "n2's timer fires: Tick",
@@ -219,7 +221,7 @@ const ENTRY_OF_ANOTHER: [&str; 4] = [
     "n2's timer fires: Tick",
 ];
 
-/// The leader obtains a lease.
+/// Steps that follow `BEGINNING`: node 1 answers a heartbeat, which gives the leader a lease.
 const FIRST_LEASE: [&str; 3] = [
     "n0's timer fires: Heartbeat",
     "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1, entries: [], commit: 1, round: \

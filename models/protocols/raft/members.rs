@@ -20,7 +20,7 @@ use super::{
 pub(super) const CHANGED: &str = "the members change";
 const COMPLETED: &str = "a change by joint consensus is over";
 
-/// Two members and a spare.
+/// Two members and a spare, which is a node that may become a member.
 const SPARE: Cluster = Cluster {
     members: 2,
     spares: 1,
@@ -108,7 +108,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[&[MemberChange]]) -> Model {
     drop_obsolete(changing(name, cluster, clients, &Variant::correct), cluster)
 }
 
-/// Two members with the elections of a deployed cluster, one of which may crash.
+/// Two members, one of which may crash. As in a deployed cluster, they use pre-votes and quorum
+/// checks.
 const DEPLOYED: Cluster = Cluster {
     spares: 0,
     crashes: 1,
@@ -147,8 +148,8 @@ impl Mutation<Raft> for ReplacedDisk {
     }
 }
 
-/// Node 1 was removed, has got an empty disk, and joins again in the same term. All earlier
-/// messages may still arrive.
+/// A world in which node 1 is removed, restarts with an empty disk, and is added again in the same
+/// term. Messages from before its removal may still arrive.
 fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     let cluster = Cluster {
         spares: 0,
@@ -502,8 +503,9 @@ impl Mutation<Raft> for Bug {
 }
 
 impl Bug {
-    /// True if this bug makes the node begin the change here, bypassing the correct machine. The
-    /// correct machine might refuse the change, or let it take effect sooner.
+    /// True if this bug appends a requested membership change itself, instead of passing the call
+    /// to the correct machine. The correct machine might refuse the change, or let it take effect
+    /// sooner.
     fn begins_change(self, correct: &Raft, state: &State<Raft>) -> bool {
         let log = &state.durable.log;
         let commit = state.volatile.commit;

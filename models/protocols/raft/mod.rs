@@ -3,7 +3,10 @@
 //! Terms are unbounded, so each world has a last term: an election timer that would begin a later
 //! term does not fire. This also bounds the logs, because entries come only from a finite number of
 //! calls and from one no-op per term. The search reaches all states within the bound, so its
-//! verdict is EXHAUSTED. Recoveries may continue into later terms.
+//! verdict is EXHAUSTED.
+//!
+//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
+//! from every reachable state. A recovery may continue beyond the last term.
 
 use std::ops::RangeInclusive;
 
@@ -131,7 +134,7 @@ const TWO_READ: Cluster = Cluster {
 
 const FOUR_TERMS: Cluster = Cluster { terms: 4, ..THREE };
 
-/// The number of timers that may fire in a recovery before a leader has committed. The number
+/// Once faults end, a leader must commit before more than this many timers have fired. The number
 /// covers an election, a second election if another log is more up to date, and the heartbeats in
 /// between.
 const ROUNDS: u32 = 24;
@@ -187,7 +190,8 @@ impl Cluster {
 }
 
 /// The terms that a node may begin when its election timer fires. A transfer of the leadership may
-/// begin a later term, but a world has only a finite number of transfer calls.
+/// begin a later term. Terms are still bounded, because a world has only a finite number of
+/// transfer calls.
 #[derive(Debug)]
 struct Terms(RangeInclusive<u64>);
 
@@ -339,7 +343,8 @@ fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
     })
 }
 
-/// The client that calls after a recovery.
+/// The id of the client that makes a new call once faults have ended, to show that the cluster
+/// still serves.
 const NEW_CLIENT: u64 = 9;
 
 fn is_new_reply(event: &Event) -> bool {
@@ -409,8 +414,8 @@ pub fn protocol() -> Suite {
     }
 }
 
-/// Worlds with only elections and replication, in the sizes at which published models of Raft are
-/// compared.
+/// Worlds with only elections and replication. Their sizes are those that published models of Raft
+/// use, so that results can be compared.
 fn core_worlds() -> Vec<Check> {
     let mut all = small_clusters();
     all.extend(larger_clusters());
@@ -515,7 +520,7 @@ const FIGURE_8: [&str; 9] = [
     "n0 receives from n1: RequestVote",
 ];
 
-/// The election of node 0 by node 1, and the commit of its no-op.
+/// The steps in which node 1 elects node 0, and node 0 commits its no-op.
 const FIRST_COMMIT: [&str; 5] = [
     FIGURE_8[0],
     FIGURE_8[1],
@@ -726,8 +731,8 @@ fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [Script]) -
     Obligation::symmetric(name, move || correct(name, cluster, clients))
 }
 
-/// The obligations of the reductions, checked in one small world for each option that the
-/// reductions depend on.
+/// Checks that the reductions (dropping obsolete messages, and symmetry) are sound. There is one
+/// small world for each option that the reductions depend on.
 fn obligations() -> Vec<Obligation> {
     let crash = Cluster { crashes: 1, ..TWO };
     let pre_vote = Cluster {

@@ -25,8 +25,8 @@ pub(super) const SURVIVES: &str = "committed entries survive";
 pub(super) const MATCH_INDEX: &str = "match index is sound";
 /// Clients see one store, and each command takes effect once.
 pub(super) const LINEARIZABLE: &str = "linearizable";
-/// In a recovery, a leader is elected and commits its whole log, and every running member receives
-/// that log.
+/// Once faults end, a leader is elected and commits its whole log, and every running member
+/// receives that log.
 pub(super) const A_LEADER_COMMITS: &str = "a leader commits";
 /// Once elections have ended, a leader commits its log at all members, in whatever order messages
 /// arrive and timers fire.
@@ -35,12 +35,12 @@ pub(super) const FAIR_RUNS: &str = "logs converge on every fair run";
 pub(super) const STORES: &str = "stores match the log";
 /// Any two nodes that could be elected have majorities that intersect.
 pub(super) const SECOND_MAJORITY: &str = "no second majority";
-/// In a recovery, a leader that transfers its leadership completes the transfer or gives it up.
+/// Once faults end, a leader that transfers its leadership completes the transfer or gives it up.
 pub(super) const TRANSFER_ENDS: &str = "a transfer ends";
 /// A node that does not hear from the leader cannot depose the leader while a majority still hears
 /// from it.
 pub(super) const NOT_DEPOSED: &str = "a healthy leader is not deposed";
-/// Nobody else is elected while a leader has a lease.
+/// While a leader holds a lease, no other node is elected.
 pub(super) const LEASE_EXCLUSIVE: &str = "no other leader during a lease";
 
 /// A machine that contains a Raft member, so that the properties of this module apply to it.
@@ -52,7 +52,8 @@ pub(super) trait HasRaft:
     /// The volatile state of the Raft member.
     fn raft(volatile: &Self::Volatile) -> &Volatile<Self::Application>;
 
-    /// The log of a leader that has sent entries which are not on its disk yet.
+    /// The in-memory log, if the node is a leader that has sent entries which are not on its disk
+    /// yet. Otherwise `None`.
     fn unwritten(volatile: &Self::Volatile) -> Option<&Log<Self::Application>>;
 }
 
@@ -80,12 +81,12 @@ impl<M: HasRaft, C: Timing<M>> HasRaft for Timed<M, C> {
     }
 }
 
-/// A ghost that includes the [`History`] of the cluster.
+/// A ghost (the checker's record of a run) that includes the [`History`] of the cluster.
 pub(super) trait HasHistory<M: HasRaft>: Ghost<M> + AsRef<History<M::Application>> {}
 
 impl<M: HasRaft, G: Ghost<M> + AsRef<History<M::Application>>> HasHistory<M> for G {}
 
-/// Adds the properties of Figure 3 and of replication. `first` are the initial members.
+/// Adds the properties of Figure 3 and of replication. `first` is the set of initial members.
 pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
     world: World<M, G>,
     first: NodeSet,
@@ -202,8 +203,8 @@ fn survives<M: HasRaft>(nodes: &[&NodeState<M>], first: NodeSet) -> bool {
     })
 }
 
-/// True if the entry at `commit` is on the disks of a quorum of the membership in force at that
-/// index. `first` is the initial membership.
+/// True if the entry at index `commit` of the log in `own` is on the `disks` of a quorum of the
+/// membership in force at that index. `first` is the initial membership.
 pub(super) fn is_on_quorum<A: Application>(
     disks: &[Option<&Durable<A>>],
     first: NodeSet,
@@ -245,8 +246,9 @@ fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, 
 }
 
 /// True if a voter leads, and all running members have that leader's term, log and commit index.
-/// Unless the leader's log ends in an earlier term, the log must be fully committed and all reads
-/// must be answered.
+/// The log must also be fully committed, and all reads answered. That is not required if the log
+/// ends in an earlier term, because the leader cannot commit such entries until it has one of its
+/// own term.
 pub(super) fn has_converged<'a, A: Application>(
     running: impl Iterator<Item = Running<'a, A>>,
 ) -> bool {
@@ -333,7 +335,8 @@ pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
         let own = state.durable.log.last();
         let voters = (0..).map(NodeId).zip(&ends).filter(|(_, end)| **end <= own);
         let voters: NodeSet = voters.map(|(id, _)| id).collect();
-        // With pre-votes even a learner may campaign, when it refuses a voter whose log is behind.
+        // With pre-votes even a learner may campaign. It does so after refusing its pre-vote to a
+        // voter whose log is behind its own.
         let campaigns = may_campaign(id, volatile) || members.learners.contains(id);
         (campaigns && members.is_quorum(voters)).then_some((members, voters))
     });

@@ -146,8 +146,8 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
-/// A world with a seeded bug. Unlike in `bugs.rs`, the reductions are on, because these bugs do not
-/// affect them.
+/// A world with a seeded bug. Unlike in `bugs.rs`, the reductions (symmetry, dropping obsolete
+/// messages) are on, because they remain sound with these bugs.
 fn buggy(
     name: &str,
     cluster: Cluster,

@@ -20,10 +20,14 @@ use super::properties::HasRaft;
 use super::script::Op::{Get, Put};
 use crate::trials::steps::{Inputs, Rule, Step, with_rules};
 
+/// Each step sends the messages that are needed, and no others.
+///
 /// A leader keeps its pipelines full, sends nothing twice, and sends nothing in response to an
-/// answer that carries no new information. After a conflict the leader backs off as far as the hint
-/// allows, and it lets reads share heartbeat rounds. A follower gives the best hint that it can,
-/// and keeps snapshot chunks that arrive early.
+/// answer that carries no new information. After a log conflict it backs off as far as the
+/// follower's hint allows. It lets reads share heartbeat rounds.
+///
+/// A follower that reports a conflict gives the best hint about where the logs may match, and keeps
+/// snapshot chunks that arrive early.
 pub(super) const DUE: &str = "each step sends what is due";
 
 /// Raft itself, or a machine that wraps Raft and uses the same messages.
@@ -33,7 +37,7 @@ pub(super) trait Ruled: Machine<Message = Message<<Self as Ruled>::Application>>
 
     fn settings(&self) -> &Raft<Self::Application>;
 
-    /// The calls that are tried in each state.
+    /// The client calls that are given to a copy of the node in each state, to check the rules.
     fn calls() -> Vec<Self::Call>;
 }
 
@@ -54,7 +58,8 @@ impl Ruled for Raft {
 }
 
 /// Adds [`DUE`]. The property reads the messages in flight, so the world must be searched state by
-/// state, without subsumption.
+/// state. Subsumption, which skips states that differ only by having fewer messages in flight, must
+/// be off.
 pub(super) fn with_duties<M: Ruled, G: Ghost<Variant<M>>>(
     world: World<Variant<M>, G>,
 ) -> World<Variant<M>, G> {
@@ -215,8 +220,10 @@ impl<A: Application> Leading<'_, A> {
         }
     }
 
-    /// Checks the reaction to an acknowledgement. An old acknowledgement triggers no entries. A new
-    /// one ends probing, and triggers `TimeoutNow` if it completes the log of a transferee.
+    /// Checks the reaction to an acknowledgement, which `is_new` if it raises the follower's match
+    /// index. An old acknowledgement triggers no entries. A new one ends probing, and triggers
+    /// `TimeoutNow` if the follower is the target of a leadership transfer and now has the whole
+    /// log.
     fn reacts_to_match(&self, follower: NodeId, is_new: bool, after: &Progress<A>) -> bool {
         let has_entries = |message: &Message<A>| {
             matches!(
@@ -233,8 +240,9 @@ impl<A: Application> Leading<'_, A> {
             && (is_new || !self.sent_to(follower).any(has_entries))
     }
 
-    /// Checks the reaction to a conflict. The first message with entries must follow the last entry
-    /// that can match. An outdated conflict triggers no entries.
+    /// Checks the reaction to a conflict. The leader must resume sending right after the last entry
+    /// that, given the `hint`, can match the follower's log. An outdated conflict triggers no
+    /// entries.
     fn backs_off(
         &self,
         follower: NodeId,
@@ -272,9 +280,9 @@ impl<A: Application> Leading<'_, A> {
         previous == best.filter(|best| self.log.base().index <= *best)
     }
 
-    /// Checks the reaction to the acknowledgement of a snapshot chunk. After progress, only later
-    /// chunks are in flight, and as many of them as flow control allows. Without progress nothing
-    /// is sent.
+    /// Checks the reaction to the acknowledgement of a snapshot chunk. If it advances the transfer,
+    /// only later chunks are then in flight, and as many of them as flow control allows. Otherwise
+    /// the leader sends nothing.
     fn streams(&self, offset: u64, before: &Progress<A>, after: &Progress<A>) -> bool {
         let (Some(old), Some(new)) = (&before.sending, &after.sending) else {
             return true;
@@ -285,7 +293,7 @@ impl<A: Application> Leading<'_, A> {
         let store = &new.snapshot.store;
         let pieces = (store.values.len() + store.sessions.len()) as u64;
         let last_start = new.ahead.last().map_or(offset, |chunk| chunk.offset);
-        // No world has chunks of more than two pieces.
+        // No world has chunks of more than two pieces. A piece is one value or one session.
         let may_have_ended = pieces <= last_start + 2;
         new.ahead.iter().all(|chunk| offset < chunk.offset)
             && (may_have_ended || new.ahead.len() + 1 == messages_max(self.settings))

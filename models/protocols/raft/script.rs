@@ -8,7 +8,7 @@ pub(super) type Script = &'static [Op];
 pub(super) enum Op {
     /// Puts this value.
     Put(&'static str),
-    /// Reads the value without a log entry.
+    /// Reads the value, without appending an entry to the log.
     Get,
     /// Increments the value, under a new request id.
     Increment,

@@ -1,9 +1,13 @@
 //! Raft as `quorate serve` runs it: a [`Server`] from [`Server::new`], with smaller sizes.
 //!
-//! Pre-votes, quorum checks, no-ops, pipelining, snapshots, membership changes, forwarding and
-//! writing behind are on in every world here, and every world checks every property. A [`Scenario`]
-//! decides which features are exercised, since no search can exhaust all of them at once with three
-//! members. [`large`] is the world with five members and nearly all features, for random walks.
+//! Pre-votes, quorum checks, no-ops, pipelining, snapshots, membership changes, forwarding of calls
+//! to the leader, and sending entries before they are on the leader's disk are on in every world
+//! here, and every world checks every property. A [`Scenario`] decides which features are
+//! exercised, since no search can exhaust all of them at once with three members. [`large`] is the
+//! world with five members and nearly all features, for random walks.
+//!
+//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
+//! from every reachable state. The bounds of a scenario do not apply in a recovery.
 
 mod bugs;
 mod cuts;
@@ -50,7 +54,7 @@ pub(super) use worlds::worlds;
 const READ: &str = "a read returns";
 const RESTARTED: &str = "a member restarts";
 
-/// The features of a served cluster that only some worlds exercise. Each feature is paired with the
+/// The features of `quorate serve` that only some worlds exercise. Each feature is paired with the
 /// `sometimes` property that shows it being exercised.
 pub const FEATURES: [(&str, &str); 6] = [
     ("reads", READ),
@@ -61,8 +65,9 @@ pub const FEATURES: [(&str, &str); 6] = [
     ("crashes", RESTARTED),
 ];
 
-/// The usual time limit of a recovery. The limit is below the three seconds after which a call is
-/// abandoned, because only a removed member may have to wait that long.
+/// The usual time within which a cluster must make progress once faults end. The limit is below the
+/// three seconds after which a member abandons a call, so abandoning does not count as progress.
+/// Only a removed member may have to wait that long.
 const SOON: Duration = Duration::from_secs(2);
 
 type Member = Variant<Server>;
@@ -104,8 +109,9 @@ struct Scenario {
     rounds: u64,
     /// Whether a quorum check may come at any time. Otherwise it comes only in recoveries.
     checks_quorum: bool,
-    /// Whether a call or a poll may be given up at any time. Otherwise that happens only in
-    /// recoveries.
+    /// Whether a call or a poll may time out at any time. Otherwise they time out only in
+    /// recoveries. In a poll, the leader checks that a majority of the new voters answer before it
+    /// changes the members.
     gives_up: bool,
     /// Whether heartbeats and retries may come at any time. Otherwise they come only in recoveries.
     repeats: bool,
@@ -149,8 +155,8 @@ const THREE: Scenario = Scenario {
     unserved: |_| {},
 };
 
-/// Settings that take a snapshot every `entries` entries, send the snapshot one piece at a time,
-/// and keep the last `kept` entries that it covers in the log.
+/// Settings that take a snapshot every `entries` entries, send the snapshot one piece (a value or a
+/// session) at a time, and keep the last `kept` entries that it covers in the log.
 const fn snapshots(entries: u32, kept: u32) -> Snapshots {
     Snapshots::Every {
         entries,
@@ -173,8 +179,8 @@ impl Scenario {
             timeouts,
             ..
         } = Server::new(me, members, 1, self.lease_drift_ms);
-        // A leader with a window counts the heartbeats until it resends a snapshot. Each value of
-        // the count is another state, so the interval is kept short.
+        // A leader with a flow-control window counts the heartbeats until it resends a snapshot.
+        // Each value of the count is another state, so the interval is kept short.
         served.timeouts.snapshot_resend_ms = 2 * served.timeouts.heartbeat_ms;
         (self.unserved)(&mut served);
         let flow = match served.flow {
@@ -339,7 +345,7 @@ fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str
     world
 }
 
-/// Adds the `sometimes` property that shows a read.
+/// Adds the `sometimes` property that a read returns, which proves that the world exercises reads.
 fn reading(world: Model) -> Model {
     world.sometimes_observed(READ, |seen| seen.ghost.clients.calls.has_read())
 }
@@ -388,7 +394,7 @@ fn transfer(to: u64) -> Call {
     }
 }
 
-/// The bounds of one node.
+/// Applies the bounds of a `Scenario` to one node: holds back its timers, and loses messages to it.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     me: NodeId,
@@ -409,8 +415,8 @@ impl Bound<Server> for Bounds {
             Timer::Raft(raft::Timer::Election | raft::Timer::LongElection(_)) => {
                 let term = usize::try_from(state.durable.term.0).unwrap_or(usize::MAX);
                 let next = scenario.candidates.get(term);
-                // The election timer also ends the promise that a lease rests on. Ending that
-                // promise does not begin a term.
+                // The election timer also ends a follower's promise not to vote, on which leases
+                // rely. Ending that promise does not begin a term.
                 let only_ends_promise = state.volatile.raft.promised && term == 0;
                 !only_ends_promise && next.is_none_or(|nodes| !nodes.contains(&self.me.0))
             }

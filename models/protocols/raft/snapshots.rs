@@ -23,7 +23,8 @@ use super::{
 const OUTLASTS: &str = "the log outlasts a snapshot transfer";
 pub(super) const INSTALLED: &str = "a snapshot is installed";
 
-/// A snapshot after each entry, sent in pieces.
+/// A cluster that takes a snapshot after each entry, and sends it one piece (a value or a session)
+/// at a time.
 pub(super) const COMPACTED: Cluster = Cluster {
     snapshots: Snapshots::Every {
         entries: 1,

@@ -7,10 +7,10 @@
 //! behind its memory until it sends a message that must wait for the disk, and a crash loses the
 //! unwritten changes.
 //!
-//! The answer is that refusals of entries need not wait. If the log in memory lacks the previous
-//! entry, so does the log on disk. The term that came with the refused message binds the node to
-//! nothing until it votes or acknowledges entries in that term, and those messages wait for the
-//! disk. Refusals of votes are not sent at all.
+//! The answer is that a follower's refusal of an `AppendEntries` need not wait. If the log in
+//! memory lacks the previous entry, so does the log on disk. The term that came with the refused
+//! message binds the node to nothing until it votes or acknowledges entries in that term, and those
+//! messages wait for the disk. Refusals of votes are not sent at all.
 
 use std::fmt::{self, Debug};
 use std::ops::Range;

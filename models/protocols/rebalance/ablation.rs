@@ -22,8 +22,9 @@ pub struct Effect {
     pub states: usize,
 }
 
-/// The effects of all ablations, beginning with the one that leaves out nothing. One of
-/// `factor + 1` nodes joins, and a client writes and reads twice, at any of two nodes.
+/// The effects of all ablations, beginning with the one that leaves out nothing. In each world a
+/// node joins `factor` members, while a client writes once and reads twice, calling either of two
+/// nodes.
 ///
 /// A trace that violates a property usually still does so when more rules are left out. So the
 /// traces of smaller ablations are replayed first, and the states are searched only if none of

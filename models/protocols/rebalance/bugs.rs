@@ -1,4 +1,10 @@
 //! Seeded bugs of ring changes.
+//!
+//! A change has three *steps*: announced, switched (reads move to the new ring) and settled. A
+//! node's *stage* is the ring's epoch together with the last step that the node has learned. A
+//! *pending* replica is a node that gains keys in the change, and streams them from the old
+//! replicas. A *cell* is the stored value of a key, and a *hint* is a write that is kept for
+//! replicas that missed it.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -26,7 +32,7 @@ pub enum Rule {
     StreamedFromQuorum,
     /// A read repairs the new replicas, too.
     RepairedPending,
-    /// The old ring is given up once a quorum of its replicas knows that reads have switched.
+    /// The old ring is given up only once a quorum of its replicas knows that reads have switched.
     Barrier,
 }
 
@@ -278,8 +284,9 @@ impl Bug {
         }
     }
 
-    /// Fabricates a message that the buggy node does not wait for, so that the correct machine
-    /// proceeds without the real one. Returns `None` if the buggy node waits too.
+    /// Implements the bugs that skip a wait. Returns a forged copy of the message that the correct
+    /// machine waits for, with its sender, so that the machine proceeds without the real one.
+    /// Returns `None` if there is no wait to skip.
     fn imagine(self, correct: &Rebalance, state: &State<Rebalance>) -> Option<(NodeId, Message)> {
         let view = correct.view(&state.durable);
         let me = correct.database.me;
@@ -316,8 +323,8 @@ impl Bug {
         })
     }
 
-    /// Fabricates the answer of a further replica, once enough of the replicas that serve reads
-    /// have answered.
+    /// Forges the answer of a replica that has not answered, once enough of the replicas that serve
+    /// reads have. The operation then completes without waiting for the pending replicas.
     fn imagine_answer(
         self,
         view: &View,

@@ -1,4 +1,7 @@
 //! History of the calls, and the steps that each node has learned.
+//!
+//! A node's *stage* is the ring's epoch together with the last step of a ring change (announced,
+//! switched or settled) that the node has learned.
 
 use quorate_protocols::storage::database::{self, Database, Outcome};
 use quorate_protocols::storage::rebalance::{Call, Event, Rebalance, Stage, Step};
@@ -22,10 +25,10 @@ pub(super) struct History<G> {
     /// The stage of each node.
     stages: Vec<Stage>,
     may_abort: bool,
-    /// The answers to changes.
+    /// The answer to each call that proposed a ring change.
     pub(super) answers: BTreeMap<CallId, Decision>,
-    /// True once a call has returned a value at a node that reads from the replicas of the next
-    /// ring.
+    /// True once a call has returned a value at a node whose reads have switched away from the
+    /// initial ring.
     pub(super) is_crossed: bool,
     pub(super) violations: Violations,
 }

@@ -1,4 +1,8 @@
 //! Worlds of the replicated log, and of aborted changes. Node 3 joins, and clients call node 1.
+//!
+//! A change has three steps: it is announced, reads *switch* to the new ring, and the ring is
+//! settled. Until the switch, proposing the opposite change aborts it. The members choose each step
+//! by Paxos. A *stage* is the ring's epoch together with the last step.
 
 use quorate_checker::bounded::Bound;
 use quorate_protocols::storage::rebalance::{
@@ -28,8 +32,8 @@ const MEMBERS: NodeSet = NodeSet::first(3);
 const CALLED: NodeId = NodeId(1);
 const SPARE: NodeId = NodeId(3);
 
-/// All nodes know of the join. Node 3 has its keys and proposes the switch, while node 1 proposes
-/// to abort.
+/// The run after which the worlds of `race` begin. At its end all nodes know of the join. Node 3
+/// has its keys and proposes the switch, while node 1 proposes to abort.
 const RACE: &[&str] = &[
     "client 0 calls n1",
     "n0 receives from n1: Prepare",
@@ -57,8 +61,8 @@ impl Bound<Rebalance> for Ballots {
     }
 }
 
-/// A bound that loses all `Ready` messages, so that the steps which wait for them happen only in
-/// the recovery.
+/// A bound that loses all `Ready` messages, so that the steps which wait for them happen only after
+/// faults end, when progress is checked.
 #[derive(Debug)]
 struct ReadyIsLost;
 
@@ -72,7 +76,7 @@ impl Bound<Rebalance> for ReadyIsLost {
     }
 }
 
-/// A node that never starts, not even in a recovery.
+/// A node that never starts, not even after faults end.
 #[derive(Debug)]
 struct Dead;
 
@@ -147,8 +151,8 @@ pub(super) fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> bool {
         })
 }
 
-/// Adds the property that after a recovery this proposal leads to a settled ring, which contains
-/// node 3 exactly if the proposal is a join.
+/// Adds the property `name`: once faults end, `proposal` leads to a settled ring, even if one
+/// member stays down. That ring must contain node 3 exactly if the proposal is a join.
 fn can_propose(world: Model<History>, name: &'static str, proposal: Proposal) -> Model<History> {
     let joins = matches!(proposal, Proposal::Join { .. });
     let is_wanted = move |view: &View| {
@@ -168,7 +172,7 @@ fn can_propose(world: Model<History>, name: &'static str, proposal: Proposal) ->
     })
 }
 
-/// The switch competes with an abort, and node 0 crashes up to `crashes` times.
+/// A world in which the switch competes with an abort, and node 0 crashes up to `crashes` times.
 fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Model<History> {
     let scenario = Scenario {
         can_crash: NodeSet::first(1),

@@ -1,12 +1,14 @@
 //! Model of [`quorate_protocols::storage::rebalance`].
 //!
+//! A node joins or leaves the hash ring in three *steps*: the change is announced, reads switch to
+//! the new ring, and the new ring is settled. A log orders the steps. A node's *stage* is the
+//! ring's epoch together with the last step that the node has learned.
+//!
 //! There is one key, and the ring change moves that key. One of the first three nodes stops
 //! replicating the key, the joining node starts to, and the other replicas keep it. [`ablation`]
-//! tries leaving out each subset of the rules of a change.
-//!
-//! In most worlds a single node stands in for the log of steps. The worlds in `log` use the
-//! replicated log that is deployed. The worlds in `served` have all settings of a deployment, and
-//! several keys.
+//! tries leaving out each subset of the rules of a change. In most worlds a single node stands in
+//! for the log of steps. The worlds in `log` use the replicated log that is deployed. The worlds in
+//! `served` have all settings of a deployment, and several keys.
 
 use quorate_protocols::storage::database::{
     self, Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
@@ -46,7 +48,7 @@ const ENDS: &str = "a change ends";
 /// Once faults end, every call at a live node returns.
 const CALLS_RETURN: &str = "calls return";
 
-/// A world whose history of the database's calls is `G`.
+/// A world of ring changes. `G` is the history variable that records the calls to the database.
 type Model<G> = World<Variant<Rebalance>, History<G>>;
 
 /// The initial stage of all nodes.
@@ -55,8 +57,8 @@ const FIRST: Stage = Stage {
     step: Step::Settled,
 };
 
-/// The maximum number of timers that fire in a recovery: each node polls for each step, and for
-/// everything else that it waits for.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. Each node polls for each step, and for everything else that it waits for.
 const ROUNDS: u32 = 60;
 
 /// The id of the first call that proposes a change.
@@ -207,7 +209,7 @@ impl Scenario {
         }
     }
 
-    /// The replicas of the key, by the ring of a stage.
+    /// The replicas of the key in the ring of this stage's epoch.
     fn replicas(self, stage: Stage) -> NodeSet {
         let rings = self.rings();
         let ring = rings.iter().find(|ring| ring.epoch() == stage.epoch);
@@ -311,7 +313,8 @@ fn changing<G: Ghost<Variant<Database>>>(
     let mut world = World::new(name, scenario.machines(make), history)
         .contacts(scenario.contacts)
         .crashes(scenario.can_crash, scenario.crashes)
-        // A poll only asks for messages that may arrive anyway.
+        // A poll only asks for messages that may arrive anyway, so polls are left out until faults
+        // end.
         .fires_only_in_recovery(|timer| *timer == Timer::Poll);
     let changes = scenario.proposals().into_iter().zip(FIRST_CHANGE..);
     let mut changes = changes.map(|(proposal, call_id)| Call::Change { call_id, proposal });

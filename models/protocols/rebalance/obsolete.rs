@@ -1,5 +1,9 @@
 //! Obsolete messages of a ring change: see
 //! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
+//!
+//! A node's *stage* is the ring's epoch together with the last step of a ring change that the node
+//! has learned. A *pending* replica is a node that gains keys, and streams them from the old
+//! replicas.
 
 use quorate_protocols::storage::database::{self, Database};
 use quorate_protocols::storage::rebalance::{Message, Rebalance, Round, Stage, Step, Stream};
@@ -16,8 +20,8 @@ type RebalanceNode = NodeState<Variant<Rebalance>>;
 pub(super) enum Droppable {
     /// Only messages between databases, because nodes may forget steps.
     Database,
-    /// Also messages about steps. Messages of streaming stay, because a node that crashes streams
-    /// again.
+    /// Messages between databases, and messages about steps. The messages that stream keys are
+    /// kept, because a node that crashes streams its keys again.
     Steps,
     All,
 }
@@ -87,13 +91,13 @@ fn as_database<'a>(
     (Envelope { to, from, message }, replica)
 }
 
-/// True if nobody waits for the effect of the message.
+/// True if the sender no longer waits for the message to be handled or answered.
 fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &RebalanceNode) -> bool {
     match sent.message {
         Message::Database { stage, message } => {
             let (inner, database) = as_database(sent, message, from);
-            // With each step the sender restarts its operations, and ignores answers to earlier
-            // ones.
+            // Whenever the sender learns a step, it restarts its operations, and ignores answers
+            // from earlier stages.
             stage_of(from) > Some(*stage) || database.is_obsolete_sent(&inner)
         }
         Message::Pull { stage, .. } => has_streamed(from, *stage),

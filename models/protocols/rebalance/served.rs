@@ -1,9 +1,15 @@
 //! Worlds of the machine that `quorate serve` runs: [`Rebalance::new`], with smaller sizes.
 //!
-//! With hints, anti-entropy and collection all on, no cluster can be exhausted from empty disks. So
-//! each world explores only the messages and timers of one mechanism, which its description names.
-//! All other mechanisms still run in the recovery from every state. In the recovery the scripts
-//! continue, each answer is checked, and the cluster must become quiescent with the right data.
+//! With hints, anti-entropy and the collection of tombstones all on, a cluster has too many states
+//! to search from empty disks. So each world explores only the messages and timers of one
+//! mechanism, which its description names. The other mechanisms run in the *recovery*: the fair,
+//! fault-free run that the checker makes from every reachable state. In the recovery the clients
+//! continue their scripts, each answer is checked, and the cluster must become quiescent with the
+//! right data.
+//!
+//! A *spare* is a node that may join the ring later. A *hint* is a write that its coordinator keeps
+//! for the replicas that missed it. A *fence* is a stamp up to which a replica rejects writes, so
+//! that tombstones can be collected.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Mutex;
@@ -60,7 +66,7 @@ const COLLECT: Timer = Timer::Database(database::Timer::Collect);
 const FINISH: Timer = Timer::Database(database::Timer::Finish);
 const EXPIRE: Timer = Timer::Database(database::Timer::Expire);
 
-/// A tree that branches as soon as it has two keys.
+/// A Merkle tree that branches as soon as it has two keys.
 const NARROW: Shape = Shape {
     fan_bits: 1,
     bucket_max: 1,
@@ -94,8 +100,8 @@ fn scripts_ended<G: Ghost<Variant<Database>>>(
     }
 }
 
-/// A world with the properties that need no particular ghost. `is_right` checks the ghost and the
-/// disks when the cluster has come to rest.
+/// A world with the properties that apply whatever the history variable `ghost` is. `is_right`
+/// checks that history and the disks once the cluster has become quiescent.
 fn world<G: Ghost<Variant<Database>>>(
     name: &str,
     deployment: &Deployment,
@@ -176,7 +182,8 @@ fn ledgered(
         })
 }
 
-/// Adds [`PROMPT`].
+/// Adds [`PROMPT`]: from an idle cluster in which no call has failed, the remaining calls succeed
+/// before any timer fires.
 fn prompt(world: Model<Ledger>) -> Model<Ledger> {
     let is_healthy = |snapshot: &State<'_, Ledger>| {
         let ledger = &snapshot.ghost.calls;
@@ -213,7 +220,8 @@ fn of_each_node<T: Hash>(
         let running = machines.iter().zip(nodes);
         let mut running = running.filter_map(|(machine, node)| Some((machine, node.up()?)));
         running.all(|(machine, state)| {
-            // Probe a node that hears from all other nodes. `members_down` covers silent nodes.
+            // Test the node as if it had heard from all other nodes. The worlds in `members_down`
+            // cover nodes that have gone silent.
             let mut state = state.clone();
             state.volatile.missed_polls = Map::new();
             let state = &state;
@@ -241,7 +249,7 @@ fn probed(world: Model<Ledger>) -> Model<Ledger> {
     })
 }
 
-/// Adds the properties of the log of steps.
+/// Adds the properties of the log that orders the steps of ring changes.
 fn logged(world: Model<Ledger>) -> Model<Ledger> {
     let calls = world.clients().flat_map(|(_, calls)| calls);
     let proposals = calls.filter_map(|call| match call {
@@ -537,7 +545,8 @@ fn repaired_meanwhile() -> Model<Ledger> {
 
 fn groups() -> Model<Ledger> {
     let deployment = Deployment {
-        // A proposal is open in a group without tombstones, while the other groups collect.
+        // One replica set has an undecided proposal and no tombstones, while the other replica sets
+        // collect theirs.
         stored: vec![Stored {
             lagging: nodes(&[1]),
             ..stored("f", 1, &[])
@@ -621,8 +630,8 @@ fn undecided() -> Model<Ledger> {
     .describe("two members; one runs a transaction while the other collects a later tombstone")
 }
 
-/// Node 1 has accepted the change of node 0, but node 0 never learns of that. Node 1 then begins to
-/// delete the value.
+/// The run after which `collected_change` begins. Node 1 has accepted the compare-and-set of node
+/// 0, but node 0 never learns of that. Node 1 then begins to delete the value.
 const CHOSEN_UNHEARD: &[&str] = &[
     "client 0 calls n0",
     "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
@@ -680,8 +689,8 @@ fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions
 }
 
 fn streams(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    // Node 0 loses all keys except `f` to the spare, so no majority of the new replicas has these
-    // keys unless they are streamed.
+    // The spare takes over all keys except `f` from node 0, so no majority of the new replicas has
+    // these keys unless they are streamed.
     let committed = |key| Stored {
         lagging: nodes(&[1]),
         ..stored(key, 500, &[0, 2])
@@ -777,7 +786,8 @@ fn two_changes() -> Model<Ledger> {
 }
 
 fn redirected() -> Model<Ledger> {
-    // Node 0 misses the write, and then loses its key to the node that keeps the hint.
+    // Node 0 misses the write. The spare keeps a hint for node 0, and then joins and takes over the
+    // key from it.
     let deployment = Deployment {
         arrives: |route| !route.involves(0) && route.of_database().is_some(),
         ..Deployment::new(3, 1)
@@ -890,8 +900,8 @@ fn missed_join() -> Model<Ledger> {
         fires_at: |me, _, _| me == 1,
         ..Deployment::new(3, 1)
     };
-    // The property about answers tells proposals apart by their content, so this one has to differ
-    // from the join that the others chose.
+    // `TRUE` tells proposals apart by their content, so this one has to differ from the join that
+    // the other nodes chose.
     let late = Proposal::Join {
         node: NodeId(3),
         rack: Rack(0),

@@ -1,5 +1,8 @@
 //! Worlds of transactions during ring changes: node 3 joins, node 1 loses the key, and node 2 has
 //! the log.
+//!
+//! The *change* is the join of node 3. A *proposal* is the value that a transaction proposes by
+//! Paxos. The lists of strings are fixed runs, from which the worlds begin.
 
 use quorate_protocols::storage::rebalance::{Log, Rebalance};
 
@@ -20,7 +23,7 @@ struct Contention {
     prefix: &'static [&'static [&'static str]],
 }
 
-/// Node 1 proposes the change, and then begins a transaction, which a majority promises.
+/// Node 1 asks for the change, and then begins a transaction, whose ballot a majority promises.
 const PREPARED: &[&str] = &[
     "client 0 calls n1",
     "client 0 calls n1",
@@ -31,7 +34,7 @@ const PREPARED: &[&str] = &[
 /// Node 2 accepts the proposal of node 1, so that the proposal is chosen.
 const CHOSEN: &[&str] = &["n2 receives from n1: Database { stage: e1 settled, message: Propose"];
 
-/// Node 0 proposes the change.
+/// Node 0 asks for the change, and the log receives the request.
 const PROPOSED: &[&str] = &["client 0 calls n0", "n2 receives from n0: Propose"];
 
 /// The change is announced, and the joining node streams its keys.
@@ -45,7 +48,7 @@ const STREAMED: &[&str] = &[
 ];
 
 /// Node 2 alone has accepted a proposal. A later ballot finishes an earlier proposal of node 1, and
-/// a client reads its value. Then a node joins.
+/// a client reads its value. Then the log receives the request for the change.
 const SUPERSEDED: &[&str] = &[
     "client 0 calls n1",
     "client 0 calls n1",
@@ -120,7 +123,7 @@ impl Contention {
     fn correct(self, name: &str) -> Model<History> {
         correct(name, self.scenario(), self.clients)
             .begins_after(&self.prefix.concat())
-            // The change is already proposed in the prefix.
+            // The change was already requested in the fixed run from which the world begins.
             .never("call Change")
     }
 
@@ -151,7 +154,8 @@ fn world(
 
 fn correct(name: &str, scenario: Scenario, clients: &[TransactionScript]) -> Model<History> {
     let world = world(name, scenario, clients, &Variant::correct);
-    // Delivering hints only repeats handed-over cells that are already in the network.
+    // The timer that delivers hints would only resend handed-over values that are already in the
+    // network.
     scenario.reduce(world).never("fire Database Deliver")
 }
 

@@ -97,7 +97,7 @@ fn repairing(
             let is_over = stages(snapshot).all(|stage| stage == last);
             !is_over || have_newest(snapshot, scenario)
         })
-        // Hints do not expire before the recovery.
+        // Hints do not expire until faults end.
         .fires_only_in_recovery(|timer| {
             matches!(
                 timer,
@@ -124,7 +124,8 @@ fn have_newest(snapshot: &State<'_, History>, scenario: Scenario) -> bool {
 
 fn correct(name: &str, scenario: Scenario) -> Model<History> {
     let world = world(name, scenario, &Variant::correct);
-    // Delivering hints only repeats handed-over cells that are already in the network.
+    // The timer that delivers hints would only resend handed-over values that are already in the
+    // network.
     scenario.reduce(world).never("fire Database Deliver")
 }
 
@@ -233,7 +234,7 @@ pub(super) fn bugs() -> Vec<Check> {
         .collect()
 }
 
-/// Ring changes without one rule, and one without any streaming.
+/// Seeded bugs that each leave out one rule of ring changes, and a bug that streams no keys at all.
 fn ablations() -> Vec<Check> {
     vec![
         Check::violates(REGULAR, 18, || {

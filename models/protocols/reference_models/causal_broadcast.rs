@@ -1,18 +1,22 @@
 //! Causal broadcast, in an abstraction whose state counts are published.
 //!
 //! There are 5,131 states for three nodes and three broadcasts, and 155,505 for four nodes and
-//! three broadcasts. If copies may be duplicated, there are 4,900 states for three nodes and two
+//! three broadcasts. If messages may be duplicated, there are 4,900 states for three nodes and two
 //! broadcasts, and 732,262 for three nodes and three broadcasts.
 //!
-//! Broadcasts are numbered in the order in which they are made, at any nodes. A node has a clock, a
-//! hold-back queue and the list of its deliveries, its own broadcasts included. A receipt delivers
-//! all updates that are ready. Nothing is lost, and nobody crashes. A copy in flight that is
-//! repeated may be received once and stay in flight. A node ignores a copy of a delivered
-//! broadcast, and holds back a second copy of a held one forever.
+//! Any node may broadcast, and broadcasts are numbered in the order in which they are made. Each
+//! other node is sent its own *copy* of a broadcast. A node has a vector clock, a hold-back queue
+//! and the list of the broadcasts that it has delivered, including its own. On receiving a copy, it
+//! delivers every held broadcast whose causes it has delivered. Nothing is lost, and no node
+//! crashes.
 //!
-//! The network of a world keeps all messages. So a node remembers the copies that it has received,
-//! and ignores them from then on. The copies in flight follow from this, so the states match those
-//! of the published abstraction.
+//! Duplication is modelled by letting a copy stay in flight after its first receipt. A node ignores
+//! a copy of a broadcast that it has delivered. A second copy of a broadcast that is still held
+//! back stays in the queue forever.
+//!
+//! The checker's network never removes a message, whereas the published abstraction does. So a node
+//! remembers the copies that it has received, and ignores them from then on. That record determines
+//! which copies are still in flight, so the states match those of the published abstraction.
 
 use quorate_machine::Never;
 use quorate_protocols::storage::causal::Version;
@@ -57,7 +61,7 @@ pub struct Volatile {
     held: Vec<Version>,
     /// The deliveries, in order.
     delivered: Vec<Version>,
-    /// The numbers and fates of the received copies.
+    /// The received copies, each given by the number of its broadcast and its fate.
     received: BTreeSet<(String, Fate)>,
 }
 

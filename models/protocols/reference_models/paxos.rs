@@ -1,4 +1,5 @@
-//! Single-decree Paxos with one round for each proposer, to measure reductions.
+//! Single-decree Paxos with one round for each proposer. The model serves to measure how many
+//! states the checker's reductions save.
 //!
 //! Lamport, *Paxos Made Simple*, 2001, without learners: a proposer learns that its value is chosen
 //! when a majority of the acceptors has accepted it.
@@ -10,7 +11,8 @@ pub const AGREEMENT: &str = "one value is chosen";
 /// A proposer learns a value.
 pub const CHOSEN: &str = "a value is chosen";
 
-/// A proposer or an acceptor. Proposers have the first ids, which are also their values.
+/// A proposer or an acceptor. The proposers have the lowest ids, and each proposer's own value is
+/// its id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Paxos {
     me: NodeId,
@@ -27,7 +29,8 @@ pub enum Proposers {
     Bug,
 }
 
-/// A round, identified by its proposer. The value that a proposer brings is its own id, too.
+/// A round, identified by the id of its proposer. Values are node ids too, so this alias tells the
+/// two apart.
 type Round = NodeId;
 
 /// A message between a proposer and an acceptor.
@@ -130,7 +133,7 @@ impl Machine for Paxos {
     }
 }
 
-/// The ghost: the values that proposers learned.
+/// The history variable (ghost) that holds the values that proposers have learned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Chosen(NodeSet);
 

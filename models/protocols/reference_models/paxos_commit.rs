@@ -29,8 +29,8 @@ pub struct PaxosCommit {
 enum Role {
     Resource,
     Acceptor,
-    /// The relay. The leader's node is given this role too, but it is Byzantine and never runs the
-    /// machine.
+    /// Forwards the leader's messages to their receivers. The leader's node is given this role too,
+    /// but it is Byzantine and never runs the machine.
     Relay,
 }
 
@@ -45,7 +45,7 @@ struct Cluster {
     ballots: u64,
 }
 
-/// The value of an instance.
+/// The value that a Paxos instance chooses: the vote of one resource manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Value {
     Prepared,
@@ -56,7 +56,8 @@ pub enum Value {
 /// manager.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// From a leader: an instance and a ballot.
+    /// From a leader. In this and the following variants, the first two fields are the instance and
+    /// the ballot.
     Phase1a(NodeId, u64),
     /// From an acceptor, with the last accepted value and its ballot.
     Phase1b(NodeId, u64, Option<(u64, Value)>),
@@ -195,8 +196,8 @@ impl PaxosCommit {
         }
     }
 
-    /// Forwards a message of the leader to its receivers. A proposal also goes back to the
-    /// stateless leader, so that it makes only one proposal in each ballot.
+    /// Forwards a message of the leader to its receivers. A proposal also goes back to the leader,
+    /// which has no state and would otherwise not know that it has already proposed in this ballot.
     fn relay(&self, message: Message, out: &mut Outbox<Self>) {
         let Cluster {
             resources,
@@ -216,7 +217,8 @@ impl PaxosCommit {
     }
 }
 
-/// Any process that acts as leader.
+/// The behaviour of the leader, which stands for every process that acts as leader in the
+/// specification.
 struct Leader(Cluster);
 
 impl Byzantine<PaxosCommit> for Leader {
@@ -244,7 +246,8 @@ impl Byzantine<PaxosCommit> for Leader {
 }
 
 impl Leader {
-    /// The possible messages `Phase1a` and `Phase2a`.
+    /// The `Phase1a` and `Phase2a` messages that the leader may send, given the messages `seen`
+    /// that were sent to it.
     fn proposals(&self, seen: &[(NodeId, &Message)]) -> Vec<Message> {
         let mut messages = Vec::new();
         for ballot in 1..=self.0.ballots {
@@ -283,8 +286,8 @@ impl Leader {
     }
 }
 
-/// The values that a leader may propose with a majority of these promises: the last value that this
-/// majority accepted, or else [`Value::Aborted`].
+/// The values that a leader may propose. Each majority among `promises` allows one value: the one
+/// that was accepted in the highest ballot, or [`Value::Aborted`] if none was accepted.
 fn allowed_values(promises: &[Option<(u64, Value)>], majority: usize) -> Vec<Value> {
     let mut values = Vec::new();
     for chosen in 0_u32..1 << promises.len() {

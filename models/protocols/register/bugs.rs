@@ -227,7 +227,8 @@ impl Bug {
     }
 }
 
-/// Misinterprets a message, or handles it here and returns `None`.
+/// Applies the bug to an incoming message. Returns the input, possibly altered, that the correct
+/// machine should handle, or `None` if the bug has consumed the message.
 fn mutate_message(
     bug: Bug,
     correct: &Register,

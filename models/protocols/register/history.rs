@@ -9,7 +9,7 @@ use crate::prelude::*;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct History {
     calls: histories::History<RegisterCall<Option<String>>, RegisterReply<Option<String>>>,
-    // Both verdicts follow from the calls, and are recomputed when the calls change.
+    // `linearizable` and `regular` follow from `calls`, and are recomputed whenever a call returns.
     pub(crate) linearizable: bool,
     pub(super) regular: bool,
     /// True while no call has returned twice.

@@ -29,7 +29,7 @@ pub const REGULAR: &str = "regular";
 pub const ONE_VALUE: &str = "a tag names one value";
 /// No call returns twice.
 pub const RETURN_ONCE: &str = "calls return at most once";
-/// In a recovery, every call returns and a new put succeeds, even if only a quorum of replicas is
+/// Once faults end, every call returns and a new put succeeds, even if only a quorum of replicas is
 /// left.
 pub const CALLS_RETURN: &str = "calls return";
 /// The calls in progress return, in whatever order messages arrive and timers fire.
@@ -62,8 +62,9 @@ const TWO: Cluster = Cluster {
     ..THREE
 };
 
-/// Five replicas and two separate coordinators. A tag names the coordinator that wrote it, so the
-/// replicas are symmetric only because none of them coordinates.
+/// Five replicas and two separate coordinators. A tag names the coordinator that wrote it, so nodes
+/// that coordinate are not interchangeable. Here no replica coordinates, so the search can treat
+/// the replicas as symmetric.
 const FIVE: Cluster = Cluster {
     replicas: 5,
     coordinators: 2,
@@ -144,7 +145,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
             },
         )
         .always_observed(RETURN_ONCE, |seen| seen.ghost.once)
-        // Each pending call needs one timer.
+        // The bound is the number of timers that may fire: one retry for each client's call.
         .recovers_with(
             CALLS_RETURN,
             clients.len().try_into().unwrap_or(u32::MAX),
@@ -184,7 +185,8 @@ fn tagged(version: &Version) -> (Tag, Option<String>) {
 /// A world of the correct machine.
 fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     let world = world(name, cluster, clients, &Variant::correct);
-    // The network keeps every message, so retries only matter in a recovery.
+    // The modelled network can deliver a sent message at any time, so a retry adds nothing. Retries
+    // matter only to the progress properties, which may lose the messages in flight.
     let world = (world.drop_obsolete(obsolete_at_sender, obsolete_at_receiver)).never("fire Retry");
     match cluster.reads {
         Reads::Atomic => world,
@@ -454,13 +456,13 @@ fn weakened() -> Vec<Check> {
 }
 
 /// A world with a put and a get on three replicas, and up to `cuts` partitions. Tests use it to
-/// compare the reachable states.
+/// compare the reachable states for different numbers of partitions.
 pub fn with_cuts(cuts: u32) -> World<Variant<Register>, History> {
     correct("cuts", THREE, &[&[Put("A")], &[Get]]).cuts(Cut::all(3), cuts)
 }
 
-/// The obligations of the reductions. Nodes that write are not symmetric: the writer's id breaks
-/// ties between tags.
+/// Checks that the reductions used above (dropping obsolete messages, and symmetry) are sound.
+/// Nodes that write are not symmetric, because the writer's id breaks ties between tags.
 fn obligations() -> Vec<Obligation> {
     let mut all = obsolescence_obligations();
     all.extend(symmetry_obligations());

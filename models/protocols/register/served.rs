@@ -1,4 +1,7 @@
 //! The register as `quorate serve` runs it by default: majorities, and atomic reads.
+//!
+//! The predicates that take a `Trial` give inputs to a copy of a node, in every reachable state,
+//! and check how the copy reacts.
 
 use quorate_protocols::storage::register::{
     Call, Event, KEY_BYTES_MAX, Message, Operation, PENDING_MAX, Phase, Reads, Refusal, Register,
@@ -74,8 +77,8 @@ fn with_lasting_cuts(world: Model) -> Model {
                     key: "x".into(),
                     value: "new".into(),
                 };
-                // The put is made at each of these nodes. The put is never refused, so a node
-                // without a pending operation has served it.
+                // The put is made at each node in `able`. The put is never refused, so a node
+                // without a pending operation has completed it.
                 (recovery.without_history()).then_reaches(able, put, move |nodes| {
                     let mut nodes = all.iter().zip(nodes).filter(|(id, _)| able.contains(*id));
                     nodes
@@ -159,6 +162,7 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
+/// True if the node refuses a call as too long exactly when its key or value exceeds the limit.
 fn refuses_exactly(node: &Trial<Register>) -> bool {
     let call_id = CALL_ID;
     let too_long = || Event::Refused {
@@ -181,8 +185,8 @@ fn refuses_exactly(node: &Trial<Register>) -> bool {
     })
 }
 
-/// True if a full node refuses the next call as busy. Filling a node takes a thousand steps, so
-/// only nodes that have done nothing yet are tried.
+/// True if a node with `PENDING_MAX` pending operations refuses the next call as busy. Filling a
+/// node takes a thousand steps, so only nodes that have done nothing yet are tested.
 fn is_busy_when_full(node: &Trial<Register>) -> bool {
     if node.state.volatile.next > 0 || !node.state.durable.versions.is_empty() {
         return true;
@@ -198,7 +202,7 @@ fn is_busy_when_full(node: &Trial<Register>) -> bool {
     })
 }
 
-/// A version that is newer than those of the scripts.
+/// A version that is newer than any that the clients of a world write.
 fn newest(value: String) -> Version {
     Version {
         tag: Tag {
@@ -268,6 +272,8 @@ fn awaited(members: NodeSet, phase: Phase) -> NodeSet {
     members.difference(answered)
 }
 
+/// True if the node has one retry timer for each pending operation and no other timer, and each
+/// retry goes to exactly the members that have not replied.
 fn has_its_timers(node: &Trial<Register>) -> bool {
     let members = node.machine().quorums.members();
     let volatile = &node.state.volatile;

@@ -1,5 +1,5 @@
-//! The ghost: the calls of clients, the leaders, or the write on which replicas must
-//! converge.
+//! The history variable. Depending on the world, it records the calls of clients, the elected
+//! leaders, or the write on which replicas must converge.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ pub(super) enum History {
     LastWrite {
         writers: NodeSet,
         value: String,
-        /// A node that still has its disk has acknowledged the value.
+        /// True if `value` must survive: the only writer has acknowledged it, and has not lost its
+        /// disk since.
         is_kept: bool,
     },
 }

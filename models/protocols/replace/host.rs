@@ -1,8 +1,9 @@
 //! A store together with the runtime's part in a replacement. A crash of n0 destroys its disk.
 //!
-//! The operator's requests go from node to node, in the order in which `quorate replace` contacts
-//! the nodes. Each message carries the number of the journal of n0 that its sender admits. This
-//! number stands for the transport session in which the message was sent.
+//! A disk is identified by the number of its *journal* (write-ahead log), and each node *admits*
+//! only one journal of n0. The operator's requests go from node to node, in the order in which
+//! `quorate replace` contacts the nodes. Each message carries the number of the journal of n0 that
+//! its sender admits. This number stands for the transport session in which the message was sent.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -46,8 +47,8 @@ pub(super) struct Host<M: Machine> {
 pub(super) enum Call<T> {
     Put(CallId, String),
     Get(CallId),
-    /// Fires a timer. Before a recovery timers fire only through such calls, which bounds terms and
-    /// ballots.
+    /// Fires a timer. Until faults end, timers fire only through such calls, so the scripts bound
+    /// the terms and ballots that a world reaches.
     Fire(T),
     /// Proposes that n3 joins the ring.
     Join,
@@ -66,7 +67,7 @@ pub(super) enum Message<T, D> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Timer<T> {
     Store(T),
-    /// The operator begins again, with another journal.
+    /// The operator starts the replacement again, with a new journal number.
     Replace,
     /// The operator has waited for a change of the ring to end.
     Settled,
@@ -76,7 +77,8 @@ pub(super) enum Timer<T> {
 pub(super) struct Disk<D> {
     /// The number of the journal of n0 that this node admits, or that n0 has. The first is 1.
     pub(super) journal: u8,
-    /// Sessions from before the fence for this journal have ended.
+    /// The latest journal whose round of copies has reached this node. The node has ended all
+    /// transport sessions that carry an earlier journal number.
     copied: u8,
     pub(super) store: D,
 }
@@ -234,7 +236,8 @@ impl<M: Replica> Host<M> {
         match *message {
             Message::Session(..) if from == LOST && bug == Some(Bug::LostJournalHeard) => false,
             Message::Session(journal, _) if from == LOST || to == LOST => journal < disk.journal,
-            // Without a second round, no session between the others ends.
+            // With `Bug::OneRound` there is no second round, so the sessions between the other
+            // nodes never end.
             Message::Session(journal, _) => journal < disk.copied && bug != Some(Bug::OneRound),
             Message::Fence(journal) => journal <= disk.journal,
             Message::Copy(journal, _) => journal <= disk.copied || journal < disk.journal,

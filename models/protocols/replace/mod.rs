@@ -1,6 +1,9 @@
 //! Worlds, properties and seeded bugs of [`quorate_protocols::storage::replace`].
 //!
 //! In every world of a store, n0 of three replicas may lose its disk at any moment.
+//!
+//! The other nodes then *fence* off the lost disk, and n0 rebuilds its disk from copies of theirs.
+//! A disk is identified by the number of its *journal* (write-ahead log).
 
 use std::collections::BTreeSet;
 
@@ -35,15 +38,15 @@ use stores::{Convergent, DELETED, KEY, Replica, Reply};
 
 /// Each put and get takes effect at one moment between call and return.
 const LINEARIZABLE: &str = "linearizable";
-/// In a recovery the disk is rebuilt, every call returns, and a new put succeeds.
+/// Once faults end, the disk is rebuilt, every call returns, and a new put succeeds.
 const SERVES: &str = "the store serves again";
-/// In a recovery all disks converge to the same values. If there is a single writer, they have its
-/// last value, unless that writer has since lost its disk.
+/// Once faults end, all disks converge to the same values. If there is a single writer, they have
+/// its last value, unless that writer has since lost its disk.
 const CONVERGE: &str = "replicas converge";
 
 /// No two nodes are ever elected in the same term.
 const ONE_LEADER: &str = "one leader per term";
-/// No two nodes have different changes of the ring after the same stage.
+/// No two nodes record different changes of the ring at the same point in the ring's history.
 const AGREE: &str = "nodes learn the same steps";
 
 const TREE: Shape = Shape {
@@ -58,7 +61,7 @@ type Model<M> = World<Host<M>, History>;
 struct Plan {
     name: &'static str,
     clients: Vec<Client>,
-    /// The links that lose every message until the recovery, each as the set of its two ends.
+    /// The links that lose every message until faults end, each as the set of its two ends.
     cuts: Vec<NodeSet>,
     bug: Option<Bug>,
 }
@@ -103,7 +106,7 @@ impl Plan {
     }
 }
 
-/// The nodes from which nothing arrives.
+/// A bound on the search that loses every message from these nodes.
 #[derive(Debug)]
 struct Unheard(NodeSet);
 
@@ -186,7 +189,8 @@ fn is_whole<M: Replica>(state: &Snapshot<'_, Host<M>, History>) -> bool {
     nobody_waits(state.clients) && state.running().all(|(_, it)| it.volatile.store.is_some())
 }
 
-/// A world of a linearizable store. A node `is_ready` if it takes calls or knows the one that does.
+/// A world of a linearizable store. `is_ready` is true for a node that takes calls, or knows which
+/// node does. `timers` are the timers that a script can fire, by their index.
 fn linearizable<M: Replica>(
     plan: Plan,
     timers: &[M::Timer],
@@ -322,8 +326,8 @@ fn cap_ap(plan: Plan) -> Model<Cap> {
 }
 
 /// A world of gossip. In a script, `FireTimer(0)` to `FireTimer(2)` begin an exchange with that
-/// peer, and `FireTimer(3)` begins a sweep. A script must follow the order in which the node visits
-/// its peers, because only one exchange timer is set at a time.
+/// peer, and `FireTimer(3)` begins a sweep of tombstones. A script must follow the order in which
+/// the node visits its peers, because only one exchange timer is set at a time.
 fn gossip(plan: Plan) -> Model<Gossip> {
     let exchanges = [0, 1, 2].map(NodeId).map(gossip::Timer::Gossip);
     let timers = [&exchanges[..], &[gossip::Timer::Sweep]].concat();
@@ -361,7 +365,8 @@ fn replica(me: NodeId, members: NodeSet) -> Database {
     }
 }
 
-/// With one put, quorum reads that repair are linearizable.
+/// A world of the database's plain reads and writes. They are not linearizable in general, but they
+/// are with a single put and with quorum reads that repair.
 fn database(plan: Plan) -> Model<Database> {
     linearizable(plan, &[database::Timer::Retry(0)], |_| true, &replica)
 }
@@ -386,8 +391,9 @@ fn tombstones(plan: Plan) -> Model<Database> {
     })
 }
 
-/// The database as it is served, with hints, on a ring of `members` of the four nodes. The first
-/// three have the key.
+/// Node `me` of the database on a hash ring, with hints, as `quorate serve` runs it. There are four
+/// nodes, and `members` of them are in the ring. The ring is chosen so that the first three nodes
+/// replicate the key.
 fn on_ring(me: NodeId, members: u64, anti_entropy: Option<Shape>) -> Rebalance {
     let ring = |tokens| {
         let member = |node| (node, Member::new(node, Rack(0), tokens));

@@ -1,5 +1,9 @@
 //! The model of the roster, which admits or rejects the journal of a peer. Here n1 judges the
 //! journal of n0, which may be swapped for a new journal or for an older copy.
+//!
+//! A *journal* is a node's write-ahead log, and its *mark* is its number together with its count of
+//! commits. In each transport session, n0 reports its mark, and n1 compares that report with the
+//! mark that it has on record.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -42,7 +46,7 @@ pub(super) enum Call {
 pub(super) enum Message {
     Hello(u8),
     /// The answer to a `Hello`: the session, the mark of the journal, and whether the journal was
-    /// swapped. Only the ghost uses the last field.
+    /// swapped. Only the history variable uses the last field.
     Report(u8, Mark, bool),
 }
 
@@ -60,7 +64,8 @@ pub(super) struct Memory {
 pub(super) struct Verdict {
     admits: bool,
     is_swapped: bool,
-    /// The journal has another number, or fewer commits than were known when the session began.
+    /// True if the report reveals the swap: the journal has another number, or fewer commits than
+    /// were known when the session began.
     is_evident: bool,
 }
 

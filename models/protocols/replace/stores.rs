@@ -26,9 +26,9 @@ pub(super) enum Reply {
 
 /// A store that can be used as a single register.
 pub(super) trait Replica: Rebuild {
-    /// A put of this value, or a get.
+    /// The store's call for a put of `value`, or for a get if `value` is `None`.
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call;
-    /// Translates an event of the store. Returns `None` for an event that the ghost does not need.
+    /// Translates an event of the store. Returns `None` for an event that no property needs.
     fn reply(event: Self::Event) -> Option<(CallId, Reply)>;
     /// Seeds a bug: drops some metadata from a rebuilt disk.
     fn forget(_: &mut Self::Durable) {}
@@ -205,7 +205,8 @@ impl Convergent for causal::Causal {
 }
 
 impl Replica for database::Database {
-    /// Calls are transactions if the database keeps request ids.
+    /// Uses transactions if the database keeps request ids (`clients_max` is not 0), and plain
+    /// reads and writes otherwise.
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         use database::Call::{Command, Read, Transact, Write};
         let key = KEY.into();

@@ -25,19 +25,21 @@ pub(super) enum Bug {
     /// The server treats requests with the same id as the same request, even if their operations
     /// differ.
     IdConflictIgnored,
-    /// The server executes a request again if its record was collected.
+    /// The server executes a request again if it has discarded the request's record after an
+    /// acknowledgement.
     CollectedIsFresh,
     /// The server keeps no record of a declined request.
     DeclinedIsFresh,
-    /// The server answers a repeated request with the present sum.
+    /// The server answers a repeated request with its present sum, instead of the recorded result.
     LatestResult,
     /// Each attempt has a request id of its own.
     NewIdPerAttempt,
     /// A half-open breaker admits every call.
     UnlimitedProbes,
-    /// A lost probe counts as in progress forever.
+    /// If the trial attempt (probe) of a half-open breaker is lost, it counts as in progress
+    /// forever.
     LostProbe,
-    /// The answer to an attempt of an earlier generation closes the breaker.
+    /// The answer to an attempt from before the breaker opened closes the breaker.
     StaleReplyCloses,
     /// A retry does not need the breaker's permit.
     RetriesBypassBreaker,
@@ -49,7 +51,7 @@ pub(super) enum Bug {
     OnePool,
     /// Retries cost nothing.
     NoBudget,
-    /// A repeated call costs no retry.
+    /// A call that repeats an earlier call is not charged to the retry budget.
     RepeatedCallIsFree,
     /// An attempt has no timeout.
     NoTimeout,
@@ -194,7 +196,7 @@ impl Bug {
         }
     }
 
-    /// Mutates the end of a call without an answer.
+    /// Mutates a caller's handling of a call that ends without an answer.
     fn mutate_end(
         self,
         correct: &Service,

@@ -1,5 +1,5 @@
-//! The ghost of the service: the requests, their executions, and the state of each
-//! caller as its events show it.
+//! The history variable (ghost) of the service's model. It records the requests, their executions,
+//! and the state of each caller as its events show it.
 
 use quorate_protocols::clients::service::{
     Add, Call, Event, Outcome, Refusal, Request, RequestId, Tenant,
@@ -16,7 +16,8 @@ use crate::prelude::*;
 pub(super) struct Caller {
     pub(super) breaker: Breaker,
     generation: u64,
-    /// The calls in progress, each with the generation of its last attempt.
+    /// The calls in progress, each with the generation that the circuit breaker had at the call's
+    /// last attempt.
     in_progress: Map<u64, u64>,
     first_attempts: u32,
     pub(super) retries: u32,
@@ -39,7 +40,8 @@ pub(super) struct History {
     again: BTreeSet<u64>,
     pub(super) executed: Map<RequestId, (Add, i64)>,
     pub(super) callers: Map<NodeId, Caller>,
-    /// The requests that were declined and not called again since, in worlds that check them.
+    /// The requests that were declined, and that no client has sent again since. `None` in worlds
+    /// that do not check declined requests.
     pub(super) declined: Option<BTreeSet<RequestId>>,
     pub(super) violated: Violations,
     pub(super) reached: BTreeSet<Reached>,

@@ -1,4 +1,9 @@
 //! The model of [`quorate_protocols::clients::service`].
+//!
+//! Clients send requests to a server through *callers*. Each caller has a circuit *breaker*, a
+//! *budget* for retries, and a *bulkhead* that limits each tenant to a *share* of calls in
+//! progress. The breaker's *generation* is a counter of its changes of state, by which it
+//! recognises answers to outdated attempts.
 
 use quorate_protocols::clients::service::{
     Add, BreakerLimits, Call, Counting, Event, Message, Outcome, Request, RequestId, RetryLimits,
@@ -19,7 +24,7 @@ const DONE_ONCE: &str = "executed at most once";
 const ONE_RESULT: &str = "one result";
 /// A different request with the same id is refused and not executed.
 const ONE_REQUEST: &str = "one request per id";
-/// A declined request is not executed, then or later.
+/// A request that the server has declined as impossible is not executed, then or later.
 const DECLINED: &str = "declined requests are not executed";
 /// While the breaker is open, no attempt is sent.
 const OPEN: &str = "open means no attempt";
@@ -30,15 +35,16 @@ const FEW_PROBES: &str = "probes are bounded";
 const CLOSED_BY: &str = "closed by its own generation";
 /// No tenant has more calls in progress than its share.
 const SHARES: &str = "shares are kept";
-/// A tenant's call is shed only if its own share is used up.
+/// The bulkhead refuses (sheds) a tenant's call only if that tenant's own share is used up.
 const NOBODY_SHED: &str = "tenants are isolated";
-/// There are no more retries than calls, grants and the initial savings pay for.
+/// A caller makes no more retries than its budget pays for. The budget consists of its initial
+/// savings, an amount for each new call, and periodic grants.
 const PAID: &str = "retries are paid for";
-/// In a recovery the retry budget grows until it can pay for a retry.
+/// Once faults end, the retry budget grows until it can pay for a retry.
 const FILLS: &str = "the budget fills";
-/// In a recovery every call at a live caller ends.
+/// Once faults end, every call at a live caller ends.
 const CALLS_RETURN: &str = "calls return";
-/// In a recovery no call stays in progress, the bulkhead empties, and the breaker admits an
+/// Once faults end, no call stays in progress, the bulkhead empties, and the breaker admits an
 /// attempt.
 const NOTHING_LEFT: &str = "no permit leaks";
 /// While a cut lasts, all calls end, and a caller that reaches the server gets a result.
@@ -46,8 +52,8 @@ const SERVES: &str = "serves while a cut lasts";
 
 const SERVER: NodeId = NodeId(0);
 
-/// The maximum number of timers that fire in a recovery: one for each attempt, and one for each
-/// time that the breaker opens.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property: one for each attempt, and one for each time that the breaker opens.
 const ROUNDS: u32 = 12;
 
 /// The callers and their limits.
@@ -168,15 +174,17 @@ const TWO_EACH: Scripts = &[
 ];
 /// One client repeats its request, through any caller.
 const REPEATED: Scripts = &[&[call(1, 1, 5), call(1, 1, 5)], &[call(2, 1, 5)]];
-/// Two clients use one request id for two requests.
+/// Two clients use the same request id for different requests.
 const ONE_NAME: Scripts = &[&[call(1, 1, 5)], &[call(1, 1, 7), call(1, 1, 5)]];
-/// The second request acknowledges the first, which is then repeated.
+/// The second request acknowledges the first, so that the server discards the first result. The
+/// first request is then repeated.
 const COLLECTED: Scripts = &[&[
     call(1, 1, 5),
     acknowledging(call(1, 2, 7), 2),
     call(1, 1, 5),
 ]];
-/// The second request overflows the sum until the third is executed.
+/// The second request is declined, because it would overflow the server's sum. After the third
+/// request, a late copy of the second would no longer overflow.
 const TOO_MUCH: Scripts = &[&[
     call(1, 1, i64::MAX),
     call(1, 2, i64::MAX),
@@ -258,7 +266,7 @@ fn nothing_is_left(snapshot: &Snapshot<'_, Variant<Service>, History>) -> bool {
     })
 }
 
-/// Adds [`SERVES`] to a world of two callers, under every partial cut.
+/// Adds the property [`SERVES`] to a world of two callers, under every cut of one link or one node.
 fn under_cuts(world: Model) -> Model {
     let nodes = NodeSet::first(3);
     world.tolerates_cuts(
@@ -290,7 +298,8 @@ fn under_cuts(world: Model) -> Model {
     )
 }
 
-/// Adds the property that the budget fills, whoever calls.
+/// Adds the property that every caller's budget grows until it can pay for a retry, even if no
+/// client calls.
 fn fills(world: Model) -> Model {
     world.recovers(FILLS, ROUNDS, |snapshot| {
         let mut nodes = snapshot.nodes();
@@ -298,7 +307,7 @@ fn fills(world: Model) -> Model {
     })
 }
 
-/// Adds the property of declined requests, for worlds in which some request is declined.
+/// Adds the property that declined requests are not executed. The world must decline some request.
 fn declines(world: Model) -> Model {
     let world = world
         .with_ghost(|ghost| ghost.declined = Some(BTreeSet::new()))
@@ -314,7 +323,8 @@ fn is_pending(node: &NodeState<Variant<Service>>, call_id: CallId) -> bool {
     (node.up()).is_some_and(|state| state.volatile.pending.contains_key(&call_id))
 }
 
-/// True if the sender does not need the message's effect.
+/// True if the sender no longer waits for an answer to the message. A message is dropped from the
+/// search if it is obsolete both at its sender and at its receiver.
 fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Service>>) -> bool {
     match sent.message {
         Message::Try { call_id, .. } => !is_pending(from, *call_id),
@@ -322,7 +332,8 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Ser
     }
 }
 
-/// True if the receiver ignores the message, or only answers it.
+/// True if the message can no longer change its receiver's state: the receiver ignores it, or only
+/// answers it.
 fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Service>>) -> bool {
     match sent.message {
         Message::Try { request, .. } => (to.durable()).is_some_and(|disk| {

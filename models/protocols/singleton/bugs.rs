@@ -8,7 +8,7 @@ use quorate_protocols::membership::singleton::{Call, Message, Role, Singleton, T
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// A node that runs the service takes the first token without a request.
+    /// A node that runs the service uses the first fencing token without asking for a lease.
     NoLease,
     /// A restarted authority has lost the last token.
     TokenForgotten,
@@ -16,13 +16,14 @@ pub(super) enum Bug {
     NoFence,
     /// A restarted resource has lost the largest accepted token.
     FenceForgotten,
-    /// A node that has stepped aside writes while it holds the lease.
+    /// A node that has decided not to run the service still writes while it holds the lease.
     WritesAfterSteppingAside,
-    /// A node asks for the lease once.
+    /// A node asks for the lease only once, and neither renews it nor asks again.
     AsksOnce,
     /// A node treats its own side as the whole membership.
     RunsOnAnyView,
-    /// A node gives way only if an answer of the authority names it.
+    /// A node whose pings go unanswered does not leave the service to another node, unless an
+    /// answer of the authority tells it to.
     WaitsToBeToldToGiveWay,
 }
 

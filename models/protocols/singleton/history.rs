@@ -1,4 +1,5 @@
-//! The ghost of the singleton service: the roles of the nodes, and the accepted writes.
+//! The history variable (ghost) of the singleton service. It records the roles of the nodes, and
+//! the writes that the resource accepted.
 
 use quorate_protocols::membership::lease::{self, Epoch, Outcome};
 use quorate_protocols::membership::singleton::{Call, Event, Role, Singleton};
@@ -13,13 +14,14 @@ pub struct History {
     roles: BTreeMap<NodeId, Role>,
     /// The node that wrote with each token.
     writers: BTreeMap<Epoch, NodeId>,
-    /// The calls to write at nodes that did not run the service.
+    /// The pending calls to write that were made at a node that did not run the service.
     aside: BTreeSet<CallId>,
     /// The resource has refused a write.
     pub(crate) fenced: bool,
     /// A node that did not run the service has refused a write.
     pub(super) refused_aside: bool,
-    /// A node has waited for its turn.
+    /// A node has delayed its request for the lease, so that the preferred side of a partition
+    /// could ask first.
     pub(super) waited: bool,
     pub(crate) violations: Violations,
 }

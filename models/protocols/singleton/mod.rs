@@ -1,7 +1,11 @@
 //! The model of [`quorate_protocols::membership::singleton`].
 //!
-//! The adversary controls the failure detectors: each view is delivered as a client's call, at any
-//! node and at any time. This covers every view that SWIM or another detector could have.
+//! One of several *workers* runs the service. It gets a lease from an *authority*, and writes to a
+//! *resource* with the lease's fencing token (its *epoch*).
+//!
+//! The checker controls the failure detectors: each view of the live workers is delivered as a
+//! client's call, at any node and at any time. This covers every view that SWIM or another detector
+//! could have.
 
 use quorate_protocols::membership::Membership;
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
@@ -30,7 +34,7 @@ pub const ONE_WRITER: &str = "one writer per epoch";
 pub const NEVER_FALL: &str = "accepted tokens never decrease";
 /// A node that has decided not to run the service accepts no write.
 const ASIDE: &str = "no service after stepping aside";
-/// Once the detectors see every node, the lowest node runs the service.
+/// Once the detectors see every node, the node with the lowest id runs the service.
 pub const RUNS_AGAIN: &str = "the service runs again";
 /// Once the second node sees that it is alone, it runs the service, unless the first still does.
 const TAKES_OVER: &str = "a survivor takes over";
@@ -43,10 +47,11 @@ type Model = World<Variant<Singleton>, History>;
 const WORKERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
-/// The retry timer. It matters only in recoveries, because a retry repeats messages that are
-/// already in the network.
+/// The name of the step in which the retry timer fires. That step never changes the state during
+/// the search, because a retry repeats messages that are already in the network.
 const RETRY: &str = "fire Lease Retry";
-/// The maximum number of timers that fire in a recovery.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property.
 const ROUNDS: u32 = 120;
 
 /// The bounds of a world. Each node may learn that it is alone, once.
@@ -55,7 +60,7 @@ struct Bounds {
     /// The number of writes of each client.
     writes: &'static [u64],
     /// The maximum number of requests in one call to acquire the lease. A node makes one such call
-    /// after each decision.
+    /// each time that it decides to run the service.
     attempts: u32,
     crashes: u32,
 }
@@ -163,15 +168,16 @@ fn runs(node: &NodeState<Variant<Singleton>>) -> bool {
     })
 }
 
-/// A world without writes.
+/// A world without writes, in which a node may ask for the lease twice and any one node may crash.
 fn healing(name: &str, make: Make<'_, Singleton>) -> Model {
     world(name, HEALING, make)
         .sometimes_observed("a node waits for its turn", |seen| seen.ghost.waited)
         .sometimes_observed("both are to run", |seen| seen.ghost.both_run())
 }
 
-/// A world of four workers, whose single steps are checked. The first worker sees all other workers
-/// and then none of them, and may ask for the lease twice after each view.
+/// A world of four workers, in which the rules for single steps are checked. The first worker's
+/// detector reports all other workers, and later none of them. After each of these views, the
+/// worker may ask for the lease twice.
 ///
 /// The [rules](rules::extra_inputs) try every other view in each state.
 fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> Model {
@@ -235,8 +241,9 @@ pub(crate) fn linked_workers(cut: &Cut, lease: &Lease) -> NodeSet {
     lease.holders.iter().filter(is_linked).collect()
 }
 
-/// A world of two workers that ping, in which any cut may begin and last. The detectors see both
-/// workers throughout, so only the pings can move the service.
+/// A world of two workers that ping the authority and the resource, in which any cut may begin and
+/// last. The detectors see both workers throughout, so only unanswered pings can move the service
+/// to the other worker.
 fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
     let workers = NodeSet::first(WORKERS);
     let nodes = NodeSet::first(WORKERS + 2);
@@ -292,7 +299,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
         })
 }
 
-/// One world for each strategy.
+/// One world for each strategy of deciding which side of a partition stays active.
 fn strategy_worlds() -> Vec<Check> {
     let world = |name, strategy, summary| {
         four_workers(name, &strategy, &Variant::correct).describe(summary)
@@ -379,8 +386,8 @@ fn buggy(bug: Bug, crashes: u32) -> Model {
     world(&name_of(bug), bounds, &with(bug))
 }
 
-/// One client writes twice. The first writes of two nodes with one token would look identical to
-/// the resource.
+/// Bounds in which one client writes twice. A single write each would not expose two nodes that
+/// share a token, because the resource would take the second node's write for a duplicate.
 const TWICE: Bounds = Bounds {
     writes: &[1, 2],
     ..SPLIT

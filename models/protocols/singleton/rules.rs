@@ -10,10 +10,11 @@ use crate::lease::timers_of;
 use crate::prelude::*;
 use crate::trials::steps::{Rule, VariantState};
 
-/// A role changes only when a view has settled, and the new role is the one that the strategy
-/// selects.
+/// A role changes only after the failure detector's view has been stable for the settling time, and
+/// the new role is the one that the strategy selects.
 pub(super) const ROLES: &str = "roles follow the view";
-/// A node asks for the lease exactly while it runs the service, and keeps no other timers.
+/// A node asks for the lease exactly while it runs the service, and has only the timers that it
+/// needs.
 pub(super) const ASKS: &str = "only a running node asks for the lease";
 
 type Step<'a> = crate::trials::steps::Step<'a, Singleton>;
@@ -30,7 +31,8 @@ pub(super) const RULES: &[Rule<Singleton>] = &[
     },
 ];
 
-/// A write, and the views in which the node reaches any of the other workers.
+/// The inputs on which the rules are also checked in each state: a write, and views in which the
+/// node reaches each subset of the other workers.
 pub(super) fn extra_inputs(
     singleton: &Singleton,
     _: &VariantState<Singleton>,
@@ -65,7 +67,8 @@ pub(super) fn extra_inputs(
         let change = |(roster, reports)| Call::ViewChanged { roster, reports };
         calls.extend(views.into_iter().map(change));
     }
-    // All workers are reachable, but further members are not, or many are changing.
+    // Views in which all workers are reachable, but there are further members that are not: two
+    // that are up, or as many leaving ones as are allowed, or one more than that.
     let further = |count: usize| NodeSet::from(10..10 + count as u64);
     let rosters = [
         Roster {
@@ -89,7 +92,8 @@ pub(super) fn extra_inputs(
     calls.into_iter().map(Input::Call).collect()
 }
 
-/// The decision after each new view.
+/// The input to try after a step that brought a new view: the timer at which the node decides on
+/// that view.
 pub(super) fn follow_ups(step: &Step<'_>) -> Vec<Input<Variant<Singleton>>> {
     let is_new = step.started.contains(&Timer::Settle);
     Vec::from_iter(is_new.then_some(Input::Timer(Timer::Settle)))
@@ -103,8 +107,8 @@ fn subsets(nodes: NodeSet) -> Vec<NodeSet> {
     sets
 }
 
-/// True if a side stays active under this strategy, as [`Strategy`] describes it. With a lease,
-/// true if the side asks first.
+/// True if `side` stays active under this strategy, as [`Strategy`] describes it. For the strategy
+/// with a lease, true if `side` may ask for the lease before the other sides.
 fn goes_on(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     let ours = members.intersection(side);
     match strategy {
@@ -124,7 +128,8 @@ fn goes_on(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     }
 }
 
-/// The role that follows from a view, if the workers in `passed_over` may not run the service.
+/// The role that a node must take, given the members (`roster`) and the nodes that each reachable
+/// node reaches (`reports`). The workers in `passed_over` may not run the service.
 pub(crate) fn role_in(
     singleton: &Singleton,
     roster: Roster,
@@ -202,7 +207,7 @@ fn asks_while_running(step: &Step<'_>) -> bool {
     let asks = is_due && after.role == Role::Runs && 0 < budget && !is_asking;
     let requests = |service: &Volatile| service.lease.requests;
     let is_repeated = step.fires(&Timer::Lease(lease::Timer::Reacquire));
-    // A term that the node stops counting must end in the events, too.
+    // If the node withdraws a request for the lease, it must also emit `Stopped`.
     let old = before.lease.acquiring.as_ref().and_then(|it| it.number);
     let is_stopped = |event: &Event| matches!(event, Event::Lease(lease::Event::Stopped { .. }));
     let withdraws = is_due && after.role != Role::Runs && old.is_some();

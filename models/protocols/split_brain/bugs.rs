@@ -17,7 +17,8 @@ use crate::prelude::*;
 pub(super) enum Bug {
     /// Two nodes are a quorum, whatever the number of members.
     AnyQuorum,
-    /// A side is a majority of the reachable nodes.
+    /// A node counts its majority among the reachable nodes instead of among all members, so every
+    /// side stays active.
     MajorityOfTheReachable,
     /// Both halves of an even split stay active.
     TieUndecided,
@@ -31,7 +32,7 @@ pub(super) enum Bug {
     OldDecision,
     /// A node serves as soon as it boots, before it has a view.
     ServesAsItBoots,
-    /// A node serves as long as its view does not settle.
+    /// A node keeps serving, without a time limit, while its view keeps changing.
     NoLimit,
     /// A node that has stepped aside serves.
     ServesAfterSteppingAside,
@@ -40,11 +41,11 @@ pub(super) enum Bug {
     /// The given node sends heartbeats only to the nodes from which it receives heartbeats. It
     /// boots as if it had heard from all members.
     HeartbeatsOnlyToReachable(NodeId),
-    /// A node with an incomplete view steps aside.
+    /// A node that does not reach all members steps aside, even if it is in the majority.
     MajorityStepsAside,
     /// A new member counts towards the size of a side at once, without the joining stage.
     CountsAtOnce,
-    /// A restarted node forgets the changes of the members.
+    /// A restarted node forgets which members have joined or left.
     MembersForgotten,
 }
 

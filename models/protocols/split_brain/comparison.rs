@@ -1,5 +1,5 @@
-//! The comparison of resolvers that the atlas shows. Each resolver is run on all [views] of up to
-//! four members.
+//! A table that compares split-brain resolvers, for the atlas (the HTML view of the models). Each
+//! resolver is run on all [views] of up to four members.
 
 use quorate_protocols::membership::split_brain::{Alone, Strategy, View};
 
@@ -11,7 +11,7 @@ use crate::prelude::*;
 #[derive(Serialize)]
 pub struct Row {
     name: &'static str,
-    /// The seeded bug with this mistake, if the resolver is a wrong one.
+    /// The name of the seeded bug that makes the same mistake, or `None` for a correct resolver.
     bug: Option<&'static str>,
     cells: [Cell; 4],
 }

@@ -1,5 +1,5 @@
-//! The ghost of split-brain prevention: the status of each node, and the answers of nodes that have
-//! stepped aside.
+//! The history variable (ghost) of split-brain prevention. It records the status of each node, and
+//! how nodes answered after they had stepped aside (stopped serving).
 
 use quorate_checker::timed::TimedCluster;
 use quorate_protocols::membership::split_brain::{Answer, Event, Status};

@@ -1,7 +1,11 @@
 //! The model of [`quorate_protocols::membership::split_brain`].
 //!
+//! After a partition, a *resolver* at each node decides from that node's view whether its side
+//! stays active. A node on a losing side *steps aside*: it stops serving. A node on the winning
+//! side *takes over* after a waiting time, the *margin*.
+//!
 //! This file checks the machine in [synchronous] clusters. The module [`views`] checks the
-//! resolvers on every view of a few members.
+//! resolvers alone, on every view of a few members.
 
 use quorate_checker::timed::TimedCluster;
 use quorate_protocols::membership::split_brain::{
@@ -31,8 +35,8 @@ const REJOIN: &str = "rejoin";
 
 type Model = World<TimedCluster<Synchronous>, History>;
 
-/// The durations in milliseconds, where one millisecond is one tick. The margin is the smallest
-/// sound one.
+/// The durations in milliseconds, where one millisecond is one tick. The margin is the smallest one
+/// that is safe in a real cluster.
 pub const TIMING: Timing = Timing {
     heartbeat_ms: 1,
     missing_ms: 2,
@@ -41,15 +45,16 @@ pub const TIMING: Timing = Timing {
     margin_ms: 7,
 };
 
-/// The smallest margin that two nodes need in this model. A sound margin is longer by one heartbeat
-/// interval, because here all nodes send their heartbeats at once, and by one tick, because time is
-/// discrete.
+/// The smallest margin that is safe for two nodes in this model. A real cluster needs one heartbeat
+/// interval more, because here all nodes send their heartbeats at the same moment, and another tick
+/// more, because here time is discrete.
 const NEEDED_MS: u64 = 5;
 
-/// The maximum number of recovery steps until a lasting cut has had its effect. The cut heals only
-/// later.
+/// The maximum number of steps without a further fault until every node has taken over or stepped
+/// aside. The cut heals only after more steps than these.
 const ROUNDS_WHILE_CUT: u32 = 40;
-/// The maximum number of recovery steps until the cut has healed and all nodes have rejoined.
+/// The maximum number of steps without a further fault until the cut has healed and all nodes have
+/// rejoined.
 const ROUNDS: u32 = 120;
 
 /// The bounds of a world.
@@ -82,7 +87,7 @@ fn majority(nodes: usize, cuts_max: u32) -> Bounds {
     bounds(nodes, Strategy::KeepMajority, cuts_max)
 }
 
-/// Three nodes. A client asks n1 to add or to remove n2.
+/// The bounds for three nodes, where a client asks n1 to add or to remove n2, depending on `stage`.
 fn changing(stage: Stage) -> Bounds {
     let joins = stage == Stage::Joining;
     Bounds {
@@ -96,7 +101,8 @@ fn changing(stage: Stage) -> Bounds {
     }
 }
 
-/// Two nodes with this margin, and more cuts than the shortest counterexample needs.
+/// The bounds for two nodes with this margin. They allow more cuts than the shortest counterexample
+/// to a too short margin needs.
 fn with_margin(margin_ms: u64) -> Bounds {
     Bounds {
         timing: Timing {
@@ -157,7 +163,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     if !is_changing {
         return world;
     }
-    // The side that stays active depends on which nodes know of the change.
+    // The side that stays active depends on which nodes know of the change, so the property that
+    // predicts this side is left out.
     (world.except(GOES_ON))
         .sometimes_observed("a member joins or leaves", |seen| seen.ghost.has_changed)
         .sometimes("two nodes know different members", |snapshot| {
@@ -193,8 +200,8 @@ fn has_rejoined(cluster: &Cluster) -> bool {
         && (0..).map(NodeId).zip(&cluster.nodes).all(is_right)
 }
 
-/// The goal of *a side goes on*: every node has the status to which the resolver leads with the
-/// present links.
+/// The goal of *a side goes on*: every node has the status that the resolver prescribes for the
+/// links that currently work.
 fn has_settled(model: &Synchronous, strategy: &Strategy, cluster: &Cluster) -> bool {
     (0..).map(NodeId).zip(&cluster.nodes).all(|(id, node)| {
         let view = model.settled_view(cluster, id);

@@ -1,11 +1,12 @@
 //! The system model of split-brain prevention: a common clock, and a synchronous network.
 //!
-//! In an ordinary world any timer may fire at any time, and any message may take forever, so no
-//! node could conclude that another one must have stepped aside by now. Here a message arrives at
-//! once, or never if its link is cut. A timer fires when the clock has ticked as often as
-//! [`Machine::delay`] allows; if that is a range, at any of its ticks.
+//! In the checker's usual model, any timer may fire at any time, and any message may take forever.
+//! So no node could conclude that another one must have stopped serving by now. Here a message
+//! arrives at once, or never if its link is cut. A timer fires after as many ticks as
+//! [`Machine::delay`] gives. If that is a range, the timer may fire at any tick in the range.
 //!
-//! In traces the nodes are called A, B, C, because the whole cluster is the world's node n0.
+//! The checker sees the whole cluster as a single node, n0. To avoid confusion with that node,
+//! traces call the cluster's nodes A, B, C.
 
 use quorate_checker::timed::{ClusterStep, SystemModel, TimedNodeOf};
 use quorate_protocols::membership::split_brain::{
@@ -48,7 +49,8 @@ pub(super) enum Action {
     Cut(CutLinks),
     /// The links heal.
     Heal,
-    /// A node crashes and restarts at once. A node that stays down is covered by cuts.
+    /// A node crashes and restarts at once. A node that stays down needs no action of its own,
+    /// because to the others it looks like a node that is cut off.
     Restart(NodeId),
     /// A client asks a node whether it may serve.
     Ask(NodeId),
@@ -59,8 +61,8 @@ pub(super) enum Action {
 /// The maximum number of nodes in a cluster.
 const NODES_MAX: usize = 5;
 
-/// A cut, given by its index in the cluster's list. For traces, it also lists the nodes that each
-/// node no longer receives from.
+/// A cut, given by its index in the cluster's list of possible cuts. `unreachable` is only for
+/// printing traces: for each node, it lists the nodes whose messages no longer arrive there.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct CutLinks {
     index: u64,
@@ -183,7 +185,7 @@ fn tick(step: &mut ClusterStep<'_, Synchronous>) {
             let due = state.timers.running().filter(|(_, left)| left.must_fire());
             due.map(move |(timer, _)| (*timer, node))
         });
-        // `Timer::Heartbeat` is the least timer.
+        // `Timer::Heartbeat` sorts before all other timers, so `min` picks heartbeats first.
         let Some((timer, node)) = due.min() else {
             return;
         };
@@ -294,8 +296,9 @@ impl SystemModel for Synchronous {
     }
 
     fn delay(action: &Action) -> Range<Duration> {
-        // In a recovery the clock ticks, and a cut heals after a while. Faults and calls are an
-        // hour away, which no recovery reaches.
+        // These delays order the actions in the fault-free run that checks progress: the clock
+        // ticks, and a cut heals after a while. Faults and calls are an hour away, which that run
+        // never reaches.
         let micros = match action {
             Action::Fire(..) => 300..400,
             Action::Tick => 1_000..1_001,
@@ -308,5 +311,5 @@ impl SystemModel for Synchronous {
     }
 }
 
-/// The ticks of a recovery after which a cut heals.
+/// The number of ticks after which a cut heals, in the fault-free run that checks progress.
 const HEALS_AFTER: u64 = 40;

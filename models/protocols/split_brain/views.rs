@@ -1,4 +1,8 @@
-//! Every view of up to five members, on which resolvers are checked exhaustively.
+//! Checks split-brain resolvers exhaustively, on every view of up to five members.
+//!
+//! A *view* is what one node knows of the members and of which nodes reach each other. A *resolver*
+//! decides from a view whether the node's side of a partition stays active. A *case* gives each
+//! node its view, and is unsafe if several sides stay active.
 //!
 //! There are three families of cases, each complete for its number of members:
 //!
@@ -12,7 +16,7 @@ use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_protocols::membership::split_brain::{Roster, Strategy, Turn, Verdict, View, resolve};
 
 /// A correct or faulty resolver. It maps a node's view to the side that stays active with that
-/// node, or to `None` if the node steps aside.
+/// node, or to `None` if the node stops serving.
 pub type Rule<'a> = &'a dyn Fn(&View) -> Option<NodeSet>;
 
 /// The results of one rule.
@@ -70,8 +74,8 @@ pub fn unguarded(size: usize) -> impl Fn(&View) -> Option<NodeSet> {
     move |view| view.side().filter(|side| side.len() >= size)
 }
 
-/// A faulty rule that keeps a majority of the members that are up according to this node, with the
-/// usual tie-break.
+/// A faulty rule that keeps a majority of the members that are up according to this node, and
+/// ignores joining and leaving members. The side with the lowest id wins a tie.
 pub fn majority_of_known(view: &View) -> Option<NodeSet> {
     let side = view.side()?;
     majority(view.roster.up, side).then_some(side)
@@ -105,14 +109,16 @@ pub fn lowest_string(view: &View) -> Option<NodeSet> {
         .then_some(side)
 }
 
-/// A rule that keeps a side if the side may ask for the lease first.
+/// A rule that keeps a side if, under the lease strategy, the side may ask for the lease without a
+/// delay.
 pub fn first_turn(view: &View) -> Option<NodeSet> {
     let verdict = resolve(&Strategy::LeaseMajority, view);
     view.side()
         .filter(|_| verdict == Verdict::Contend(Turn::First))
 }
 
-/// A rule that keeps a side if the side may ask for the lease at all.
+/// A rule that keeps a side if, under the lease strategy, the side may ask for the lease, with or
+/// without a delay.
 pub fn any_turn(view: &View) -> Option<NodeSet> {
     let verdict = resolve(&Strategy::LeaseMajority, view);
     view.side()
@@ -193,8 +199,8 @@ fn roster(count: usize, changes: &[Change], side: usize) -> Roster {
     roster
 }
 
-/// The common view of the members of a side. Returns `None` if the side's roster contains none of
-/// its nodes.
+/// The common view of the members of a side. Returns `None` if `roster`, the list of members that
+/// this side knows, contains none of the side's nodes.
 fn view_of(side: NodeSet, roster: Roster) -> Option<View> {
     let here = side.intersection(roster.known());
     let reports: Map<NodeId, NodeSet> = here.iter().map(|node| (node, here)).collect();
@@ -206,7 +212,8 @@ fn view_of(side: NodeSet, roster: Roster) -> Option<View> {
     })
 }
 
-/// Every set of up to `changes_max` changes of members, each known to any of the `sides`.
+/// Every combination of up to `changes_max` joining or leaving members among `count` nodes. Each
+/// change is known to any subset of the sides, of which there are `sides`.
 fn changes(count: usize, sides: usize, changes_max: usize) -> Vec<Vec<Change>> {
     let mut all = vec![Vec::new()];
     for node in NodeSet::first(count) {
@@ -288,8 +295,9 @@ pub fn graphs(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     tallies
 }
 
-/// Tallies the rules on all pairs of partitions, where each node decides during either partition.
-/// In a partition with a single side, no node decides.
+/// Tallies the rules on all pairs of successive partitions, where each node decides during either
+/// the first or the second. The partition with a single side is left out, because no node decides
+/// in it.
 pub fn unsettled(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     let all = NodeSet::first(count);
     let roster = fixed(count);
@@ -322,7 +330,8 @@ fn fixed(count: usize) -> Roster {
     }
 }
 
-/// The least number of members, up to `count_max`, for which this rule keeps two sides active.
+/// The least number of members, up to `count_max`, for which this rule keeps two sides active in
+/// some case of the family `all`.
 pub fn least(
     count_max: usize,
     rule: Rule<'_>,

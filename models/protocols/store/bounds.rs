@@ -17,10 +17,11 @@ impl Bound<Store> for LastTerm {
     }
 }
 
-/// Every pre-vote is granted at once, and every reply to a heartbeat is lost.
+/// A bound under which every pre-vote is granted at once, and every reply to a heartbeat is lost.
 ///
-/// Pre-votes only prevent campaigns, so a member may campaign here whenever a real member may, and
-/// the world is much smaller. Recoveries must run without this bound.
+/// Pre-votes can only prevent campaigns, so granting them all loses no behaviour, and makes the
+/// world much smaller. The runs that check progress must not use this bound, because progress
+/// depends on real pre-votes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct InstantPreVotes;
 
@@ -53,9 +54,9 @@ impl Mutation<Server> for InstantPreVotes {
     }
 }
 
-/// Crashes without a restart: a member that has crashed ignores all messages, and only refuses
-/// calls. A member with an empty disk did nothing before its crash, and starts as if for the first
-/// time.
+/// Models permanent crashes. The checker restarts a crashed member, but under this bound the member
+/// then ignores all messages, and only refuses calls. A member with an empty disk did nothing
+/// before its crash, and starts as if for the first time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CrashStop(pub(super) NodeId);
 

@@ -329,7 +329,8 @@ impl Bug {
         }
     }
 
-    /// Misinterprets a prepared record.
+    /// Misinterprets a record that is only prepared: `PresumesCommit` takes it for committed, and
+    /// `PresumesAbort` discards it.
     fn presume(self, record: &mut Option<Record>) {
         *record = record.take().and_then(|record| match self {
             Self::PresumesCommit => Some(record.committed()),
@@ -337,7 +338,7 @@ impl Bug {
         });
     }
 
-    /// Misinterprets the newest record that each inquiry has found so far.
+    /// Applies `presume` to the newest record that each of the leader's inquiries has found so far.
     fn presume_of_newest(self, volatile: &mut Volatile) {
         let Role::Leader(leader) = &mut volatile.role else {
             return;
@@ -429,7 +430,8 @@ fn assume_agreement(
     }
 }
 
-/// True if the leader prepares a write of its own term.
+/// True if the phase prepares a client's write, rather than finishing a write that an earlier
+/// leader began.
 fn writes(phase: &Phase) -> bool {
     let own = Purpose::Request;
     matches!(phase, Phase::Preparing { purpose, .. } if *purpose == own)

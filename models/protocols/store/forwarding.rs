@@ -1,7 +1,8 @@
 //! Worlds and seeded bugs of the deployed member, which forwards calls to its leader.
 //!
 //! The worlds begin after the election of n0, and a client calls the last member. Heartbeats and
-//! retries by timers happen only in recoveries.
+//! retries by timers are left out of the search. They happen only in the fault-free runs that check
+//! progress.
 
 use quorate_checker::calls::RETURNS;
 use quorate_protocols::storage::store::server::Server;

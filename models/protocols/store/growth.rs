@@ -17,7 +17,8 @@ const SHRINK: &str = "timeouts shrink again";
 type Model = World<Variant<Server>, History>;
 type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
 
-/// In the first term, n0 may fail quorum checks. Only n1 campaigns, for the second term.
+/// The bounds of a member. n0 campaigns only for the first term, and may fail its quorum checks. n1
+/// campaigns only for the second term.
 #[derive(Debug)]
 struct Bounds {
     me: NodeId,

@@ -1,5 +1,8 @@
-//! The history variable of the strong store: leaders, promises, decisions, and the calls of
-//! clients.
+//! The checker's record of a run of the strong store: leaders, promises, decisions, and the calls
+//! of clients.
+//!
+//! A member *promises* a term when it adopts that term, and then refuses the leaders of earlier
+//! terms. A member is *fenced* once a majority has promised a later term than its own.
 
 use quorate_protocols::storage::store::{Call, Event, Term};
 use quorate_protocols::values::kv::{Operation, Reply};
@@ -15,12 +18,12 @@ use quorate_checker::symmetry::Permutation;
 pub(super) struct History {
     /// All leaders, by term.
     leaders: Vec<(Term, NodeId)>,
-    /// The last term that each member promised.
+    /// The latest term that each member has promised.
     promised: Vec<Term>,
     /// The value of each decided version of a key, and the first term in which it was decided.
     pub(super) decided: BTreeMap<(String, u64), (Term, Option<String>)>,
-    /// The pending calls that a former leader received after a majority had promised a later term
-    /// than its own.
+    /// The pending calls that a former leader received when it was already fenced. It must not
+    /// answer them successfully.
     fenced: BTreeSet<CallId>,
     pub(super) clients: ClientHistory,
     /// True once a get has returned a value.

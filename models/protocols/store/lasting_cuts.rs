@@ -1,7 +1,8 @@
-//! Progress of [`Server::new`] while a cut lasts, with pre-votes and quorum checks as deployed.
+//! Progress of [`Server::new`] while a cut lasts, that is, while some links stay down. Pre-votes
+//! and quorum checks are on, as in a deployment.
 //!
-//! The worlds begin after the election of n0. Heartbeats and retries by timers happen only in
-//! recoveries.
+//! The worlds begin after the election of n0. Heartbeats and retries by timers are left out of the
+//! search. They happen only in the fair runs that check progress.
 
 use quorate_checker::bounded::Bound;
 use quorate_protocols::storage::store::server::Server;
@@ -15,8 +16,8 @@ use super::script::Op::Put;
 use crate::prelude::*;
 use crate::trials::{self, TIMERS};
 
-/// Under every cut of one node or one link, every call returns. The well-connected members follow
-/// one leader, keep that leader, and serve a new put.
+/// Under every cut of one node or one link, every call returns. The members that are connected to
+/// every possible leader follow one leader, keep that leader, and serve a new put.
 const UNDER_CUTS: &str = "serves while a cut lasts";
 /// Once faults have ended, every member follows the leader. That includes a member that has
 /// campaigned for a later term and no longer gets pre-votes.
@@ -25,7 +26,7 @@ const ALL_FOLLOW: &str = "every member follows one leader again";
 type Model = World<Variant<Server>, History>;
 type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
 
-/// The timers that may fire before a recovery, besides the one that begins the election of n0.
+/// The timers that may fire during the search, besides the one that begins the election of n0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Adversary {
     FiresNoTimer,
@@ -128,7 +129,7 @@ fn terms(state: &Seen<'_>) -> Vec<Term> {
     state.disks().map(|(_, disk)| disk.term).collect()
 }
 
-/// n0 is elected by n1, which then follows it.
+/// The steps with which a world begins: n1 elects n0, and then follows it.
 pub(super) const ELECTION: [&str; 7] = [
     "n0's timer fires: Election",
     "n1 receives from n0: RequestPreVote",
@@ -139,8 +140,9 @@ pub(super) const ELECTION: [&str; 7] = [
     "n0 receives from n1: HeartbeatReply",
 ];
 
-/// n0 is elected by n1 and n2, and all members follow it. For a put, n1 and n2 then answer the
-/// inquiry, and n1 prepares the write.
+/// The steps with which the world of five begins. n1 and n2 elect n0, and all members follow it. A
+/// client then puts: n1 and n2 answer the leader's inquiry about the key, and n1 prepares the
+/// write.
 const ELECTION_OF_FIVE: [&str; 24] = [
     "n0's timer fires: Election",
     "n1 receives from n0: RequestPreVote",

@@ -1,8 +1,10 @@
 //! Worlds, properties and seeded bugs of [`quorate_protocols::storage::store`].
 //!
 //! Terms are unbounded, so each world has a last term, in which no election timer fires
-//! (`bounds.rs`). All states within the bound are reached, and the search is EXHAUSTED. The bound
-//! restricts only the adversary: recoveries continue into later terms.
+//! (`bounds.rs`). All states within the bound are reached, and the search is EXHAUSTED.
+//!
+//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
+//! from every reachable state. A recovery may continue beyond the last term.
 
 use std::ops::RangeFrom;
 
@@ -43,10 +45,11 @@ struct Cluster {
     members: usize,
     terms: u64,
     crashes: u32,
-    /// The number of those crashes after which the node stays down permanently.
+    /// The number of the `crashes` after which the node stays down permanently.
     stopped: usize,
     cuts: u32,
-    /// The number of clients whose completion records are kept for each key.
+    /// For each key, the number of clients whose last command is remembered, so that its retry
+    /// takes no second effect.
     clients: u32,
 }
 
@@ -173,12 +176,12 @@ fn script(client: u64, ops: Script, call_ids: &mut RangeFrom<CallId>) -> Vec<Cal
     calls
 }
 
-/// The maximum number of timers that may fire in a recovery. By then every call must have returned,
-/// and a cluster of three must have acknowledged a new write, even with one member down.
+/// The maximum number of timers that may fire once faults have ended. By then every call must have
+/// returned, and a cluster of three must have acknowledged a new write, even with one member down.
 ///
 /// The number covers the heartbeats of a leader that does not know it is deposed, until another
-/// member's election timer fires. It also covers a second election, in case the first candidate's
-/// term was already promised.
+/// member's election timer fires. It also covers a second election, in case the others have already
+/// promised the first candidate's term to another member.
 const ROUNDS: u32 = 7;
 
 /// A world with all properties.
@@ -211,7 +214,8 @@ fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     })
 }
 
-/// A world with the reductions, which assume the correct machine.
+/// A world that drops obsolete messages and treats the members as symmetric. These reductions
+/// assume the correct machine.
 fn reduced(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     let crashes = cluster.crashes > 0;
     world(cluster, scripts, make)
@@ -223,7 +227,7 @@ fn reduced(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model
         .symmetric(cluster.all())
 }
 
-/// The correct machine, with all properties.
+/// A world of the correct machine, with all properties and reductions.
 fn correct(cluster: Cluster, scripts: &[Script]) -> Model {
     reduced(cluster, scripts, &Variant::correct)
 }
@@ -562,7 +566,8 @@ fn bugs_of_leaders() -> Vec<Check> {
     ]
 }
 
-/// Bugs in how members store records, and the correct machine on a lying disk.
+/// Bugs in how members store records, and the correct machine on a disk that loses acknowledged
+/// writes.
 fn bugs_of_members() -> Vec<Check> {
     vec![
         Check::violates(FENCED, 8, || {
@@ -601,7 +606,7 @@ fn bugs_of_members() -> Vec<Check> {
     ]
 }
 
-/// The obligations of the reductions. The rules of `obsolete.rs` depend on terms, gets, keys,
+/// Checks that the reductions are sound. The rules of `obsolete.rs` depend on terms, gets, keys,
 /// crashes and cuts, so there is a small world for each of these.
 fn obligations() -> Vec<Obligation> {
     let cut_of_two = Cluster { cuts: 1, ..TWO };
@@ -627,7 +632,8 @@ fn obligations() -> Vec<Obligation> {
         Obligation::obsolete("obsolete after a last crash", || {
             reduced(CRASH_OF_TWO, &[&[Put("A")]], &crash_stop)
         }),
-        // A restart forgets the leader, so a known leader's heartbeat may still matter.
+        // A restart forgets the leader, so even a heartbeat from the known leader may still matter.
+        // This world drops such heartbeats anyway, and its obligation must be refuted.
         Obligation::obsolete("known heartbeats are obsolete in spite of crashes", || {
             let crash = Cluster {
                 terms: 1,

@@ -1,9 +1,11 @@
-//! Obsolete messages of the strong store.
+//! The conditions under which a message of the strong store is obsolete, so that the checker may
+//! drop it. A message is dropped only if it is obsolete for both its sender and its receiver.
 //!
 //! Each rule relies on state that only grows: a member's term, its vote in a term, its record of a
-//! key, and, within a term, the members that have answered a request. All but the last survive a
-//! crash, and after a crash nobody waits for answers. The leader that a member knows does not
-//! survive a crash, so with crashes a heartbeat is obsolete only when its term is over.
+//! key, and, within a term, the members that have answered a request. The term, the vote and the
+//! records survive a crash. The answers do not, but a member that has crashed no longer waits for
+//! them. The leader that a member knows does not survive a crash, so with crashes a heartbeat is
+//! obsolete only when its term is over.
 
 use quorate_protocols::storage::store::{Message, Phase, Record, Role, Store, Term};
 
@@ -15,7 +17,7 @@ fn term_of(node: &StoreNode) -> Term {
     node.durable().map(|disk| disk.term).unwrap_or_default()
 }
 
-/// True if the node is a candidate of `term` without this vote.
+/// True if the node is a candidate of `term` and has not yet counted the vote of `voter`.
 fn awaits_vote(node: &StoreNode, term: Term, voter: NodeId) -> bool {
     node.up().is_some_and(|state| match &state.volatile.role {
         Role::Candidate { votes } => state.durable.term == term && !votes.contains(voter),

@@ -11,7 +11,8 @@ use crate::prelude::*;
 pub(super) const LINEARIZABLE: &str = "linearizable";
 /// At most one member is elected in a term, and at most one member leads that term.
 pub(super) const ONE_LEADER: &str = "one leader per term";
-/// A leader never answers a call made after a majority has promised a later term.
+/// A leader never serves a call that was made after a majority had promised (adopted) a later term
+/// than the leader's.
 pub(super) const FENCED: &str = "no acknowledgement under a fenced term";
 /// A majority of disks has each decided record, or a later version that builds on it.
 pub(super) const SURVIVES: &str = "acknowledged writes survive";
@@ -123,8 +124,8 @@ fn has_aborted<M: Member>(state: &Seen<'_, M>) -> bool {
     })
 }
 
-/// The goal of [`SERVES`], before its new write: no call waits, and a majority would follow some
-/// leader.
+/// True if no call waits, and a majority would follow some leader. [`SERVES`] requires this state
+/// first, and then makes its new write.
 pub(super) fn has_leader<M: Member>(state: &Seen<'_, M>) -> bool {
     let followed = |term| {
         state

@@ -15,7 +15,8 @@ use crate::prelude::*;
 
 const ONE_TERM: Cluster = Cluster { terms: 1, ..TWO };
 
-/// A cluster that keeps the completion record of only one client for each key.
+/// A cluster that keeps, for each key, the completion record of only one client. That record holds
+/// the client's last request id and reply, by which a retry is recognized.
 const ONE_RECORD: Cluster = Cluster { clients: 1, ..TWO };
 
 pub(super) fn worlds() -> Vec<Check> {

@@ -1,4 +1,8 @@
-//! The [trials](crate::trials) of a deployed member.
+//! The [trials](crate::trials) of a deployed member. A trial gives inputs to a copy of a member, in
+//! every reachable state, and checks the reaction.
+//!
+//! A follower tracks each call that it forwards to the leader in a numbered *slot*. The calls that
+//! use one slot get increasing serial numbers.
 
 use quorate_protocols::storage::store::server::{SLOTS, Server};
 use quorate_protocols::storage::store::{
@@ -260,7 +264,8 @@ fn checks_requests(node: &Trial<Server>, leader: NodeId, earlier: Term) -> bool 
         && deposed.all(|other| node.ignores(other, commit(earlier, NEW, some_write())))
 }
 
-/// True if the work on a key ignores replies of another term, round or phase, and forged records.
+/// True if the leader's `work` on a key ignores replies of another term, request number or phase,
+/// and replies with an invalid record.
 fn counts_only_valid_replies(node: &Trial<Server>, peer: NodeId, key: &str, work: &Work) -> bool {
     let term = node.state.durable.term;
     let report = |term, number, record| Message::Report {
@@ -292,6 +297,7 @@ fn counts_only_valid_replies(node: &Trial<Server>, peer: NodeId, key: &str, work
     invalid.into_iter().all(|reply| node.ignores(peer, reply))
 }
 
+/// True if exactly the timers that the node needs are set, and the node ignores other timers.
 pub(super) fn has_its_timers(node: &Trial<Server>) -> bool {
     let volatile = &node.state.volatile;
     let (of_role, of_other_role) = match as_leader(node) {
@@ -387,6 +393,9 @@ fn tells_outcome(node: &Trial<Server>, next_leader: NodeId, call: &Call) -> bool
     survives_the_term && called.clone().fire(Timer::GiveUp(slot)).events == failure
 }
 
+/// True if a follower stores a committed record of an earlier term that its leader sends, and if a
+/// leader sends its committed record of a key exactly when a forwarded command has an expired
+/// request id.
 pub(super) fn catches_up(node: &Trial<Server>) -> bool {
     let Some(peer) = others(node).iter().next() else {
         return true;
@@ -419,10 +428,12 @@ pub(super) fn catches_up(node: &Trial<Server>) -> bool {
     })
 }
 
-/// Gives a leader a record of an earlier term, and then a put of that key. The leader must not
-/// build on its own record, since a newer one may exist. Nor may it build on a prepared record that
-/// other members report, since that record may still be lost. No world that can be exhausted has
-/// enough terms and writes to show all of this.
+/// True if a leader finds and commits the newest record of a key before it writes that key.
+///
+/// The trial gives the leader a record of an earlier term, and then a put of that key. The leader
+/// must not build on its own record, since a newer one may exist. Nor may it build on a prepared
+/// record that other members report, since that record may still be lost. This is a trial because
+/// no world that can be searched completely has enough terms and writes to show all of this.
 pub(super) fn recovers_before_it_writes(node: &Trial<Server>) -> bool {
     let others = others(node);
     if as_leader(node).is_none() || others.is_empty() {

@@ -1,7 +1,9 @@
 //! The strong store as `quorate serve` runs it: [`Server::new`], with all properties.
 //!
-//! No reduction applies to a [`Server`], so most of these worlds begin after the election of n0,
-//! and each client has one contact. Heartbeats and retries by timers happen only in recoveries.
+//! The reductions of the search (symmetry, dropping obsolete messages) do not apply to a
+//! [`Server`]. To stay small, most of these worlds begin after the election of n0, and each client
+//! calls only one member. Heartbeats and retries by timers are left out of the search. They happen
+//! only in the fault-free runs that check progress.
 
 use quorate_checker::bounded::Bound;
 use quorate_protocols::storage::store::server::Server;
@@ -29,11 +31,12 @@ use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS};
 const OUTCOMES: &str = "only a write that was sent has an unknown outcome";
 /// A member keeps a call until it has answered it, and no longer. So no call is answered twice.
 const OPEN_CALLS: &str = "a member holds exactly its unanswered calls";
-/// The leader sends the decided record of a key to a member whose request ids have expired. The
-/// member keeps that record, even if the record is from an earlier term.
+/// If a member forwards a command whose request id has expired, the leader sends it the decided
+/// record of the key. The member keeps that record, even if the record is from an earlier term.
 const CATCH_UP: &str = "a member with expired request ids catches up";
-/// A leader inquires before it first writes a key in its term. If the newest record is only
-/// prepared, the leader prepares that record again and commits it, before building on it.
+/// Before a leader first writes a key in its term, it asks a majority for their records of that
+/// key. If the newest record is only prepared, the leader prepares that record again and commits
+/// it, before building on it.
 const RECOVERS_KEYS: &str = "a leader recovers a key before it writes it";
 
 type Model = World<Variant<Server>, History>;
@@ -48,7 +51,8 @@ struct Cluster {
     terms: u64,
     /// True if a member may give up a call that it forwards.
     gives_up: bool,
-    /// Overrides the number of clients whose completion records are kept for each key.
+    /// Overrides the number of clients whose last command is remembered for each key, to recognize
+    /// retries.
     clients_max: Option<u32>,
 }
 
@@ -142,7 +146,8 @@ const ELECTION: [&str; 3] = [
     "n0 receives from n1: Vote",
 ];
 
-/// n0 prepares one put with n1 and a second put with n2. Then n1 campaigns.
+/// Steps that follow `ELECTION`: n0 prepares one put with n1 and a second put with n2. Then n1,
+/// which has missed the second put, campaigns.
 const N1_MISSES_A_PUT: [&str; 9] = [
     "client 0 calls n0",
     "n1 receives from n0: Inquire",

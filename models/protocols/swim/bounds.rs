@@ -1,4 +1,5 @@
-//! The bounds of the worlds: a number of probes, and the fate of crashed members and of suspicions.
+//! The bounds that keep the models of SWIM finite: the number of probes, and what becomes of
+//! crashed members and of suspicions.
 
 use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Outbox, State};
@@ -32,7 +33,9 @@ pub(super) enum Crash {
     Restart,
     /// Stops permanently: it boots as a member that does nothing, with an empty view.
     Stop,
-    /// Restarts with an empty disk after three boots, and receives nothing from member 1.
+    /// Restarts with an empty disk. The member first starts in incarnation 2, as if it had booted
+    /// twice before, so that losing the disk sets its incarnation back. It receives nothing from
+    /// member 1.
     EmptyDisk,
 }
 
@@ -41,7 +44,8 @@ pub(super) fn is_stopped(volatile: &Volatile) -> bool {
     volatile.view.is_empty()
 }
 
-/// The range of probe numbers of one incarnation.
+/// The size of the range of probe numbers that each incarnation uses. So a probe number modulo this
+/// size counts the probes since boot.
 const NUMBERS: u64 = 1 << 32;
 
 /// True for a member that has crashed and restarted.
@@ -75,7 +79,8 @@ impl Mutation<Swim> for Bounds {
         let is_beyond = match &input {
             Input::Timer(Timer::Probe { .. }) => self.probes <= state.volatile.number % NUMBERS,
             Input::Timer(Timer::Suspicion { .. }) => self.suspicion == Suspicion::Stays,
-            // Inquiries matter only while a cut lasts, so they wait for the recovery.
+            // Inquiries matter only while a cut lasts. So they happen only in the runs that check
+            // progress, in which probes are unbounded.
             Input::Timer(Timer::Inquire { .. }) => self.probes != u64::MAX,
             Input::Timer(_) | Input::Call(_) | Input::Message { .. } => false,
         };

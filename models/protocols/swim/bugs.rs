@@ -14,13 +14,15 @@ use quorate_protocols::membership::swim::{
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// A member that has lost its disk numbers its probes from 0, whatever its helpers know.
+    /// A member that has lost its disk numbers its probes from 0, and ignores the helpers that
+    /// report these numbers as outdated.
     NumbersRestart,
     /// `Alive` overrides `Suspect` in the same incarnation.
     SameIncarnationRefutes,
     /// `Alive` overrides `Dead` in any incarnation.
     StaleAliveRevives,
-    /// A dead member is removed from the view, so that every state of it is new.
+    /// A dead member is removed from the view, so that even a stale state of that member is
+    /// accepted as new.
     DeadForgotten,
     /// A member that gets an answer from a suspect raises the suspect's incarnation on its behalf.
     PeerRaisesIncarnation,
@@ -29,7 +31,8 @@ pub(super) enum Bug {
     OwnPlusOne,
     /// The incarnation is not persisted.
     IncarnationForgotten,
-    /// A member is suspected when its first answer is late.
+    /// A member is suspected as soon as its answer to a direct ping is late, without asking helpers
+    /// to ping it.
     NoIndirectProbe,
     /// A suspicion never becomes a death.
     NeverConfirmed,
@@ -39,9 +42,11 @@ pub(super) enum Bug {
     SuspectsHidden,
     /// A suspected member does not refute.
     NoRefutation,
-    /// A member forgets that it has raised a suspicion.
+    /// A member forgets that it has raised a suspicion, so its next failed probe counts as an
+    /// independent confirmation.
     ConfirmsItself,
-    /// Timeouts of a suspicion do not add up.
+    /// The timeouts of a suspicion are not counted, so a suspicion that lacks confirmations never
+    /// becomes a death.
     NeedsConfirmations,
     /// A member does not fetch the states of its neighbour.
     NoExchange,
@@ -198,7 +203,8 @@ impl Bug {
         Some(Input::Message { from, message })
     }
 
-    /// True if the seeded bug lets the received state override the known one, which is greater.
+    /// True if the seeded bug lets the `received` state override the `known` state, although
+    /// `known` is newer.
     fn regresses(self, received: MemberState, known: MemberState) -> bool {
         let overrides = match self {
             Self::SameIncarnationRefutes => known.incarnation == received.incarnation,
@@ -208,7 +214,8 @@ impl Bug {
     }
 }
 
-/// True if the correct machine reads the states of the message, too: it ignores late answers.
+/// True if the correct machine would read the member states in this message. It ignores those in
+/// late answers.
 fn is_read(state: &State<Swim>, from: NodeId, message: &Message) -> bool {
     match message {
         Message::Ack { target, number, .. } => {
@@ -220,7 +227,7 @@ fn is_read(state: &State<Swim>, from: NodeId, message: &Message) -> bool {
     }
 }
 
-/// Adopts a state, whatever was known before.
+/// Forces `member_state` into the view as the state of `node`, even if a newer state was known.
 fn adopt(
     correct: &Swim,
     state: &mut State<Swim>,

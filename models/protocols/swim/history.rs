@@ -1,4 +1,5 @@
-//! The ghost of SWIM: the states that members emitted, of themselves and of each other.
+//! The history variable (ghost) of SWIM's model. It records the incarnation of each member, and the
+//! state (such as alive or suspect) that each member reports for each other member in its events.
 
 use std::fmt;
 
@@ -11,24 +12,27 @@ use super::Member;
 
 // The properties that the ghost checks as it observes events.
 
-/// A call returns at once, with the emitted states.
+/// A call returns at once, and a call to read the view returns the states that the member's events
+/// have reported.
 pub(super) const ANSWERS: &str = "answers match the emitted view";
-/// No member suspects another before it has asked a third one to ping, if it knows one.
+/// No member suspects another before it has asked a third member to ping the target, provided that
+/// it knows a live third member.
 pub(super) const ASKED: &str = "indirect probes precede suspicion";
 /// Each boot and each refutation begins a new incarnation.
 pub(super) const FRESH: &str = "no two runs share an incarnation";
 /// A suspicion has fewer confirmations than there are members whose probes of the suspect failed.
+/// So no member is counted twice.
 pub(super) const INDEPENDENT: &str = "confirmations are independent";
-/// The state that one member holds of another only grows.
+/// The state that one member holds of another is only ever replaced by a greater (newer) state.
 pub(super) const NEVER_BACK: &str = "member states never go back";
 /// A member believed dead is believed alive again only in a later incarnation.
 pub(super) const NO_REVIVAL: &str = "no revival by a stale alive";
-/// No member holds an incarnation that its owner has not begun.
+/// No member believes another to be in an incarnation that the other has not begun.
 pub(super) const OWNER: &str = "only its owner raises an incarnation";
 /// The state after a refutation is greater than the refuted one.
 pub(super) const REFUTES: &str = "a refutation overrides its suspicion";
 
-/// The emitted states, and the properties that they violate.
+/// The member states that events have reported, and the properties that were violated.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -37,7 +41,7 @@ pub(super) const REFUTES: &str = "a refutation overrides its suspicion";
 pub(super) struct History {
     /// The latest incarnation of each member.
     incarnations: Map<NodeId, u64>,
-    /// For each running member, the last state that it emitted of each other one.
+    /// For each running member, the last state that its events reported for each other member.
     views: Map<NodeId, MemberStates>,
     /// A member has refuted a state that others hold of it.
     pub(super) refuted: bool,
@@ -47,11 +51,14 @@ pub(super) struct History {
     pub(super) revived: bool,
     /// A member learned a suspicion from another one.
     pub(super) suspicion_spread: bool,
-    /// A member and its suspect, from the suspicion until the emitted state.
+    /// A member and its suspect, between the event `Suspected` and the event `Changed` that follows
+    /// it. This tells a member's own suspicion from one that it has learned.
     suspecting: Option<(NodeId, NodeId)>,
-    /// The members that join later: no member believes them alive at first, nor they any other.
+    /// The members that join later. At first, no member believes them alive, and they believe no
+    /// other member alive.
     joining: NodeSet,
-    /// For each suspect, the members whose probes failed, if confirmations count.
+    /// For each suspect, the members whose probes of it failed. `None` in worlds without
+    /// confirmations.
     accusers: Option<Map<NodeId, NodeSet>>,
     pub(super) violations: Violations,
 }
@@ -171,8 +178,8 @@ impl History {
         self.violations.note(is_stale, NO_REVIVAL);
     }
 
-    /// Checks an answer. It must have the states that the node has emitted, and the initial state
-    /// of every other member.
+    /// Checks the answer to a call that reads the view. For each other member, the answer must have
+    /// the last state that the node's events reported, or the initial state if they reported none.
     fn on_answer(&mut self, node: NodeId, states: &MemberStates) {
         self.answered = true;
         let view = self.views.get(&node).cloned().unwrap_or_default();

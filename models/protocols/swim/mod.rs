@@ -1,4 +1,7 @@
 //! The model of [`quorate_protocols::membership::swim`].
+//!
+//! A *recovery* is the fair run without further faults that the checker starts from each reachable
+//! state, to check progress.
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Suite};
@@ -36,17 +39,18 @@ struct Setting {
     crash: Crash,
     /// The members that may crash. There is at most one crash in total.
     can_crash: NodeSet,
-    /// The last member joins, and contacts the first.
+    /// True if the last member is not in the group at first, and joins it through the first member.
     joins: bool,
     neighbours_max: Option<usize>,
     updates_max: u32,
     health_max: u8,
     confirmations_max: u8,
     suspicion: Suspicion,
-    /// Builds the machine of each member with deployed settings, which then replace the settings
-    /// above.
+    /// If set, builds each member's machine with the settings of a real deployment. The protocol's
+    /// parameters above are then ignored.
     served: Option<fn(NodeId) -> Swim>,
-    /// The members of which one may fail in a recovery. `None` means any member.
+    /// The members of which one may fail permanently at the start of a recovery. `None` means any
+    /// member.
     may_fail: Option<NodeSet>,
     /// The maximum number of timers that fire in a recovery.
     timers_max: u32,
@@ -173,14 +177,15 @@ fn correct(name: &str, setting: Setting) -> Model {
         .never("deliver Outdated")
 }
 
-/// A world with a seeded bug. It keeps obsolete messages, because they may still affect the buggy
-/// machine.
+/// A world with a seeded bug. It keeps the obsolete messages (those that can no longer affect a
+/// correct machine), because they may still affect the buggy one.
 fn buggy(bug: Bug, name: &str, setting: Setting) -> Model {
     world(name, setting, &move |correct| Variant::buggy(correct, bug))
 }
 
-/// Member 0 has asked member 2 to ping member 1, and loses its disk. Numbers of probes repeat, so
-/// no message is obsolete.
+/// A world that begins after member 0 has asked member 2 to ping member 1, and has then lost its
+/// disk in a crash. The member reuses probe numbers afterwards, so old messages can still have an
+/// effect, and none is dropped as obsolete.
 fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
     let setting = Setting {
         crash: Crash::EmptyDisk,
@@ -188,7 +193,8 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
         suspicion: Suspicion::Stays,
         ..ONE_PROBES
     };
-    // Incarnations repeat, too, and no suspicion becomes a death.
+    // These properties do not apply: the member reuses incarnations too, and no suspicion becomes a
+    // death.
     [FRESH, OWNER, BELIEVED_DEAD, REVIVED]
         .into_iter()
         .fold(world(name, setting, make), World::except)
@@ -378,8 +384,8 @@ fn worlds_of_two() -> Vec<Check> {
             correct("unconfirmed", UNCONFIRMED)
                 .describe("two members that wait for confirmations in vain; one probes twice")
         }),
-        // Not symmetric: a view is merged in the order of ids, so a probe may be set before or
-        // after health declines.
+        // The members are not declared symmetric. A view is merged in the order of ids, so the ids
+        // determine whether a probe timer is set before or after local health declines.
         Check::holds(11_258, 47_063, || {
             let setting = Setting {
                 probes: [2, 2, 0],
@@ -528,7 +534,8 @@ fn bugs() -> Vec<Check> {
     ]
 }
 
-/// The obligations of the reductions that the worlds use, checked in small worlds.
+/// Tests, in small worlds, of the conditions under which the reductions that the worlds use are
+/// sound.
 fn obligations() -> Vec<Obligation> {
     let one_of_two = Setting {
         members: 2,
@@ -554,7 +561,8 @@ fn obligations() -> Vec<Obligation> {
                 },
             )
         }),
-        // If a bug makes a member accept old states, no message is obsolete.
+        // If a bug makes a member accept old states, messages with such states are not obsolete, so
+        // this test must fail.
         Obligation::obsolete("obsolete, old states accepted", || {
             drop_obsolete(buggy(Bug::SameIncarnationRefutes, "", TWO), TWO)
         })

@@ -1,4 +1,5 @@
-//! Obsolete messages of SWIM.
+//! Decides which messages of SWIM are *obsolete*: they can never again make a difference to their
+//! sender or their receiver. The checker drops such messages, which reduces the number of states.
 
 use quorate_checker::state::{Envelope, NodeState};
 use quorate_machine::NodeId;
@@ -17,8 +18,9 @@ pub(super) fn drop_obsolete(world: Model, setting: Setting) -> Model {
 
 /// True if it does not matter to the sender whether the message arrives.
 ///
-/// A member that may still crash forgets what it knows, so its knowledge does not count. Probe
-/// numbers do count, because no two incarnations share one.
+/// A member that may still crash may forget what it knows, so its knowledge makes no message
+/// obsolete. The messages of its own finished probes are obsolete all the same, because no two
+/// incarnations share a probe number.
 fn obsolete_at_sender(
     sent: &Envelope<'_, Message>,
     from: &NodeState<Member>,
@@ -65,8 +67,8 @@ fn obsolete_at_receiver(
 }
 
 impl Setting {
-    /// True if the node loses no state that it will need: it cannot crash, or has used up the one
-    /// crash, or does not restart.
+    /// True if the node will never run with less knowledge than it has now: it cannot crash, or has
+    /// used up the one crash, or does not restart after a crash.
     fn remembers(self, id: NodeId, node: &NodeState<Member>) -> bool {
         let has_restarted = (node.up()).is_some_and(|state| has_restarted(&state.volatile));
         self.crash == Crash::Stop || !self.can_crash.contains(id) || has_restarted
@@ -106,7 +108,7 @@ fn is_over(node: &NodeState<Member>, number: u64) -> bool {
     })
 }
 
-/// The last ping on behalf of `origin`.
+/// The node's record of the last ping that it sent on behalf of `origin`.
 fn relay(node: &NodeState<Member>, origin: NodeId) -> Option<&Relay> {
     node.up()?.volatile.relays.get(&origin)
 }

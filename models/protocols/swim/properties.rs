@@ -16,20 +16,21 @@ pub(super) use super::history::{
 };
 use super::{Member, Model, Setting};
 
-/// In a recovery, a member that crashed permanently is eventually declared dead by every other
+/// Once faults end, a member that crashed permanently is eventually declared dead by every other
 /// member.
 pub(super) const COMPLETENESS: &str = "strong completeness";
-/// In a recovery, every member comes to believe that each running member is alive, in that member's
-/// present incarnation.
+/// Once faults end, every member comes to believe that each running member is alive, in that
+/// member's present incarnation.
 pub(super) const CONVERGE: &str = "views converge";
-/// In a recovery, a member reaches another through a third.
+/// Once faults end, a member whose direct link to another is broken reaches it through a third.
 pub(super) const RELAY: &str = "helpers relay";
-/// In a recovery, all members believe a failed one dead within [`Swim::detection_ms_max`].
+/// Once faults end, all members believe a failed member dead within [`Swim::detection_ms_max`].
 pub(super) const IN_TIME: &str = "failures are detected in time";
 /// While a cut lasts, members that are connected, perhaps through a third, believe each other
 /// alive, and believe the other members dead.
 pub(super) const RIGHT: &str = "views are right while a cut lasts";
-/// In a recovery, every member's updates and suspicions run out, even if a member stays down.
+/// Once faults end, no member keeps an update or a suspicion forever, even if some member stays
+/// down.
 pub(super) const FREED: &str = "updates and suspicions are freed";
 
 pub(super) const REFUTED: &str = "somebody refutes";
@@ -82,10 +83,12 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
     }
 }
 
-/// Adds the property that from every state a recovery reaches `goal`. In that recovery members
-/// probe without bound, and all messages in flight are lost.
+/// Adds the progress property `name`: from every reachable state, a fair run without further faults
+/// reaches `goal`. At the start of that run, all messages in flight are lost, and in most worlds
+/// one member may fail permanently. Members then probe without bound.
 ///
-/// Such a recovery depends on the members alone, so it is evaluated once for each of their states.
+/// Such a run depends only on the states of the members, so it is evaluated once for each
+/// combination of those states.
 fn recovers(
     world: Model,
     name: &'static str,
@@ -98,7 +101,8 @@ fn recovers(
         suspicion: Suspicion::TimesOut,
         ..setting
     };
-    // A joining member needs its seed, and a member with a broken link needs its helper.
+    // The first member must not fail if another member joins through it. No member may fail in the
+    // world with the lost disk, where a member with a broken link needs its helper.
     let may_fail = setting
         .all()
         .difference(NodeSet::first(usize::from(setting.joins)));
@@ -114,7 +118,7 @@ fn recovers(
         })
 }
 
-/// Adds [`IN_TIME`], from the states in which no member has left.
+/// Adds the property [`IN_TIME`], which is required from the states in which no member has left.
 pub(super) fn detects_in_time(world: Model) -> Model {
     let all = NodeSet::first(world.len());
     let swim = world.machines().next().expect("a member").machine();
@@ -179,7 +183,7 @@ fn is_relayed(snapshot: &Snapshot<'_, Member, History>) -> bool {
     })
 }
 
-/// The goal of *strong completeness*.
+/// The goal of *strong completeness*: every running member believes every stopped member dead.
 fn all_know_the_stopped(snapshot: &Snapshot<'_, Member, History>) -> bool {
     let running = snapshot.running().map(|(_, state)| &state.volatile);
     let running: Vec<&Volatile> = running.filter(|volatile| !is_stopped(volatile)).collect();
@@ -192,8 +196,9 @@ fn all_know_the_stopped(snapshot: &Snapshot<'_, Member, History>) -> bool {
     })
 }
 
-/// The goal of *views converge*. A member that has left is believed to have left, and one that has
-/// failed is not believed alive.
+/// The goal of *views converge*: every member that has not left holds, of each running member, the
+/// state which that member holds of itself. So a member that has left is believed to have left. A
+/// member that is down must not be believed alive.
 fn all_views_agree(snapshot: &Snapshot<'_, Member, History>) -> bool {
     let views: Vec<(NodeId, &MemberStates)> = (snapshot.running())
         .map(|(id, state)| (id, &state.volatile.view))

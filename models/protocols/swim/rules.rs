@@ -1,7 +1,8 @@
 //! Properties of the single [steps](crate::trials::steps) of SWIM.
 //!
-//! Every member detects every failure by itself in the end. So views converge even if updates,
-//! helpers or confirmations do not work, and the properties of states do not notice.
+//! Every member eventually detects every failure by its own probes. So views converge even if
+//! updates, helpers or confirmations do not work, and properties of states would miss such a
+//! mistake. These rules instead compare each step with what the protocol prescribes.
 
 use quorate_protocols::membership::swim::{
     Call, Event, MemberState, MemberStates, Message, Relay, Status, Swim, Timer, Volatile,
@@ -14,9 +15,11 @@ use crate::trials::steps::{Rule, VariantState};
 
 /// A view changes only as received states, failed probes and expired suspicions require.
 pub(super) const EVIDENCE: &str = "views follow the evidence";
-/// A member pings each neighbour once a round, and asks as many helpers as it can.
+/// A member pings each neighbour once a round, and asks as many helpers to ping a silent target as
+/// it can.
 pub(super) const ROUND_ROBIN: &str = "probes go round";
-/// Each ping, request and announcement has its answer, and nothing else is sent unasked.
+/// A member answers each ping, request and announcement, and sends no message that its input does
+/// not call for.
 pub(super) const REPLIES: &str = "each message has its reason";
 /// Each change of a view travels on the configured number of pings, the newest changes first.
 pub(super) const UPDATES: &str = "updates are passed on";
@@ -48,10 +51,12 @@ pub(super) const RULES: &[Rule<Swim>] = &[
     },
 ];
 
-/// The incarnation that marks the fully confirmed suspicion among the extra inputs.
+/// The incarnation of the fully confirmed suspicion in `extra_inputs`. No other input uses this
+/// incarnation, so `follow_ups` recognises the suspicion by it.
 const CONFIRMED: u64 = 8;
 
-/// The extra inputs: both kinds of call, and messages that are rare or that no member sends.
+/// The inputs on which the rules are also checked in each state: both kinds of call, and messages
+/// that are rare or that no member sends.
 pub(super) fn extra_inputs(swim: &Swim, state: &VariantState<Swim>) -> Vec<Input<Variant<Swim>>> {
     let volatile = &state.volatile;
     let mut others = volatile.view.keys().copied().filter(|it| *it != swim.me);
@@ -115,8 +120,10 @@ pub(super) fn extra_inputs(swim: &Swim, state: &VariantState<Swim>) -> Vec<Input
     inputs
 }
 
-/// The timeouts after a suspicion with all confirmations has arrived, which takes a large group.
-/// Also the rejection of a probe's number after local health has changed during the probe.
+/// The inputs to try directly after `step`, for two situations that small worlds do not reach.
+///
+/// If local health has changed during a probe, a helper rejects the probe's number as outdated. If
+/// a fully confirmed suspicion has arrived, which would need a large group, each timer fires.
 pub(super) fn follow_ups(step: &Step<'_>) -> Vec<Input<Variant<Swim>>> {
     let after = &step.after.volatile;
     let helper = after.probe.as_ref().and_then(|probe| probe.asked.first());
@@ -131,7 +138,7 @@ pub(super) fn follow_ups(step: &Step<'_>) -> Vec<Input<Variant<Swim>>> {
     step.timers.iter().cloned().map(Input::Timer).collect()
 }
 
-// The terms in which the rules are stated.
+// Helper functions for the rules.
 
 /// The message of the step, if another member sent it.
 fn received<'a>(step: &'a Step<'_>) -> Option<(NodeId, &'a Message)> {
@@ -153,7 +160,8 @@ fn live(swim: &Swim, volatile: &Volatile) -> Vec<NodeId> {
     live
 }
 
-/// The lines of a partial view, as [`Swim::neighbours`] describes them. A full view is one line.
+/// The member's neighbours, grouped into lines (members at equal distances on the circle of ids) as
+/// [`Swim::neighbours`] describes. With a full view, all other live members form one line.
 fn lines(swim: &Swim, volatile: &Volatile) -> Vec<Vec<NodeId>> {
     let live = live(swim, volatile);
     let Some(neighbours_max) = swim.neighbours_max else {
@@ -219,7 +227,8 @@ fn is_relayed(step: &Step<'_>) -> bool {
     from == *target && step.before.volatile.relays.get(origin) == Some(&open)
 }
 
-/// True if the member has to ask helpers: the answer is late, or they have rejected its number.
+/// True if the member must ask helpers to ping its target: either the direct answer is late, or a
+/// helper has rejected the probe's number as outdated.
 fn needs_helpers(step: &Step<'_>) -> bool {
     let before = &step.before.volatile;
     let has_asked = before.probe.as_ref().is_some_and(|it| !it.asked.is_empty());
@@ -254,7 +263,8 @@ fn changed<'a>(step: &'a Step<'_>) -> impl Iterator<Item = (NodeId, MemberState)
 
 // Views.
 
-/// The states that the member must merge. It ignores those of late answers.
+/// The received member states that the step must merge into the view. The states in a late answer
+/// are ignored.
 fn evidence<'a>(step: &'a Step<'_>) -> Option<&'a MemberStates> {
     let (from, message) = received(step)?;
     match message {
@@ -330,7 +340,8 @@ fn follows_the_evidence(step: &Step<'_>) -> bool {
     step.after.volatile.view == view && emitted == events
 }
 
-/// True if the time of each suspicion counts from its start, whatever confirms it later.
+/// True if the step keeps the right record of each suspicion. In particular, the time of a
+/// suspicion counts from its start, and a later confirmation does not restart it.
 fn counts_suspicions(step: &Step<'_>) -> bool {
     let before = &step.before.volatile;
     let after = &step.after.volatile;
@@ -400,7 +411,8 @@ fn probes_properly(step: &Step<'_>) -> bool {
         && (new.asked.iter()).all(|helper| *helper != old.target && line.contains(helper))
 }
 
-/// True if only a ping or a death takes a member out of the round, and a new round has all
+/// True if the step keeps the right set of members that remain to be pinged in this round. A member
+/// leaves the set only when it is pinged or is no longer live, and a new round starts with all
 /// neighbours.
 fn keeps_the_round(step: &Step<'_>) -> bool {
     let swim = step.machine;
@@ -429,16 +441,17 @@ fn keeps_the_round(step: &Step<'_>) -> bool {
 
 // Messages.
 
-/// The states of the sender and of the member that a message is about.
+/// The states that a message about `subject` carries: those of the sender and of `subject`.
 fn about(step: &Step<'_>, subject: NodeId) -> MemberStates {
     let mut states = step.after.volatile.view.clone();
     states.retain(|node, _| *node == step.machine.me || *node == subject);
     states
 }
 
-/// The members whose updates travel to `to`: those with the most pings left.
+/// The members whose updates are piggybacked on a message to `to`. The updates that must still
+/// travel on the most pings are chosen first.
 fn carried(step: &Step<'_>, to: NodeId) -> Vec<NodeId> {
-    // An answer carries what its ping has just brought, too.
+    // An answer also carries the updates that arrived with the ping that it answers.
     let state = if step.message().is_some() {
         &step.after
     } else {
@@ -566,7 +579,8 @@ fn next_dead(volatile: &Volatile, after: NodeId) -> Option<NodeId> {
     (dead.map(|(node, _)| *node)).min_by_key(|node| (*node <= after, *node))
 }
 
-/// True for a seed that has not answered, and for a dead member if the view is full.
+/// True if the member must keep announcing itself to `peer`: either `peer` is a seed that has not
+/// answered, or it is believed dead and the member has a full (not partial) view.
 fn awaits_contact(swim: &Swim, volatile: &Volatile, peer: NodeId) -> bool {
     let state = volatile.view.get(&peer);
     state.map_or(swim.seeds.contains(peer), |state| {
@@ -639,8 +653,8 @@ fn sends_with_reason(step: &Step<'_>) -> bool {
     sent == expected && after.relays == relays
 }
 
-/// True if a helper remembers the requests of 64 members, and of no more. That takes many steps, so
-/// it is tried only after a call in a large group.
+/// True if a helper remembers the ping requests of 64 members, and of no more. Testing this takes
+/// many steps, so it is done only if `step` is a call to read the view in a large group.
 fn bounds_relays(step: &Step<'_>) -> bool {
     const RELAYS_MAX: u64 = 64;
     let is_tried = matches!(step.input, Input::Call(Call::Members { .. }))

@@ -1,7 +1,8 @@
 //! The worlds whose members come from [`Swim::new`], as the workers of `quorate serve` do.
 //!
-//! Only sizes are scaled down. The number of members is such a size: a world may take the settings
-//! of a larger group, with local health, confirmations and partial views.
+//! Only sizes are scaled down to keep the worlds small. The number of members is such a size: a
+//! world of a few members may take the settings of a larger group, with local health, confirmations
+//! and partial views.
 
 use quorate_protocols::membership::swim::{Swim, Timer};
 use quorate_protocols::values::group::Group;
@@ -45,8 +46,8 @@ const TEN: Setting = Setting {
     ..ONE_PROBES
 };
 
-/// Six members with the settings of a group of 65. Each pings two lines of two neighbours, and
-/// piggybacks one update.
+/// Six members with the settings of a group of 65, which has partial views. Each member pings four
+/// neighbours, and piggybacks one update on a message.
 const PARTIAL: Setting = Setting {
     members: 6,
     served: Some(|me| Swim {
@@ -75,7 +76,8 @@ fn correct(name: &str, setting: Setting) -> Model {
     with_steps(super::correct(name, setting))
 }
 
-/// A world in which all messages before the recovery are lost, so that it can have many members.
+/// A world in which the search loses all messages, so that it has few states even with many
+/// members. Messages arrive only in the fault-free runs that check progress.
 fn cut_off(name: &str, setting: Setting) -> Model {
     let make = |swim| Variant::correct(swim).within(CutOff);
     with_steps(super::world(name, setting, &make))
@@ -92,8 +94,9 @@ fn late_announcements(world: Model) -> Model {
     world.fires_only_in_recovery(|it| matches!(it, Timer::Announce { .. } | Timer::Exchange { .. }))
 }
 
-/// A world in which the first of three members probes twice while all messages are lost. So it may
-/// believe a running member dead, and have used up the pings that would spread this belief.
+/// A world that checks progress under lasting cuts. The first of three members probes twice while
+/// all messages are lost. So it may believe a running member dead, and have already used up the
+/// pings on which it would spread this belief.
 fn lasting_cuts(name: &str, make: Make<'_, Swim>) -> Model {
     let setting = Setting {
         probes: [2, 0, 0],

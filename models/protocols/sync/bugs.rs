@@ -13,7 +13,7 @@ use crate::prelude::*;
 
 type Replica = Sync<SymbolicHash>;
 
-/// A seeded bug. The registry describes each.
+/// A seeded bug. The checks in `mod.rs` describe each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     SkipOtherShapes,
@@ -65,7 +65,7 @@ impl Mutation<Replica> for Bug {
         state: &mut State<Replica>,
         mut outputs: Vec<Output<Replica>>,
     ) -> Vec<Output<Replica>> {
-        // A local write.
+        // These two events, and nothing else, are the outputs of a client's write at this replica.
         if let [
             Output::Event(Event::Stored { key, entry }),
             Output::Event(Event::Done { .. }),

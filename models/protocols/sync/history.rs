@@ -6,7 +6,7 @@ use quorate_protocols::values::clock::Stamp;
 use super::{NO_RESURRECTION, NOTHING_BACK, ONE_VALUE};
 use crate::prelude::*;
 
-/// The ghost: the values that were written, and the versions that each replica stored.
+/// The history variable: the values that were written, and the versions that each replica stored.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct History {
     /// Values by key and version.
@@ -72,7 +72,8 @@ impl History {
         }
     }
 
-    /// True if two versions of a key were written without knowledge of each other.
+    /// True if two nodes wrote a key at the same logical time, which shows that neither knew of the
+    /// other's write.
     pub(super) fn has_concurrent_writes(&self) -> bool {
         self.values.keys().any(|(key, version)| {
             self.values.keys().any(|(other, of)| {

@@ -20,15 +20,16 @@ pub use symbolic_hash::{Encoding, SymbolicHash};
 pub const CONVERGED: &str = "converged";
 /// No entry is replaced by an older one.
 pub const NOTHING_BACK: &str = "nothing goes back";
-/// All replicas have the same value under a version of a key.
+/// Replicas that have the same version of a key have the same value for it.
 pub const ONE_VALUE: &str = "one value per version";
 /// A deleted key does not return unless it is written again.
 pub const NO_RESURRECTION: &str = "no resurrection";
 /// Once a replica has stored an entry, its disk has that entry or a newer one.
 pub const STAYS: &str = "acknowledged writes stay";
-/// Replicas whose roots have the same digest are equal.
+/// Replicas whose Merkle trees have roots with the same digest are equal.
 pub const ONE_MAP: &str = "one digest, one map";
-/// The tree of digests equals the tree that is built from the entries.
+/// A replica's incrementally updated Merkle tree equals the tree that is built afresh from its
+/// entries.
 pub const TREE: &str = "the tree is that of the map";
 /// While a cut lasts, the replicas that are still connected by a path become equal.
 const UNDER_CUTS: &str = "converges while a cut lasts";
@@ -92,8 +93,8 @@ fn script(writes: Script, call_ids: &mut impl Iterator<Item = u64>) -> Vec<Call>
     writes.iter().zip(call_ids).map(call).collect()
 }
 
-/// The maximum number of timers that fire in a recovery. A line of three replicas needs two
-/// comparisons of each pair, and an interrupted comparison begins again.
+/// The maximum number of timers that may fire between the last fault and convergence. A line of
+/// three replicas needs two comparisons of each pair, and an interrupted comparison begins again.
 const ROUNDS: u32 = 8;
 
 /// A world with every property.
@@ -169,7 +170,8 @@ fn under_cuts(name: &str, make: Make<'_, Sync<SymbolicHash>>) -> Model {
         ..THREE
     };
     let agree = move |snapshot: &Snapshot<'_, Replica, History>, cut: &Cut| {
-        // Among three nodes, those with a working link are those with a majority.
+        // Among three nodes, a node with one working link reaches a majority. So `with_majority`
+        // gives the nodes that are still connected.
         let joined = cut.with_majority(all);
         let nodes = snapshot.running().filter(|(id, _)| joined.contains(*id));
         let entries: Vec<_> = nodes.map(|(_, state)| &state.durable.entries).collect();

@@ -11,15 +11,16 @@ pub struct SymbolicHash(pub Encoding);
 /// The encoding of a leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Encoding {
-    /// Each field by itself: texts quoted, numbers not.
+    /// All fields, kept distinguishable: texts are quoted, and numbers are not.
     Fields,
-    /// Key, value and time, joined by colons.
+    /// A seeded bug: key, value and time are joined by colons, so different entries can get the
+    /// same digest.
     Joined,
-    /// All fields but the writer.
+    /// A seeded bug: all fields but the id of the node that wrote the entry.
     NoWriter,
 }
 
-/// Splits a leaf into its fields, each of which follows its length.
+/// Splits a leaf into its fields, each of which is preceded by its length.
 fn fields(mut bytes: &[u8]) -> Vec<&[u8]> {
     let mut fields = Vec::new();
     while let Some((length, rest)) = bytes.split_first_chunk::<8>() {
@@ -73,8 +74,9 @@ impl Hasher for SymbolicHash {
     }
 }
 
-/// The first letter places a key at the start of one quarter of the hash space, in the order *a*,
-/// *b*, *c*, and any other. So the shape of a tree depends on its keys.
+/// The first letter of a key places it at the start of one quarter of the hash space, in the order
+/// *a*, *b*, *c*, and any other letter. So a world can choose the shape of a tree by choosing its
+/// keys.
 impl KeyHasher for SymbolicHash {
     fn position(&self, key: &str) -> u64 {
         match key.as_bytes().first() {

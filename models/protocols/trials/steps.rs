@@ -1,8 +1,8 @@
 //! Properties of single steps: what a node must do if it gets an input in a reachable state.
 //!
-//! Protocols with redundancy hide mistakes from properties of states. If gossip forgets a push,
-//! anti-entropy still delivers the write, only later. A [`Rule`] relates the state before a step,
-//! the input, and the result, so it sees the mistake where it is made.
+//! In a protocol with redundancy, a property of states can miss a mistake. For example, if gossip
+//! forgets to push a write, anti-entropy still delivers the write, only later. A [`Rule`] relates
+//! the state before a step, the input, and the result, so it catches the mistake where it is made.
 //!
 //! A rule is also checked for [extra inputs](Inputs::extra) that no correct node of the world
 //! sends, such as malformed messages. The search does not continue after these inputs, so they add
@@ -95,17 +95,19 @@ pub(crate) struct Rule<M: Machine> {
 
 /// The inputs for which the rules are checked, in addition to the timers that are set.
 pub(crate) struct Inputs<M: Machine> {
-    /// Whether the messages in the network are tried as well. This rules out a search by
-    /// subsumption.
+    /// Whether the messages in the network are tried as well. The rules then depend on the network,
+    /// so the world cannot be searched with the subsumption reduction.
     pub(crate) has_messages: bool,
     /// Further inputs to try in a state.
     pub(crate) extra: fn(&M, &VariantState<M>) -> Vec<Input<Variant<M>>>,
-    /// Inputs to try after a step, for situations that only an extra input leads to.
+    /// Inputs to try as a second step, directly after the given one. They test the states that only
+    /// an extra input leads to, which the search does not visit.
     pub(crate) follow_ups: fn(&Step<'_, M>) -> Vec<Input<Variant<M>>>,
 }
 
-/// The bound of a node that receives nothing before the recovery. A world of such nodes has few
-/// states however many nodes it has, and rules are still checked for the messages that are lost.
+/// A bound under which the search loses every message to a node. Messages arrive only in the
+/// fault-free runs that check progress. A world of such nodes has few states however many nodes it
+/// has, and the rules are still checked for the lost messages.
 #[derive(Debug)]
 pub(crate) struct CutOff;
 
@@ -155,18 +157,20 @@ pub(crate) fn with_rules<M: Machine, G: Ghost<Variant<M>>>(
 /// A set of rules, with one bit for each.
 type RuleSet = u32;
 
-/// The steps that one verdict is about.
+/// The key under which a verdict is cached: one state of one node, and the inputs that are tried in
+/// that state.
 #[derive(PartialEq, Eq, Hash)]
 struct Case {
     /// The index of the node.
     index: usize,
-    /// The fingerprint of the node.
+    /// The fingerprint of the node's state.
     node: u64,
     /// The fingerprint of a message. `None` stands for all timers and extra inputs together.
     message: Option<u64>,
 }
 
-/// Evaluates the rules of a world once for each distinct step, which many states share.
+/// Evaluates the rules of a world. The same step occurs in many states of the world, so the verdict
+/// for each distinct step is cached.
 struct Judge<M: Machine> {
     machines: Vec<Variant<M>>,
     rules: &'static [Rule<M>],

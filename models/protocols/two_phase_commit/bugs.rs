@@ -28,7 +28,7 @@ pub(super) enum Bug {
     CommitInDoubt,
     /// A coordinator that still counts votes answers an inquiry with a presumed abort.
     PresumesTooSoon,
-    /// Two participants in doubt abort together.
+    /// A participant in doubt aborts when another participant asks it for the outcome.
     InDoubtPeersAbort,
     /// A participant that answers an inquiry with an abort, before it was asked to vote, does not
     /// record its no vote.
@@ -39,8 +39,8 @@ pub(super) enum Bug {
     EndAtFirstAcknowledgement,
     /// A coordinator that restarts uses the transaction ids of its last incarnation again.
     IncarnationForgotten,
-    /// An abort ends every transaction in doubt that holds its keys. Here all transactions write
-    /// one key.
+    /// An abort ends every in-doubt transaction that locks one of the aborted transaction's keys.
+    /// In these worlds all transactions write the same key, so it ends all of them.
     AbortByKey,
     /// A participant that has aborted votes again.
     PreparesAgain,

@@ -8,7 +8,8 @@ pub(crate) const ALIVE: u64 = 1;
 const STOPPED: u64 = 2;
 
 /// Makes a machine do nothing once it has crashed, as in the crash model of Babaoğlu and Toueg. The
-/// function returns the machine's incarnation, which is part of its durable state.
+/// field is a function that finds the machine's incarnation (its count of starts) in its durable
+/// state.
 #[derive(Debug)]
 pub(crate) struct CrashStop<M: Machine>(pub(crate) fn(&mut M::Durable) -> &mut u64);
 

@@ -50,8 +50,8 @@ pub struct History {
     /// The calls that have not become a transaction yet.
     calls: Map<u64, Map<NodeId, Writes>>,
     records: Map<Transaction, Record>,
-    /// Pairs of conflicting transactions in the order of their commits, with the nodes that have
-    /// this order.
+    /// For each pair `(first, second)` of conflicting transactions, the nodes at which `first`
+    /// committed before `second`.
     order: Map<(Transaction, Transaction), NodeSet>,
     /// True once a node has changed its decision, or has voted after deciding.
     is_unstable: bool,

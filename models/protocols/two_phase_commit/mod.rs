@@ -37,24 +37,26 @@ pub(crate) const AC5: &str = "AC5 non-blocking";
 pub(crate) const ONE_LOCK: &str = "one lock per key";
 /// If two transactions conflict at two nodes, they take effect in the same order at both nodes.
 pub(crate) const ONE_ORDER: &str = "one order";
-/// In a recovery every participant decides, and no key stays locked.
+/// Once faults end, every participant decides, and no key stays locked.
 pub(crate) const RECOVERY: &str = "recovery";
 /// On every fair run every participant decides, and no key stays locked.
 const TERMINATION: &str = "termination";
-/// In a recovery every call at a live node returns.
+/// Once faults end, every call at a live node returns.
 pub(crate) const CALLS_RETURN: &str = "calls return";
 /// While a cut lasts, the nodes that are connected to a majority decide, and commit a new
 /// transaction.
 pub(crate) const UNDER_CUTS: &str = "decides while a cut lasts";
 
-/// The maximum number of timers that fire in a recovery: inquiries of each node in doubt, retries
-/// of each decision, and the timeout of a vote, during which retries continue.
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. It covers the inquiries of each node in doubt, the retries of each decision, and the
+/// timeout of a vote, during which retries continue.
 const ROUNDS: u32 = 24;
 
 type Model = World<Variant<Commit>, History>;
 type Member = NodeState<Variant<Commit>>;
 
-/// The participants are the first nodes. The coordinator is one of them, or the last node.
+/// The nodes of a world. The participants come first. The coordinator is one of them, or a separate
+/// last node.
 #[derive(Clone, Copy)]
 struct Cluster {
     participants: usize,
@@ -118,8 +120,9 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     world
 }
 
-/// Requires that a new transaction of these participants commits. The transaction writes the same
-/// key as the scripts, so their locks must have been released.
+/// Extends a progress check: once its goal is reached, a new transaction of these participants must
+/// commit. The transaction writes the same key as the scripts, so their locks must have been
+/// released.
 pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
     recovery: Recovery<M, History>,
     coordinator: NodeSet,
@@ -199,7 +202,7 @@ fn world(
         })
 }
 
-/// Goal of *recovery*: no node counts votes, is in doubt or has a commit record.
+/// The goal of the property *recovery*: no node counts votes, is in doubt or has a commit record.
 fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
     (snapshot.nodes())
         .all(|node| is_settled(node) && node.durable().is_some_and(|disk| disk.commits.is_empty()))
@@ -245,8 +248,8 @@ fn with_lasting_cuts(world: Model) -> Model {
 fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
     world(name, cluster, clients, crashes, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        // A retry only repeats messages that are already in the network, so retries matter only in
-        // recoveries.
+        // A retry only repeats messages that are already in the network, so retries matter only
+        // when progress is checked.
         .never("fire Retry")
 }
 

@@ -19,8 +19,9 @@ fn awaits(node: &Member, transaction: Transaction, voter: NodeId, vote: Vote) ->
     voting.is_some_and(|voting| vote == Vote::No || !voting.yes.contains(voter))
 }
 
-/// True if the commit record exists. The coordinator forgets the acknowledgements in a crash, so no
-/// acknowledgement is obsolete until the last one has arrived.
+/// True if the coordinator still has the transaction's commit record. The coordinator forgets the
+/// acknowledgements in a crash, so no acknowledgement is obsolete until the last one has arrived
+/// and the record is deleted.
 fn has_record(node: &Member, transaction: Transaction) -> bool {
     (node.durable()).is_some_and(|disk| disk.commits.contains_key(&transaction))
 }

@@ -24,7 +24,8 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// The stage of a participant with these branches, in a world that has only one transaction.
+    /// The stage of a participant whose disk records these `branches` (its votes and outcomes), in
+    /// a world that has only one transaction.
     pub(crate) fn of(branches: &Branches) -> Self {
         match branches.known.values().next() {
             None => Self::Working,
@@ -123,7 +124,7 @@ pub fn refines(
 }
 
 impl TransactionCommit {
-    /// The number of states.
+    /// The number of reachable states of the specification.
     ///
     /// If no participant has committed, each is at one of three stages. Otherwise each is prepared
     /// or committed. The state in which all are prepared is in both counts, so one is subtracted.

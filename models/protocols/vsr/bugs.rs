@@ -26,6 +26,8 @@ pub(super) enum Bug {
 }
 
 impl Bug {
+    /// True if the bug acts on messages that a correct replica ignores. The world of such a bug
+    /// must not drop those messages as obsolete.
     pub(super) fn reads_obsolete_messages(self) -> bool {
         matches!(
             self,

@@ -22,8 +22,8 @@ const ONE_CALL: Bounds = Bounds {
     prefix: &[],
 };
 
-/// A prefix in which n1 proposes view 1, crashes, and recovers into view 0, having forgotten its
-/// proposal.
+/// Fixed steps with which a world begins: n1 proposes view 1, crashes, and recovers into view 0,
+/// having forgotten its proposal.
 const FORGOTTEN: &[&str] = &[
     "n1's timer fires: Timeout",
     "n1 crashes",
@@ -34,9 +34,10 @@ const FORGOTTEN: &[&str] = &[
     "n1 receives from n2",
 ];
 
-/// A prefix for five replicas. n2 counts the vote of n3 for view 1, and learns only from n1 that n3
-/// has restarted. Then n2 restarts too, and n2 and n3 help n0 to commit an operation in view 0.
-/// Five replicas are needed, because among three the second vote already completes the quorum.
+/// Fixed steps with which a world of five replicas begins. n2 counts the `StartViewChange` vote of
+/// n3 for view 1, and learns only from n1 that n3 has restarted. Then n2 restarts too, and n2 and
+/// n3 help n0 to commit an operation in view 0. Five replicas are needed, because among three the
+/// second vote already completes the quorum.
 const STALE_VOTE: &[&str] = &[
     "n3's timer fires: Timeout",
     "n2 receives from n3",
@@ -139,7 +140,8 @@ pub fn protocol() -> Suite {
     };
     let buggy = |name, bug: Bug, bounds: Bounds, summary| {
         move || {
-            // No trace may rely on more than f simultaneous failures.
+            // The paper assumes at most f simultaneous failures, so a counterexample must not rely
+            // on more.
             let world = AnyWorld::from(
                 bounds
                     .world(name)

@@ -22,7 +22,7 @@ pub const PROGRESS: &str = "calls return and replicas catch up";
 /// are connected to it execute its log and get their replies. Each replica that is connected to all
 /// possible primaries then serves a new call.
 pub const SERVES: &str = "serves while a cut lasts";
-/// The time limit of a recovery.
+/// The time within which the cluster must make progress once faults end.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
 type Replica = Variant<Member<Vsr>>;
@@ -33,13 +33,15 @@ pub struct Bounds {
     pub replicas: usize,
     /// For each client, the node that it calls and the number of its calls.
     pub clients: &'static [(u64, usize)],
-    /// The last view. In this view no replica times out, except in recoveries.
+    /// The last view of the search. In this view no replica times out, except in the fault-free
+    /// runs that check progress.
     pub last_view: u64,
     pub view_changes: ViewChanges,
     pub crashes: u32,
     pub can_crash: &'static [u64],
-    /// False if `Resend` fires only in recoveries. The network duplicates messages anyway, so the
-    /// search then lacks only the primary's heartbeats.
+    /// Whether the `Resend` timer may fire during the search. If not, it fires only in the
+    /// fault-free runs that check progress. The network duplicates messages anyway, so the search
+    /// then lacks only the primary's heartbeats.
     pub heartbeats: bool,
     /// The fixed steps after which the world begins.
     pub prefix: &'static [&'static str],
@@ -120,7 +122,8 @@ impl Bounds {
     /// The world with these bounds, and with the additional property [`SERVES`].
     pub fn world_with_cuts(self, name: &str) -> WorldOf<Vsr> {
         let all = NodeSet::first(self.replicas);
-        // Five seconds are also more than three times the longest timeout.
+        // Five seconds are both the time limit, and the time for which the primary must then stay
+        // in office. They are more than three times the longest timeout.
         let five_seconds = Duration::from_secs(5);
         self.world(name).tolerates_cuts(
             SERVES,
@@ -230,7 +233,8 @@ fn is_obsolete(
         Message::RecoveryResponse { nonce, .. } => {
             unless(&|boots, it| nonce == boots && it.is_recovering())
         }
-        // These messages go to a primary, which never returns to its view.
+        // These messages matter only to the primary of their view. Even after a crash a primary
+        // never returns to its view, so they become obsolete whether or not the receiver can crash.
         Message::PrepareOk { view, op } => {
             unless(&|_, it| it.is_normal_in(view) && it.log.commit < op)
         }

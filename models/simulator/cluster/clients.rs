@@ -1,4 +1,8 @@
 //! The clients of a simulated cluster.
+//!
+//! While faults are injected, clients send random commands. In the *recovery*, after faults have
+//! ended, each client works through a *script*, a list of commands that must all succeed. A
+//! *registered* protocol is a user's own, whose `Workload` supplies the calls of its clients.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
@@ -21,7 +25,7 @@ const LOG: &str = "log";
 const PAGE: u32 = 40;
 
 impl<M: Served> Simulation<M> {
-    /// Writes the commands of each client for the recovery: some writes, then reads of everything.
+    /// Gives each client its script for the recovery: some writes, then reads of everything.
     pub(super) fn write_scripts(&mut self) {
         if let Some(workload) = self.workload {
             // Each client makes each of its calls once, starting at its current position, unless
@@ -256,7 +260,8 @@ impl<M: Served> Simulation<M> {
             return self.schedule(Duration::from_millis(100), Event::ClientCall { client });
         }
         self.tally.count("operations");
-        // Only operator commands have no operation, and no client here sends one.
+        // Only operator commands cannot be translated into an operation, and no client here sends
+        // one.
         let Some(operation) = operation(&command).or_else(|| log_operation(&command)) else {
             return;
         };

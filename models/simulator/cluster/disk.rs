@@ -124,7 +124,7 @@ impl SimulatedDisk {
         disk
     }
 
-    /// Ends the flush in progress.
+    /// Completes the flush in progress, which makes all pending changes durable.
     pub(super) fn complete(&self) {
         if self.0.borrow().bug != Some(Bug::NoFlush) {
             self.write_all();

@@ -1,4 +1,6 @@
-//! The endings of a run: a recovered cluster must serve while a cut lasts, and free its storage.
+//! The last phases of a run, after the cluster has recovered from random faults. It must serve
+//! clients while some links are *cut* (drop all datagrams), and it must free the storage of deleted
+//! keys.
 
 use std::time::Duration;
 
@@ -24,7 +26,8 @@ const DELETES_TO_CHECKPOINT: usize = 7;
 const CLEANUP_POLL: Duration = Duration::from_millis(500);
 
 impl<M: Served> Simulation<M> {
-    /// Draws a partial cut, requires progress while it lasts, and heals it.
+    /// Cuts some links of a random member, requires that clients are served meanwhile, and then
+    /// restores the links.
     pub(super) fn endure_any_cut(&mut self) -> Result<(), Violation> {
         let size = self.nodes.len();
         let member = self.rng.usize(dispensable(self.plan.protocol, size));

@@ -104,13 +104,15 @@ impl FaultRates {
         Fault::Heal
     }
 
-    /// Draws the delay of a datagram. One in eight may take ten times as long.
+    /// Draws the delay of a datagram. For one datagram in eight, the maximum is ten times the usual
+    /// one.
     pub(super) fn delay(&self, rng: &mut Rng) -> Duration {
         let factor = if rng.u32(..8) == 0 { 10 } else { 1 };
         random_duration(rng, self.delay * factor)
     }
 
-    /// Draws the duration of a flush. One in sixteen may take twenty times as long.
+    /// Draws the duration of a flush. For one flush in sixteen, the maximum is twenty times the
+    /// usual one.
     pub(super) fn flush_time(&self, rng: &mut Rng) -> Duration {
         let factor = if rng.u32(..16) == 0 { 20 } else { 1 };
         random_duration(rng, self.flush_time * factor)

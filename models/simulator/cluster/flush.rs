@@ -9,7 +9,8 @@ use quorate_runtime::journal::{Journal, JournalError, Snapshot};
 use super::Bug;
 use super::disk::SimulatedDisk;
 
-/// A journal on a simulated disk, and the batches that wait for it.
+/// A journal on a simulated disk, and the batches that wait to be written to it. A batch has the
+/// state changes and the outputs of one iteration of the event loop.
 #[derive(Debug)]
 pub(super) struct SimulatedFlush<M: Machine> {
     journal: Journal<SimulatedDisk>,

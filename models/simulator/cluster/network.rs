@@ -61,14 +61,16 @@ pub(super) fn flip_bit(datagram: &mut [u8], random: usize) {
     }
 }
 
-/// Corrects the checksum, as if the receiver did not check it.
+/// Recomputes the checksum of a damaged datagram. This simulates a receiver that does not verify
+/// checksums.
 pub(super) fn correct_checksum(datagram: &mut [u8]) {
     if let Some((content, checksum)) = datagram.split_last_chunk_mut::<4>() {
         *checksum = crc32fast::hash(content).to_le_bytes();
     }
 }
 
-/// Replaces the receiver, as if the receiving node did not check it.
+/// Rewrites the receiver's id in a misrouted datagram. This simulates a node that does not check
+/// whether a datagram is meant for it.
 pub(super) fn readdress(datagram: &mut [u8], to: u64) {
     if let Some(receiver) = datagram.get_mut(RECEIVER) {
         receiver.copy_from_slice(&to.to_le_bytes());

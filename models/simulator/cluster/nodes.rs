@@ -1,4 +1,7 @@
 //! The nodes of a simulated cluster: starts, batches, datagrams and faults.
+//!
+//! A *batch* is one iteration of a node's event loop. An *excluded* node is one that must stay
+//! down, because it has failed or its journal is damaged.
 
 use std::any::Any;
 use std::collections::{BTreeSet, VecDeque};
@@ -145,8 +148,9 @@ impl<M: Served> Simulation<M> {
         let bug = (self.plan.bug).filter(|it| !is_new || *it != Bug::BootForgotten);
         let seed = fingerprint(&(self.plan.seed, self.nodes[node].boots));
         let mut transport = Transport::with_socket(socket, &identity, members, seed);
-        // A quarter of the runs send everything in sessions, as served members do. The others send
-        // short messages as plain datagrams, whose checks some seeded bugs switch off.
+        // A quarter of the runs send everything in encrypted sessions, as members of
+        // `quorate serve` do. The others send short messages as plain datagrams, whose checks some
+        // seeded bugs switch off.
         if self.plan.bug.is_none() && self.plan.seed % 4 == 3 {
             let key = |node: NodeId| SecretKey::from_seed(&[node.0.to_le_bytes()[0]; 32]);
             let public = self
@@ -343,7 +347,8 @@ impl<M: Served> Simulation<M> {
         }
     }
 
-    /// Cuts the power of a node that flushes, or of all nodes.
+    /// Cuts the power while `node` is flushing: at random, either of that node alone or of all
+    /// nodes.
     pub(super) fn cut_power_in_flush(&mut self, node: usize) {
         if self.rng.bool() {
             (0..self.nodes.len()).for_each(|node| self.cut_power(node));
@@ -469,8 +474,9 @@ impl<M: Served> Simulation<M> {
             .collect()
     }
 
-    /// Runs some members alone with a request, one after the other, so that their terms or views
-    /// diverge. Only the contents of their disks carry over into the rest of the run.
+    /// Makes the terms or views of the members diverge before the run begins. Each member is
+    /// started alone in turn, and about half of them get a write that they try in vain to commit.
+    /// Only the contents of their disks carry over into the rest of the run.
     pub(super) fn drift_apart(&mut self) -> Result<(), Violation> {
         // A member of `store` that is alone gets no pre-votes, and keeps its term.
         if !matches!(
@@ -523,7 +529,8 @@ impl<M: Served> Simulation<M> {
         true
     }
 
-    /// Ends all faults, and begins the recovery.
+    /// Ends all faults: restores the links, resumes and restarts the nodes, and gives each client a
+    /// list of commands that must now succeed.
     pub(super) fn recover(&mut self) {
         self.log(|| "the recovery begins".into());
         self.phase = Phase::Recovery;

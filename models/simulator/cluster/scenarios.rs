@@ -1,4 +1,8 @@
 //! Scripted faults that stalled a cluster in earlier versions, although enough members were up.
+//!
+//! Each scenario runs one protocol. In `membership`, the workers probe each other, and one of them
+//! runs a service under a lease from the authority. In `database`, a spare is a node that is
+//! configured but not yet a member.
 
 use std::fmt;
 use std::time::Duration;
@@ -183,7 +187,8 @@ fn views_apart(run: &mut Simulation<Pbft<HashKeys>>) -> Verdict {
     run.serves()
 }
 
-/// The write must not carry the wrong time into the cluster, where it would win over later writes.
+/// A member accepts a write while its clock is an hour ahead. The write must not carry that time
+/// into the cluster, where it would win over later writes.
 fn clock_jump(run: &mut Simulation<Rebalance>) -> Verdict {
     run.isolate(2);
     run.nodes[0].clock_error = HOUR;
@@ -252,8 +257,9 @@ fn first_member_gone(run: &mut Simulation<Rebalance>) -> Verdict {
     run.expect(3, Command::Members(AddLearner(id(0))), Answer::Unknown)
 }
 
-/// Replaces the disk of a worker twice. If the worker had started once, its new incarnation equals
-/// the lost one. If it had started three times, the new incarnation is lower.
+/// Gives a worker an empty disk twice, so that it forgets its incarnation number, which counts its
+/// starts. The first time, the worker had started once, so its new number equals the lost one. The
+/// second time, it had started three times, so its new number is lower.
 fn prober_lost_disk(run: &mut Simulation<Membership>) -> Verdict {
     run.cut.insert((0, 1));
     for restarts in [0, 2] {
@@ -286,13 +292,14 @@ fn deaf_leader(run: &mut Simulation<Store>) -> Verdict {
     run.endure(&Cut::Deaf(id(leader)))
 }
 
-/// The first worker runs the service, and the fourth member is the authority.
+/// Cuts the link between n0, the worker that runs the service, and n3, the lease authority.
 fn authority_unreachable(run: &mut Simulation<Membership>) -> Verdict {
     run.serves()?;
     run.endure(&Cut::Link(id(0), id(3)))
 }
 
-/// The two voters that would remain, of which one is dead, could never elect a leader.
+/// With one of three voters dead, the removal of a living voter must be refused. The two voters
+/// that would remain could never elect a leader.
 fn fatal_removal(run: &mut Simulation<Server>) -> Verdict {
     let leader = leader(run)?;
     run.fail((leader + 1) % 3);
@@ -305,7 +312,9 @@ fn fatal_removal(run: &mut Simulation<Server>) -> Verdict {
     run.serves()
 }
 
-/// Each increment has a key of its own, so that no later command finishes an earlier one.
+/// Kills the coordinator of an increment after 0, 1, 2, ... ms, and requires that nothing of the
+/// unfinished increments stays in storage. Each increment has a key of its own, so that no later
+/// command finishes an earlier one.
 fn orphaned_increment(run: &mut Simulation<Rebalance>) -> Verdict {
     run.latency = Duration::from_millis(2);
     run.serves()?;
@@ -346,7 +355,7 @@ impl<M: Served> Simulation<M> {
         self.restart(node);
     }
 
-    /// The answers of a node to commands that are sent at once.
+    /// Sends all the commands to a node at once, and waits for their answers.
     fn ask_all(&mut self, node: usize, commands: &[Command]) -> Result<Vec<Answer>, Violation> {
         let replies: Vec<_> = (commands.iter())
             .map(|command| self.submit(node, command.clone()))

@@ -18,9 +18,9 @@ pub struct Report {
     pub elapsed_ms: u64,
     /// The traffic during `elapsed_ms`.
     pub traffic: Traffic,
-    /// For each write, the time until 50, 99 and 100 % of the members return it.
+    /// For each write, the time until 50, 99 and 100 % of the members have it.
     pub reached: [Vec<u32>; 3],
-    /// For each write and member, the time until the member returns the write.
+    /// For each write and member, the time until the member has the write.
     arrivals: Vec<u32>,
     /// The number of pairs of a write and a member that the write never reached.
     pub missed: usize,

@@ -1,4 +1,5 @@
-//! Machines on a lossy network, with a clock of milliseconds. A seed determines a run.
+//! Runs protocol state machines on a simulated lossy network, in steps of one millisecond. The same
+//! seed gives the same run.
 
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
@@ -20,13 +21,14 @@ pub struct Plan {
     /// The percentage of lost datagrams.
     pub loss: u8,
     pub seconds: u32,
-    /// Writes, or forced suspicions, per second.
+    /// The number of events per second: writes for gossip, and probes that are forced to fail for
+    /// SWIM.
     pub rate: u32,
     /// The number of random members that die: for gossip at the start, for SWIM at the end.
     pub deaths: usize,
     /// True if half of the members are cut off until the end. Times count from the end of the cut.
     pub is_cut: bool,
-    /// True if SWIM skips quiet stretches.
+    /// True if a run of SWIM skips ahead to the next failed probe whenever all members agree.
     pub skips: bool,
 }
 

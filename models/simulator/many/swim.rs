@@ -1,14 +1,15 @@
-//! Failure detection: all members run for a time, then some die. A hop takes 1 to 10 ms.
+//! Measures the failure detection of SWIM: all members run for a time, and then some die. A message
+//! takes 1 to 10 ms.
 //!
 //! # Skipping quiet stretches
 //!
 //! The cluster is *quiet* while all members consider all others alive in their current
-//! incarnations, and have the best local health. No message then carries news, so only a failed
-//! probe changes anything. Answers never miss a timeout here, so each probe fails independently,
-//! with the probability that [`Swim::new`] states. A run that skips draws the number of probes
-//! until the next failure from that geometric distribution, adds the time that they take at the
-//! rate measured so far, and fails the probe of a random member. It then steps all machines, with
-//! loss, until the cluster is quiet again.
+//! incarnations, and no member has lengthened its timeouts because of missed answers. No message
+//! then carries news, so only a failed probe changes anything. Answers never miss a timeout here,
+//! so each probe fails independently, with the probability that [`Swim::new`] states. A run that
+//! skips draws the number of probes until the next failure from that geometric distribution, adds
+//! the time that they take at the rate measured so far, and fails the probe of a random member. It
+//! then steps all machines, with loss, until the cluster is quiet again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,14 +25,14 @@ use super::network::{DEADLINE_MS, Network, Plan, Traffic, index, percentile};
 #[derive(Debug, Default)]
 pub struct Report {
     plan: Plan,
-    /// The simulated time in which machines were stepped, and the time that was skipped.
+    /// The time that was simulated step by step. `skipped_ms` is the time that was skipped.
     pub stepped_ms: u64,
     pub skipped_ms: u64,
     pub traffic: Traffic,
     /// For each run, the time until all survivors know of all deaths, sorted.
     pub detected: Vec<u32>,
-    /// Pairs of a member and a death that it never learned of, and members that stayed dead after a
-    /// partition.
+    /// The number of pairs of a member and a death that it never learned of, plus the number of
+    /// members about which the views still differed a minute after a partition healed.
     pub missed: usize,
     /// Suspicions that failed probes raised or confirmed before any member died.
     pub false_suspicions: u32,
@@ -45,8 +46,8 @@ pub struct Report {
     open: BTreeMap<(usize, usize), u32>,
     /// In the current run: the members on whose states the views may differ.
     disputed: BTreeSet<NodeId>,
-    /// In the current run: the dead members, and the pairs of an observer and a death that it knows
-    /// of.
+    /// In the current run: the dead members. `informed` has the pairs of an observer and a dead
+    /// member whose death it knows of.
     dead: BTreeSet<usize>,
     informed: BTreeSet<(usize, usize)>,
 }

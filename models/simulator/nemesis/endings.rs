@@ -1,4 +1,6 @@
-//! The endings of a round: recovered members must serve while a cut lasts, and free their storage.
+//! The last phases of a round of fault injection, after the members have recovered. They must serve
+//! clients while some links are *cut* (drop all datagrams), and they must free the storage of
+//! deleted keys.
 
 use std::path::Path;
 use std::thread;
@@ -77,7 +79,8 @@ impl Plan {
 }
 
 impl Members<'_> {
-    /// Draws a partial cut, requires service while it lasts, and heals it.
+    /// Cuts some links of a random member, requires that writes succeed meanwhile, and then
+    /// restores the links.
     pub(super) fn endure_any_cut(&mut self, tally: &mut Tally) -> Result<(), String> {
         if !self.plan.tolerates_cuts() {
             return Ok(());
@@ -108,8 +111,8 @@ impl Members<'_> {
         Ok(longest)
     }
 
-    /// Writes at one contact after the other until a write succeeds, and returns how long that
-    /// took.
+    /// Tries a write at each member in `contacts` in turn until a write succeeds, and returns how
+    /// long that took.
     fn await_write(&self, contacts: &[usize], limit: Duration) -> Result<Duration, String> {
         let began = Instant::now();
         let words = write(self.plan.protocol, "endured", "yes");

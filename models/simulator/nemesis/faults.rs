@@ -18,7 +18,8 @@ pub(super) struct NetworkFaults {
 }
 
 impl NetworkFaults {
-    /// Draws some faults. Only proxies can duplicate and reorder.
+    /// Draws a random set of faults. Duplication and reordering are drawn only if `has_proxies` is
+    /// set, because the packet filter of network namespaces can only drop datagrams.
     pub(super) fn draw(
         rng: &mut Rng,
         members: usize,

@@ -146,8 +146,8 @@ impl Proxy {
         }
     }
 
-    /// Sends from the address at which the sender is known. A failed send counts as a lost
-    /// datagram.
+    /// Forwards a datagram from the socket of the sender's proxy, because the receiver knows the
+    /// sender by that address. A failed send counts as a lost datagram.
     fn send(&self, from: usize, datagram: &[u8]) {
         let _ = self.sockets[from].send_to(datagram, self.members[self.to]);
     }

@@ -33,8 +33,8 @@ pub struct NodeArguments {
 
 /// A part of a message that its machine has encoded.
 ///
-/// Each part fits in a plain datagram. A longer part would need a session, whose handshake cannot
-/// happen while the processes take turns.
+/// Each part fits in a plain datagram. The transport would send a longer part in a session, and the
+/// handshake of a session cannot complete while only one process runs at a time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) bytes: Vec<u8>,

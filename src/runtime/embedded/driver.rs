@@ -63,7 +63,7 @@ pub(super) struct Shared<M: Machine> {
     pub(super) next_call_id: AtomicU64,
 }
 
-/// An event loop, with the calls and the subscribers of its program.
+/// The state of the node's thread: the event loop, and the application's calls and subscriptions.
 pub(super) struct Driver<M: Machine> {
     event_loop: EventLoop<M, Writer<M>, Udp>,
     requests: flume::Receiver<Request<M>>,
@@ -146,8 +146,8 @@ impl<M: Machine> Driver<M> {
     /// that calls still time out if the disk hangs.
     fn take_requests(&mut self, now: Duration) {
         let is_rejected = self.note_rejection();
-        // Submitted calls cannot be refused here. The handle refuses them during a backlog, which
-        // bounds `held`.
+        // A `Submit` has no channel on which it could be refused. Instead, the handle refuses
+        // submissions while `is_backlogged` is set, which bounds `held`.
         for request in self.requests.try_iter().take(CALLS_MAX) {
             let is_busy = CALLS_MAX <= self.waiting.len().max(self.held.len());
             // An error of `send` means that the caller no longer waits.

@@ -26,7 +26,7 @@ pub(super) fn names(directory: &Path) -> io::Result<Vec<FileName>> {
     Ok(names)
 }
 
-/// As [`names`], but refuses a journal from before there were segments.
+/// Like [`names`], but refuses a journal in the old format, which was a single file `journal`.
 pub(super) fn checked_names(directory: &Path) -> Result<Vec<FileName>, Problem> {
     if directory.join("journal").exists() {
         return Err(Problem::OlderFormat);
@@ -69,9 +69,11 @@ impl Directory {
         })
     }
 
-    /// Takes the files over from the previous process. If that process was killed, its last writes
-    /// can be read but may not be durable, and a new file may be unfinished. The permissions are
-    /// reset too, because files that were copied here may be readable by other users.
+    /// Takes the files over from the previous process: flushes them, removes unfinished files, and
+    /// resets the permissions.
+    ///
+    /// If that process was killed, its last writes can be read but may not be durable. The
+    /// permissions are reset because files that were copied here may be readable by other users.
     pub(super) fn take_over(&self) -> io::Result<()> {
         for name in self.names()? {
             let file = File::open(self.path(name))?;
@@ -207,8 +209,8 @@ pub(super) fn write_zeros(file: &mut dyn Write, mut count: u64) -> io::Result<()
     Ok(())
 }
 
-/// A lock held while the journal is open. It has a file of its own, because the journal's files are
-/// replaced.
+/// A lock that is held while the journal is open. It is taken on a separate file, `lock`, because
+/// the journal's own files come and go.
 #[derive(Debug)]
 struct Lock(File);
 

@@ -1,5 +1,6 @@
-//! The commit queue between the event loop and the disk: sealed batches go in, and their outputs
-//! come out in order once they are durable.
+//! The commit queue between the event loop and the disk. Batches of the machine's steps go in
+//! *sealed*: their outputs cannot be read yet. The outputs come out, in order, once the batches'
+//! changes are durable.
 //!
 //! [`Writer`] has a thread of its own, so that the event loop keeps running while the disk is busy.
 //! All batches sealed meanwhile are written and flushed together, which is *group commit*.
@@ -113,7 +114,8 @@ pub struct PendingBatch<M: Machine> {
     snapshot: Option<M::Durable>,
 }
 
-/// The loop's side of the queue: a count of waiting batches, and the outputs that may leave.
+/// The event loop's side of the queue: the number of batches that wait for the disk, and the
+/// outputs that are ready to be sent.
 #[derive(Debug)]
 pub struct CommitQueue<M: Machine> {
     in_flight: usize,
@@ -190,7 +192,7 @@ pub struct Group<M: Machine> {
     pub snapshot: Option<M::Durable>,
 }
 
-/// Writes `first` and all batches waiting behind it, and flushes once.
+/// Writes `first` and the waiting batches that `next` yields as one commit, with one flush.
 ///
 /// # Errors
 ///
@@ -285,7 +287,7 @@ impl<M: Machine> Writer<M> {
         &self.place
     }
 
-    /// Hands a batch to the thread, as [`CommitQueue::push`] decides.
+    /// Adds a batch with [`CommitQueue::push`], and hands it to the thread if it has to be written.
     fn send(
         &mut self,
         sealed: Sealed<M>,

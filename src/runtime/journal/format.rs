@@ -81,16 +81,18 @@ pub(super) fn check_header(bytes: &[u8], identity: &Identity) -> Result<(usize, 
     Ok((bytes.len() - rest.len(), commits))
 }
 
-/// The valid records of a segment.
+/// The result of replaying a segment.
 pub(super) struct Replayed {
     pub(super) commits: u64,
     /// The end of the last valid record.
     pub(super) end: usize,
-    /// The bytes from `end` to the last byte that is not zero.
+    /// The number of bytes from `end` to the last byte that is not zero: the remains of a torn
+    /// write.
     pub(super) torn_bytes: usize,
 }
 
-/// Applies the records of a segment that begins after `commits`.
+/// Applies the records of a segment to `durable`. `commits` is the number of commits before the
+/// segment.
 pub(super) fn replay<D: Durable>(
     file: &mut Window<impl Read + Seek>,
     header_bytes: usize,
@@ -199,7 +201,8 @@ impl Record {
                 failure.is_none()
             })
         };
-        // The padding is shorter than a word, so the last block has a part of the changes.
+        // The padding is shorter than a word, so the last block holds part of the changes too.
+        // Decoding therefore reads every block, and the checksum covers the whole record.
         let decoded = stream::decode(&mut source, self.length, |change| durable.apply(change));
         let how = match (failure, decoded) {
             (Some(error), _) => return Err(Problem::Unusable(error)),
@@ -219,8 +222,8 @@ struct Fault {
 }
 
 impl Fault {
-    /// True if an interrupted write of the record at `offset` explains the fault. The file has only
-    /// zeros from `end` on.
+    /// True if an interrupted write of the record at `offset` explains the fault. `end` is the
+    /// offset from which the file has only zeros.
     fn is_torn(
         &self,
         file: &mut Window<impl Read + Seek>,
@@ -238,7 +241,8 @@ impl Fault {
         Ok(true)
     }
 
-    /// True if a sector of the invalid range has only zeros from `offset` on.
+    /// True if some sector of the invalid range was never written, and so holds only zeros. Bytes
+    /// before `offset`, where the record begins, are ignored.
     fn lacks_a_sector(
         &self,
         file: &mut Window<impl Read + Seek>,
@@ -356,8 +360,8 @@ fn record_header(
     Ok(header)
 }
 
-/// Encodes a record for the position `offset` into `record`. `length` is the [`measure`] of the
-/// changes.
+/// Encodes a record into the buffer `record`, to be written at `offset` in its file. `length` is
+/// the [`measure`] of the changes.
 pub(super) fn encode_record<C: Serialize>(
     number: u64,
     changes: &[C],
@@ -382,8 +386,9 @@ pub(super) fn write_record<C: Serialize>(
     mut offset: usize,
 ) -> io::Result<usize> {
     let pad = |rest: &mut Vec<u8>| rest.resize(rest.len().next_multiple_of(WORD_BYTES), 0);
-    // The header comes first and has the checksum of the changes, so they are encoded twice. The
-    // first time, a blank header makes the padding come out the same.
+    // The header comes first and holds the checksum of the changes, so the changes are encoded
+    // twice: for the checksum, and then for the file. The first pass uses a blank header, so that
+    // the padding has the same length in both.
     let mut checksum = crc32fast::Hasher::new();
     let mut blank = RECORD_HEADER_BYTES;
     let mut full_blocks = 0;

@@ -58,7 +58,7 @@ pub(super) fn blocks(range: Range<usize>) -> impl DoubleEndedIterator<Item = Ran
     (range.step_by(BLOCK_BYTES)).map(move |start| start..end.min(start + BLOCK_BYTES))
 }
 
-/// The receiver of the blocks of an encoding, which may change them.
+/// A function that receives each block of an encoding. It may modify the block in place.
 pub(super) type Sink<'a> = &'a mut dyn FnMut(&mut [u8]) -> io::Result<()>;
 
 /// Passes `prefix` and the encoding of `changes` to `sink`, in full blocks. Returns the rest, which
@@ -152,8 +152,9 @@ pub(super) fn decode<C: DeserializeOwned>(
     (decoder.finalize() == Ok(0)).then_some(())
 }
 
-/// The input of postcard. It holds a block and the longest string, as long as the changes ask for
-/// their strings as `String` and with `deserialize_byte_buf`.
+/// The input from which postcard decodes. Its buffer holds only about one block plus the longest
+/// string, unless a change borrows from the input. `String` and `deserialize_byte_buf` do not
+/// borrow.
 struct Decoder<'de, 'a> {
     source: Source<'a>,
     /// The number of bytes that are not decoded yet.

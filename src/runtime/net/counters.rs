@@ -14,8 +14,8 @@ pub struct Counters {
     pub messages_in: u64,
     /// Messages passed to the kernel or to a session.
     pub messages_out: u64,
-    /// Messages that were dropped because the kernel or a session had no room, or because they
-    /// repeated a long message.
+    /// Messages that were dropped because the kernel or a session had no room, or because they were
+    /// copies of a long message that was in flight or had just been delivered.
     pub messages_lost: u64,
     /// Messages to nodes whose address is unknown.
     pub messages_unaddressed: u64,

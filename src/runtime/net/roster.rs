@@ -28,7 +28,7 @@ pub struct Membership {
     pub index: u64,
     /// The members, with or without a vote.
     pub nodes: NodeSet,
-    /// True if the change to these members is final.
+    /// True if the log entry that set this membership is committed.
     pub is_committed: bool,
 }
 
@@ -36,8 +36,9 @@ pub struct Membership {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Report {
     mark: Mark,
-    /// Whether the sender admits the receiver's journal, or `None` if it has not decided yet. The
-    /// sender reports an admission only after it has saved the journal numbers that it has learned.
+    /// Whether the sender admits (does not reject) the receiver's journal, or `None` if it has not
+    /// decided yet. The sender reports an admission only after it has saved the journal numbers
+    /// that it has learned.
     admits: Option<bool>,
     /// The latest committed membership that the sender has used.
     membership: Option<Membership>,
@@ -58,8 +59,8 @@ struct Links {
 #[derive(Clone, Copy, Debug)]
 struct Contact {
     received: Duration,
-    /// The time until which the other member counts as hearing this one, judging by the silence
-    /// that it reported.
+    /// The time until which the other member is assumed to hear this one. The longer the `silence`
+    /// that it reported, the sooner this time comes.
     heard_until: Duration,
     links: Links,
 }
@@ -221,9 +222,8 @@ impl Roster {
         })
     }
 
-    /// Returns this member's own mark if `journal` is the journal number that it has on record for
-    /// `node`, which means that any other journal of `node` is fenced off. Returns `None`
-    /// otherwise.
+    /// Returns this member's own mark, but only if its roster records the journal number `journal`
+    /// for `node`. The mark thus confirms that this member rejects every other journal of `node`.
     pub fn mark_if_fenced(&self, node: NodeId, journal: u64) -> Option<Mark> {
         (self.marks.get(&node)?.journal == journal).then_some(self.own)
     }

@@ -1,8 +1,10 @@
 //! One QUIC connection with another member, and the order of the messages in it.
 //!
-//! An *item* is a message, a note or a report of the roster: one byte for its kind, then its
-//! payload. A QUIC datagram holds one item. A stream holds a sequence of items, each after its
-//! length in four bytes: one long item, or the short ones that had to queue behind a long one.
+//! An *item* is a message of the machine, a note (a short value for the peer's process, not for its
+//! machine), or a report on the sender's journal. It consists of one byte for its kind, then its
+//! payload. An item is *long* if it does not fit in a QUIC datagram, which holds one item. A stream
+//! holds either one long item, or the short items that had to queue behind a long one. In a stream,
+//! each item is preceded by its length in four bytes.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,12 +19,12 @@ use super::roster::Admission;
 use super::wire::MESSAGE_BYTES_MAX;
 
 const LENGTH_BYTES: usize = 4;
-/// The interval at which a heartbeat is repeated past a queue: a third of Raft's election timeout.
+/// The interval at which the last heartbeat is repeated while newer ones are stuck in the queue.
+/// This is a third of Raft's election timeout.
 const REPEAT: Duration = Duration::from_millis(50);
-/// The time beyond four round trips after which a session without acknowledgements counts as
-/// stalled.
+/// A session counts as stalled if no acknowledgement arrives for this time plus four round trips.
 const STALL: Duration = Duration::from_secs(1);
-/// The longest time for which repetitions of a delivered message are dropped.
+/// The longest time after the delivery of a long message during which copies of it are not sent.
 const QUIET_MAX: Duration = Duration::from_secs(4);
 /// The number of delivered messages that are kept to recognize repetitions.
 const DELIVERED_MAX: usize = 8;
@@ -43,7 +45,7 @@ struct Stream {
     /// The bytes that QUIC has not taken yet.
     unwritten: Vec<Bytes>,
     length: usize,
-    /// The item for which later ones queue, if this stream has one.
+    /// The stream's long item, if it has one. Later items queue behind it.
     long: Option<Bytes>,
     /// The last heartbeat in the stream.
     heartbeat: Option<Bytes>,
@@ -51,7 +53,7 @@ struct Stream {
     is_acknowledged: bool,
 }
 
-/// A long item that took a while to deliver.
+/// A long item whose delivery was slow. Copies of it are not sent before `quiet_until`.
 #[derive(Debug)]
 struct Delivered {
     item: Bytes,
@@ -69,7 +71,7 @@ pub(super) struct Session {
     pub(super) is_established: bool,
     /// The time at which the connection has timers to handle.
     pub(super) wakes_at: Option<Duration>,
-    /// The time since which an acknowledgement is awaited, and none has arrived.
+    /// The time since which this side has been waiting in vain for an acknowledgement.
     unanswered_since: Option<Duration>,
     outgoing: VecDeque<Stream>,
     /// The number of streams at the front of `outgoing` that QUIC has taken completely.
@@ -78,10 +80,11 @@ pub(super) struct Session {
     /// The number of streams in `outgoing` that have a long item.
     long_streams: usize,
     delivered: VecDeque<Delivered>,
-    /// The latest heartbeat that no queued message precedes. Only this one may be repeated.
+    /// The latest heartbeat that is no longer behind any queued message. Only this heartbeat may be
+    /// repeated, because a newer one would overtake the queue.
     heartbeat: Option<Bytes>,
     repeated_at: Duration,
-    /// The stream that is being read, and the bytes of its incomplete item.
+    /// The stream that is being read. `incomplete` holds the bytes that are not yet a whole item.
     incoming: Option<StreamId>,
     incomplete: BytesMut,
 }
@@ -189,9 +192,9 @@ impl Session {
         recent.any(|other| other == item)
     }
 
-    /// Repeats an earlier heartbeat if the queue is slow. The new heartbeat would overtake the
-    /// messages that it refers to. Repeating an old one is harmless, because any network may
-    /// duplicate a message.
+    /// Repeats an earlier heartbeat as a datagram if the queue is slow. The newest heartbeat cannot
+    /// be sent that way, because it would overtake the messages that it refers to. Repeating an old
+    /// one is harmless, because any network may duplicate a message.
     fn repeat_heartbeat(&mut self, now: Duration) {
         let overdue = REPEAT + self.connection.min_rtt();
         let is_slow = (self.outgoing.front()).is_some_and(|it| it.queued_at + overdue <= now);
@@ -260,7 +263,7 @@ impl Session {
         }
     }
 
-    /// Forgets the delivered messages that may be sent again.
+    /// Forgets the delivered items whose `quiet_until` has passed, so that they may be sent again.
     pub(super) fn forget_delivered(&mut self, now: Duration) {
         self.delivered.retain(|it| now < it.quiet_until);
     }

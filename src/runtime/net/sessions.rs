@@ -1,13 +1,18 @@
-//! The sessions of one member with all others: who opens them, which one is used, and when they
-//! end.
+//! The sessions (QUIC connections) of one member with all others: who opens them, which one is
+//! used, and when they end.
 //!
 //! A member with a [`Roster`] keeps a session with every other member of a small cluster, since it
 //! reports to each of them once a second. All other sessions are opened *on demand*, for a message,
 //! and end after [`IDLE_MAX`] without one.
 //!
 //! Either side opens a session if it has none that works, so a pair may have several. Each side
-//! reads from all of them, and sends in one. The first item of a session is a report of the roster,
-//! and messages count only if the roster admits their sender's journal by that report.
+//! reads from all of them, and sends in one.
+//!
+//! A session carries three kinds of *items*. A *message* is for the peer's machine. A *note* is a
+//! short value for the process that hosts that machine. A *report* describes the sender's journal,
+//! so that the receiver's roster can tell whether the sender has lost data. The first item of a
+//! session is a report. Messages and notes are accepted only if the roster *admits* the sender on
+//! the basis of that report.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -38,13 +43,14 @@ const SESSIONS_MAX: usize = 4;
 /// The maximum number of handshakes per second that are answered for one address. Each takes about
 /// 0.3 ms.
 const ANSWERS_PER_SECOND_MAX: u32 = 16;
-/// The time after which another handshake begins, since QUIC's own retries grow ever rarer.
+/// The time after which a new handshake is begun beside an unfinished one, because QUIC's own
+/// retries back off exponentially.
 const DIAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time after which a handshake is given up, and the messages that wait for it are lost.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(4);
 /// The maximum size of the messages that wait for a session with one member, in bytes.
 const WAITING_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
-/// The interval at which sessions are opened, given up and expired.
+/// The interval at which `tend` opens missing sessions, and ends old handshakes and idle sessions.
 const TEND_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between reports to one peer if sessions are opened on demand, in seconds. Each
 /// peer's turn is its id modulo this prime, which spreads the reports over time.
@@ -53,7 +59,7 @@ const REPORT_SECONDS: u64 = 29;
 const PACKETS_PER_CALL_MAX: usize = 32;
 /// The first byte of a report. The first byte of a message is its [`Form`].
 const REPORT: u8 = 0;
-/// The first byte of a note.
+/// The first byte of a note: a short value for the peer's process, not for its machine.
 const NOTE: u8 = 0x10;
 /// The maximum number of received notes that wait to be taken. Further notes are dropped.
 const NOTES_MAX: usize = 256;
@@ -81,9 +87,9 @@ struct Peer {
     next_dial: Duration,
     /// The time of the last message in either direction.
     used_at: Duration,
-    /// The second, counted from the start, in which this member last began a handshake.
+    /// The second, counted from this node's start, in which the peer last began a handshake.
     answered_second: u64,
-    /// The number of handshakes that the member began in that second.
+    /// The number of handshakes that the peer began in `answered_second`.
     answered: u32,
 }
 
@@ -103,8 +109,9 @@ pub(super) struct Packets {
     pub(super) length: usize,
 }
 
-/// A received message. It is expanded only when it is taken: one packet can complete a whole
-/// receive window of compressed messages, which would take a gigabyte.
+/// A received message. It is decompressed only when the transport takes it: one packet can complete
+/// a whole receive window of compressed messages, which would take a gigabyte if all were
+/// decompressed at once.
 #[derive(Debug)]
 pub(super) struct Arrived {
     pub(super) from: NodeId,
@@ -117,7 +124,7 @@ pub(super) struct Arrived {
 pub(super) struct Sessions {
     identity: Identity,
     pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
-    /// Without keys, all members use [`SecretKey::well_known`].
+    /// The members' keys. If this is `None`, all members use [`SecretKey::well_known`].
     pub(super) keys: Option<Keys>,
     /// Without a roster, every session is admitted.
     pub(super) roster: Option<Roster>,
@@ -172,7 +179,7 @@ impl Sessions {
         self.current(node).is_some_and(|it| it.is_live(self.now))
     }
 
-    /// True if there is a session with the member, and the roster has a verdict on it.
+    /// True if there is a session with the member, and the roster has admitted or rejected it.
     pub(super) fn is_judged(&self, node: NodeId) -> bool {
         (self.current(node)).is_some_and(|it| it.admission.verdict.is_some())
     }
@@ -207,7 +214,8 @@ impl Sessions {
         has_room
     }
 
-    /// Sends a note if there is a session with the member. A note never waits in a queue of ours.
+    /// Sends a note if there is a session with the member. The note goes straight into a QUIC
+    /// datagram, so it overtakes queued messages.
     pub(super) fn send_note(&mut self, to: NodeId, note: &[u8]) {
         if let Some(handle) = self.peers.get(&to).and_then(|peer| peer.current)
             && let Some(session) = self.all.get_mut(&handle)
@@ -311,7 +319,7 @@ impl Sessions {
         wanted.into_iter().map(|(handle, _)| *handle).collect()
     }
 
-    /// The state about a member, which is created if need be.
+    /// Returns the state of a peer, and creates it if need be. This may evict the idlest peer.
     fn peer(&mut self, node: NodeId) -> &mut Peer {
         if PEERS_MAX <= self.peers.len() && !self.peers.contains_key(&node) {
             // A member with only a handshake has proved nothing yet, and may be dead. Once such
@@ -384,7 +392,8 @@ impl Sessions {
         self.touched.insert(handle);
     }
 
-    /// Closes the oldest of some sessions, so that one more stays within [`SESSIONS_MAX`].
+    /// Closes the oldest of the sessions for which `is_counted` is true, until one more can be
+    /// added without exceeding [`SESSIONS_MAX`].
     fn make_room(&mut self, is_counted: impl Fn(&Session) -> bool) {
         let counted = self.select(is_counted);
         for handle in counted.into_iter().rev().skip(SESSIONS_MAX - 1) {
@@ -462,7 +471,8 @@ impl Sessions {
                 Event::ConnectionLost { reason } => {
                     tracing::debug!(node = %self.identity.node, %peer, %reason, "a session ended");
                 }
-                // Sessions are read after each packet and written before each transmission anyhow.
+                // These events need no handling: sessions are read after each packet, and written
+                // before each transmission.
                 Event::HandshakeDataReady
                 | Event::Stream(_)
                 | Event::DatagramReceived
@@ -478,7 +488,8 @@ impl Sessions {
         for stalled in self.select(|it| it.peer == node && it.is_established && !it.is_live(now)) {
             self.close(stalled);
         }
-        // A second session would only make a transfer begin its slow start again.
+        // This node's other handshakes with the member are abandoned, because a second session
+        // would only make a transfer begin its slow start again.
         let is_dial = |it: &Session| !it.is_established && it.connection.side().is_client();
         for dial in self.select(|it| it.peer == node && is_dial(it)) {
             if dial != handle {
@@ -491,9 +502,9 @@ impl Sessions {
             return;
         };
         session.is_established = true;
-        // Packets of a handshake are mostly lost because the member was down, not for congestion.
-        // Such a loss would end slow start at a few packets, and Cubic takes many seconds from
-        // there.
+        // Packets of a handshake are mostly lost because the member was down, not because of
+        // congestion. Such a loss would end slow start at a window of a few packets, from which
+        // Cubic takes many seconds to grow. So congestion control is reset.
         if session.connection.stats().path.congestion_events > 0 {
             session.connection.path_changed(self.epoch + now);
         }
@@ -559,7 +570,8 @@ impl Sessions {
     /// Sends the roster's report to the peers whose turn it is.
     fn report(&mut self) {
         if !self.is_eager {
-            // A rejection is lifted only by a verdict in a new session.
+            // A rejection is lifted only by a verdict in a new session, so sessions are opened with
+            // the members that reject this one.
             let rejecting = self.roster.iter().flat_map(Roster::rejecting);
             for node in rejecting.take(8).collect::<Vec<_>>() {
                 self.dial(node);
@@ -651,8 +663,8 @@ impl Sessions {
         session.wakes_at = timeout.map(|at| at.saturating_duration_since(self.epoch));
     }
 
-    /// Tells the other side once that a session is over, and forgets it. If that packet is lost, a
-    /// stateless reset answers the next one from the other side.
+    /// Closes a session and forgets it. The other side is told in a single packet. If that packet
+    /// is lost, the other side finds out from the stateless reset that answers its next packet.
     fn close(&mut self, handle: ConnectionHandle) {
         let Some(session) = self.all.get_mut(&handle) else {
             return;

@@ -59,8 +59,8 @@ struct Coalesced {
 /// A socket, and the members that it reaches. See [the module](crate::net) for how messages travel.
 ///
 /// Call [`advance`](Self::advance) with the time, then [`receive`](Self::receive) and
-/// [`send`](Self::send), then [`flush`](Self::flush); and do so again by
-/// [`wakes_at`](Self::wakes_at).
+/// [`send`](Self::send), then [`flush`](Self::flush). Repeat this no later than at the time that
+/// [`wakes_at`](Self::wakes_at) returns.
 #[derive(Debug)]
 pub struct Transport<S = Udp> {
     socket: S,
@@ -80,8 +80,8 @@ pub struct Transport<S = Udp> {
     pub counters: Counters,
     /// True while the node must not take part: its machine's messages are lost.
     pub is_muted: bool,
-    /// True while others reject the node's journal: messages to the node are lost, so that they add
-    /// no commits to that journal.
+    /// True while other members reject the node's journal because it has lost data. Incoming
+    /// messages are then dropped, so that they add no commits to that journal.
     pub is_rejected: bool,
 }
 
@@ -171,8 +171,8 @@ impl<S: Socket> Transport<S> {
         self
     }
 
-    /// Admits only members whose journals this roster accepts. Call this before the transport is
-    /// used.
+    /// Accepts messages only from members that `roster` admits: those whose journals have not lost
+    /// data. Call this before the transport is used.
     #[must_use]
     pub fn with_roster(mut self, roster: Roster) -> Self {
         self.sessions.roster = Some(roster);
@@ -222,7 +222,8 @@ impl<S: Socket> Transport<S> {
         self.sessions.live()
     }
 
-    /// True if all sessions that this node keeps open exist, and the roster has a verdict on each.
+    /// True if this node has a session with every other member, and the roster has admitted or
+    /// rejected each of them. Always true if sessions are opened only on demand.
     pub fn all_connected(&self) -> bool {
         !self.sessions.is_eager || self.sessions.others().all(|it| self.sessions.is_judged(it))
     }
@@ -237,9 +238,10 @@ impl<S: Socket> Transport<S> {
         self.sessions.roster.as_mut()
     }
 
-    /// Forgets a member's journal, and ends the sessions with that member, whose admission was
-    /// decided by the old journal. The roster then admits the journal with the number `next`, or
-    /// else the next one that the member reports.
+    /// Forgets a member's journal, and ends the sessions with that member, because they were
+    /// admitted or rejected on the basis of the old journal. The roster then admits the journal
+    /// with the number `next`. If `next` is `None`, it admits the next journal that the member
+    /// reports.
     ///
     /// # Errors
     ///
@@ -406,8 +408,9 @@ impl<S: Socket> Transport<S> {
         self.send_as(to, message, true);
     }
 
-    /// Sends a *note*: a value of at most 64 bytes for the host of the other node, not for its
-    /// machine. A note overtakes queued messages, and is lost if there is no session with the node.
+    /// Sends a *note*: a value of at most 64 bytes for the process that hosts the other node, not
+    /// for its machine. A note overtakes queued messages, and is lost if there is no session with
+    /// the node.
     pub fn send_note<T: Serialize>(&mut self, to: NodeId, note: &T) {
         if let Ok(bytes) = postcard::to_stdvec(note) {
             self.sessions.send_note(to, &bytes);
@@ -419,8 +422,8 @@ impl<S: Socket> Transport<S> {
         !self.sessions.outputs.notes.is_empty()
     }
 
-    /// The [notes](Self::send_note) that have arrived, with their senders. Notes of other types
-    /// are dropped.
+    /// Takes the [notes](Self::send_note) that have arrived, with their senders. Notes that do not
+    /// decode as `T` are dropped.
     pub fn take_notes<T: Serialize + DeserializeOwned>(&mut self) -> Vec<(NodeId, T)> {
         let notes = self.sessions.outputs.notes.drain(..);
         notes

@@ -71,8 +71,8 @@ impl Form {
 /// serializable and bounded in size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsendable {
-    /// The encoding is longer than [`MESSAGE_BYTES_MAX`], or, for [`Wire::seal`], than one
-    /// datagram.
+    /// The encoding is longer than [`MESSAGE_BYTES_MAX`]. [`Wire::seal`] also returns this error if
+    /// the message does not fit in one datagram.
     #[error("the message is too long")]
     TooLong,
     /// The message's implementation of `Serialize` failed.

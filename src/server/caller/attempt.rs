@@ -33,7 +33,8 @@ pub(super) struct Router {
     /// The member that executed the last command, or that another member named as leader.
     leader: AtomicU64,
     pub(super) pool: Pool,
-    /// True if one client may use a connection after another, without replacing its session.
+    /// True if a connection, with the session that the member keeps for it, may be passed on from
+    /// one client to the next.
     shares_sessions: bool,
     last_refusal: Mutex<String>,
 }
@@ -237,7 +238,8 @@ impl Router {
             (None, _) => None,
             (Some(_), _) => {
                 let Value::Bulk(text) = remote.ask(&["SESSION"])? else {
-                    // The command was executed, but the new session is lost. A retry returns it.
+                    // The command was executed, but the member did not return the next session
+                    // token. A retry will return it.
                     return Ok(MemberOutcome::Unknown);
                 };
                 Some(text)

@@ -21,12 +21,13 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// The requests that a connection may serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
-    /// Requests that first replace the connection's session with their own. The current session
-    /// belongs to some client, and any other request would use up that client's request id.
+    /// Requests that bring a session of their own, which replaces the connection's session. No
+    /// other request may use the connection: its current session belongs to some client, whose
+    /// request id would be used up.
     Resuming,
-    /// Requests without a session, of any client.
+    /// Requests that bring no session, from any client.
     Shared,
-    /// Requests without a session, of the client with this id.
+    /// Requests that bring no session, from the client with this id only.
     Private(u64),
 }
 

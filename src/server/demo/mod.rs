@@ -290,8 +290,8 @@ impl Drop for Directory {
     }
 }
 
-/// Repeats an attempt until it succeeds or a timeout passes. An attempt returns its result, or the
-/// reply that it got instead.
+/// Repeats `attempt` until it succeeds or a timeout passes. `attempt` returns `Ok(Ok(_))` on
+/// success, `Ok(Err(reply))` to be tried again, and `Err(_)` to give up at once.
 fn eventually<T>(
     request: &str,
     expected: &str,

@@ -26,7 +26,8 @@ impl<M> Stored<M> {
         self.0.workload == Workload::TxnListAppend
     }
 
-    /// A step such as `["append", 1, 2]`. A list is stored as its elements, each after a comma.
+    /// Parses one step of a transaction, such as `["append", 1, 2]`. A list is stored as its
+    /// elements, each preceded by a comma.
     fn step(&self, step: &Value) -> Option<Step> {
         let [function, key, value] = &step.as_array()?[..] else {
             return None;

@@ -68,8 +68,9 @@ pub(crate) fn copy(settings: &Settings, direction: Direction<'_>) -> Result<Stri
         .map_err(BackupError::Configuration)?;
     if let Direction::Restore(_) = direction {
         let node = place.node;
-        // Members that were restored before this one have new rosters, which do not know this
-        // member. So they do not prevent its restore.
+        // A running member that knows a journal of `node` would reject the restored one. Members
+        // that were restored before this one have new rosters, which know no journal of `node`. So
+        // they do not prevent its restore.
         let mut running = survey(&cluster, node).into_iter();
         if let Some((other, _)) = running.find(|(_, info)| info.nodes("known").contains(node)) {
             return Err(BackupError::Alone { node, other });

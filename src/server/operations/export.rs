@@ -4,9 +4,9 @@
 //!
 //! With Raft, the export is the leader's state at one moment. With other protocols, the members
 //! list their keys, and each key is then read separately, as a client would read it. Either way, an
-//! export contains every write that a read at the start of the export would have seen. Request ids
-//! are exported as keys too ([`imported`]), for the commands that were executed before the values
-//! were read.
+//! export contains every write that a read at the start of the export would have seen. The replies
+//! that the cluster remembers by request id are exported as keys too ([`imported`]), so that the
+//! new cluster recognises the retry of a command that was executed before the values were read.
 //!
 //! In protocols where a single member acknowledges a write, all members that answer have to agree
 //! on each key. The export may lack the last writes of the members that did not answer, and its
@@ -200,8 +200,8 @@ pub(crate) fn count(entries: &BTreeMap<Bytes, Stored>) -> String {
     format!("{} keys and {ids} request ids", entries.len() - ids)
 }
 
-/// Fetches the remembered request ids from `sources`, and returns the export entries for the ids
-/// that a quorum holds.
+/// Fetches the request ids that `sources` remember, with their replies. Returns an export entry for
+/// each id that a quorum holds.
 fn requests(
     operator: &mut Operator<'_>,
     sources: &Group,
@@ -260,7 +260,7 @@ fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
     Bytes::from(&[key, if is_database { b"@QUORUM" } else { b"" }].concat())
 }
 
-/// All keys and values, and the members that listed them.
+/// Reads all keys and values of the cluster. Returns them with the members that listed the keys.
 fn read(
     operator: &mut Operator<'_>,
     needed: Needed,
@@ -347,8 +347,8 @@ fn agreed(
     })
 }
 
-/// Returns the keys of all members that answer, and the set of those members. Fails if too few
-/// members answer for what is `needed`.
+/// Returns the keys of all members that answer, and the set of those members. Fails if fewer
+/// members answer than `needed` requires.
 fn list_all(
     operator: &mut Operator<'_>,
     needed: Needed,

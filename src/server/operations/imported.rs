@@ -26,8 +26,9 @@ pub(crate) fn entry(client: u64, last: &Record) -> Option<(String, String)> {
 /// A request id that another cluster assigned, as found in a session token.
 pub(crate) struct ForeignRequest {
     pub(crate) token: String,
-    /// The key under which the imported reply is stored. It is `None` once that reply has been
-    /// given: the client's later commands may have been executed in the old cluster too.
+    /// The key under which the imported reply is stored. It becomes `None` once that reply has been
+    /// given, so that the client's later commands count as forgotten: the old cluster may have
+    /// executed them too.
     pub(crate) entry: Option<String>,
     /// The key for which the request id is valid, in hexadecimal, or `None` if the id is valid for
     /// every key.

@@ -1,7 +1,7 @@
 //! Procedures of several steps on a running cluster: `quorate join` and `quorate replace`.
 //!
-//! Each step is a command of the checked machine, chosen by the state that the members report. A
-//! procedure that was interrupted can therefore be run again.
+//! Each step is an ordinary command to a member, chosen from the state that the members report. The
+//! procedure keeps no state of its own, so it can be run again after an interruption.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -61,8 +61,9 @@ impl Info {
         ids.map(NodeId).collect()
     }
 
-    /// Checks that the member reaches `nodes`. A member of a large cluster has sessions with only
-    /// some nodes, so it is only required to be ready and to reject none of `nodes`.
+    /// Checks that the member that sent this reply reaches `nodes`. In a cluster of more than 64, a
+    /// member is connected to only some nodes, so it is only required to be ready and to reject the
+    /// journal of none of `nodes`.
     pub(crate) fn reaches(&self, nodes: &Group, cluster: &Cluster) -> Result<(), OperatorError> {
         let reachable = match self.get("ready") {
             _ if !cluster.is_large() => self.group("reachable"),
@@ -82,8 +83,8 @@ impl Info {
     }
 }
 
-/// The status of the members that answer at once, except `absent`. Of a large cluster, only the
-/// first 64 are asked.
+/// Asks all members except `absent` for their status, and returns the replies that arrive within a
+/// second. In a larger cluster, only the first 64 members are asked.
 pub(crate) fn survey(cluster: &Cluster, absent: NodeId) -> Vec<(NodeId, Info)> {
     let ask = |node| {
         let mut remote = Remote::operator(cluster, node, SURVEY_TIMEOUT).ok()?;
@@ -120,7 +121,8 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Makes a running node a voter of Raft: adds it, and promotes it once it has the log.
+    /// Makes a running node a voter of Raft: adds it as a learner, and promotes it once it has
+    /// caught up with the log.
     ///
     /// # Errors
     ///
@@ -148,9 +150,10 @@ impl<'a> Operator<'a> {
 
     /// Readmits a member that is running with a new, empty journal.
     ///
-    /// With Raft, the member is removed first. Each other member admits the journal only once it
-    /// knows that the removal is committed, so that none counts a vote of the new journal under a
-    /// membership that meant the old one. Then the node joins as any new one does (thesis §4.2.1).
+    /// With Raft, the member is first removed from the membership. Each other member admits the new
+    /// journal only once it knows that the removal is committed. So no vote that is cast with the
+    /// empty journal counts under a membership that relied on the old journal. Then the node joins
+    /// as any new one does (thesis §4.2.1).
     ///
     /// # Errors
     ///
@@ -246,8 +249,8 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    /// Checks that `node` admits the members that the leader reaches. Once `node` is a member, its
-    /// rejection would silence them.
+    /// Checks that `node` accepts the journals of the members that the leader reaches. If it
+    /// rejected one as outdated, that member would stop taking part once `node` had joined.
     fn check_admission(&mut self, node: NodeId) -> Result<(), OperatorError> {
         let leader = self.leader()?;
         let own = self.info(node)?;
@@ -274,8 +277,8 @@ impl<'a> Operator<'a> {
         self.retry(&step, |it| it.info(node).map(drop))
     }
 
-    /// Asks the leader for the `next` change of `node` until there is none, and the last is
-    /// committed.
+    /// Changes the membership step by step. `next` chooses the next `MEMBERS` subcommand for `node`
+    /// from the leader's status. Returns once `next` gives `None` and the last change is committed.
     fn change(
         &mut self,
         node: NodeId,
@@ -297,8 +300,9 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Finds Raft's leader, makes it the preferred member, and returns its status. A read between
-    /// two checks of the term proves that the leader has all acknowledged writes.
+    /// Finds Raft's leader, makes it the preferred member, and returns its status. The member must
+    /// lead in the same term before and after a read, which proves that it has all acknowledged
+    /// writes.
     pub(crate) fn leader(&mut self) -> Result<Info, OperatorError> {
         let term = |info: &Info| {
             info.get("term")

@@ -1,10 +1,10 @@
-//! New addresses and keys of the other members, while this one runs.
+//! Reloads the addresses and keys of the other members while this member runs.
 //!
 //! The settings are read again on request (SIGHUP for `quorate serve`), and host names are resolved
 //! again every few seconds. Both happen on a thread of their own, as a name service may be slow.
 //!
-//! A new key or address ends the sessions with a member that still runs with the old one. If that
-//! would leave no quorum, the new settings wait until that member stops or others return.
+//! A new key or address ends the connections with a member that still runs with the old one. If
+//! that would leave no quorum, the new settings wait until that member stops or others return.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Reads a member's settings.
 pub(crate) type Source = Arc<dyn Fn() -> Result<Settings, ConfigurationError> + Send + Sync>;
 
-/// The settings of a running member.
+/// The state of the thread that keeps a running member's settings current.
 pub(crate) struct Reloader {
     pub(crate) me: NodeId,
     pub(crate) source: Source,
@@ -34,7 +34,7 @@ pub(crate) struct Reloader {
     pub(crate) identity: fn(&Cluster, NodeId) -> quorate_runtime::Identity,
 }
 
-/// The new settings of a member, on their way to its event loop.
+/// The event loop's side of reloading: it receives new settings, and decides when to apply them.
 pub(crate) struct Reloads {
     me: NodeId,
     receiver: Receiver<Cluster>,
@@ -71,8 +71,9 @@ impl Reloads {
                      they take effect when those have restarted, or other members return"
                 );
             }
-            // Only the members that still answer keep their old address and key. Another member may
-            // have restarted with its new ones, and could otherwise never restore the quorum.
+            // Part of the change is applied now: only the members that still answer keep their old
+            // address and key. A member that does not answer may have restarted with its new ones,
+            // and could otherwise never restore the quorum.
             let mut partial = new.clone();
             for node in changed.iter().filter(|node| is_reachable(*node)) {
                 let address = old.members.get(&node).map(|it| (node, *it));

@@ -1,10 +1,11 @@
 //! `quorate replace`: readmits a member that lost its disk.
 //!
 //! For the protocols that can rebuild a disk, the command builds a new journal from the other
-//! members' disks, by the steps of [`quorate_protocols::storage::replace`]. It draws a journal
-//! number and *fences* the member: the others then admit only the journal with that number. The new
-//! journal receives the number as the last step. So an interrupted attempt leaves no journal that
-//! the others would admit, and the lost disk is rejected if it turns up again.
+//! members' disks, by the steps of [`quorate_protocols::storage::replace`]. Members recognise each
+//! other's journals by a random *journal number*. The command draws a new number and *fences* the
+//! member: the others then admit only the journal with that number. The new journal receives the
+//! number as the last step. So an interrupted attempt leaves no journal that the others would
+//! admit, and the lost disk is rejected if it turns up again.
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::replace::{Mark, Refusal};
@@ -165,7 +166,8 @@ fn await_others(
 }
 
 /// Makes all of `others` fence `node`, so that they admit only the journal with this `number`. Then
-/// fetches the journal mark and the durable state of each of them, still encoded.
+/// fetches, from each of them, its `Mark` (journal number and commit count) and its durable state,
+/// still encoded.
 fn fence_and_copy(
     operator: &mut Operator<'_>,
     node: NodeId,

@@ -28,9 +28,10 @@ use crate::served::Served;
 /// The content of one disk.
 struct Salvaged {
     keyspace: Keyspace,
-    /// The entries for the remembered request ids.
+    /// The export's keys and values for the request ids that the member remembers.
     requests: Vec<(String, String)>,
-    /// The end of the disk's history, by which the operator chooses among several disks.
+    /// A description of how far the disk's log goes, by which the operator chooses among several
+    /// disks.
     position: String,
 }
 
@@ -90,8 +91,9 @@ fn disk<M: Served>(
         .map_err(|error| invalid(ForOperators(&error)))
 }
 
-/// Applies the whole log, as the member would if it were elected. The commit index is not on the
-/// disk, and a leader acknowledges a write before its followers learn that it is committed.
+/// Reads a Raft member's disk, and applies its whole log, as the member would if it were elected.
+/// Entries that are not known to be committed are included: the commit index is not on the disk,
+/// and a leader acknowledges a write before its followers learn that it is committed.
 fn of_raft(cluster: &Cluster, local: &LocalMember) -> Result<Salvaged, OperatorError> {
     let disk = disk::<Server>(cluster, local)?;
     let clients_max = Server::machine(cluster, local.node).raft.clients_max;
@@ -111,8 +113,8 @@ fn of_raft(cluster: &Cluster, local: &LocalMember) -> Result<Salvaged, OperatorE
     })
 }
 
-/// Takes the executed state. A request that was only prepared here may conflict with one that was
-/// committed elsewhere.
+/// Reads a PBFT replica's disk, and takes only the state that it has executed. A request that was
+/// only prepared here is left out, because it may conflict with one that was committed elsewhere.
 fn of_pbft(cluster: &Cluster, local: &LocalMember) -> Result<Salvaged, OperatorError> {
     let service = disk::<Pbft<KeyRing>>(cluster, local)?.service;
     let sessions = service.sessions.range(..);

@@ -1,7 +1,7 @@
 //! Serves clients over TCP in RESP, for redis-cli and the Redis libraries that the book names.
 //!
-//! With `raft` and `pbft`, the commands on strings and keys are those of Redis: see "Redis
-//! commands" in the book. The other protocols take text, one key at a time:
+//! With `raft` and `pbft`, which have a full *keyspace*, the commands on strings and keys are those
+//! of Redis: see "Redis commands" in the book. The other protocols take text, one key at a time:
 //!
 //! | command | |
 //! |---|---|
@@ -85,7 +85,7 @@ const OTHER_NAMES: &str =
     "AUTH HELLO CLIENT COMMAND CONFIG SELECT QUIT INFO SESSION CONSISTENCY MEMBERS TRANSFER";
 /// The commands on transactions.
 const TRANSACTION_NAMES: &str = "MULTI EXEC DISCARD WATCH UNWATCH";
-/// The commands that `COMMAND LIST` leaves out, as they are for quorate's own tools.
+/// The commands that `COMMAND LIST` leaves out, because they are for quorate's own tools.
 const UNLISTED_NAMES: &str = "EXPORT FENCE FETCH CHAOS";
 /// The name in the metrics of anything that is not a known command.
 const UNKNOWN_LABEL: &str = "unknown";
@@ -216,8 +216,9 @@ impl Listener {
         clients
     }
 
-    /// Sets whether the protocol has a keyspace. If it has, commands reach the node as batches of
-    /// transactions, and otherwise as commands on single keys.
+    /// Sets whether the protocol has a full Redis keyspace, as `raft` and `pbft` do. If it has,
+    /// commands reach the node as batches of transactions, and otherwise as commands on single
+    /// keys.
     pub(crate) fn use_keyspace(&self, has_keyspace: bool) {
         self.shared.has_keyspace.set(has_keyspace);
     }
@@ -232,9 +233,10 @@ impl Listener {
         self.shared.queue.borrow().has_requests()
     }
 
-    /// Refuses the requests that have waited too long, and hands the others to the node, one by
-    /// one. Call this in every iteration, even if the node takes no requests. A request that is not
-    /// taken from the iterator keeps waiting, and is certain not to have been executed.
+    /// Refuses the requests that have waited too long, and returns an iterator from which the node
+    /// takes the others. Call this in every iteration of the event loop, even if the node takes no
+    /// requests. A request that is not taken from the iterator keeps waiting, and is certain not to
+    /// have been executed.
     pub(crate) fn requests(&self) -> impl Iterator<Item = Request> {
         self.shared.queue.borrow_mut().refuse_late();
         std::iter::from_fn(|| self.shared.queue.borrow_mut().next_request())
@@ -254,7 +256,8 @@ async fn serve_local(shared: Rc<Shared>, mut calls: mpsc::Receiver<LocalCall>) {
     shared.queue.borrow_mut().end_session(session);
 }
 
-/// The name of a command in the metrics. The list is fixed, so that no client can add time series.
+/// The name of a command in the metrics. Names come from a fixed list, so that no client can add
+/// time series.
 fn label(name: &str) -> &'static str {
     static LABELS: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
         let lists = [
@@ -271,8 +274,8 @@ fn label(name: &str) -> &'static str {
 }
 
 struct Connection {
-    /// A random number, from which the session's id is made. A client that could guess another's id
-    /// could use up its request ids.
+    /// The number from which the session's client id is made. It is random, because a client that
+    /// could guess another client's id could use up that client's request ids.
     id: u64,
     link: Link,
     shared: Rc<Shared>,
@@ -286,9 +289,10 @@ struct Connection {
     has_session: bool,
     /// True if the connection ends after the current answer.
     is_closing: bool,
-    /// The request id of the next write, if another cluster assigned it.
+    /// The request id of the next write, if the client has resumed a session of another cluster, as
+    /// it does after an export and import.
     foreign: Option<ForeignRequest>,
-    /// The time from which the deadline of the current command counts, in all of its steps.
+    /// The time from which the current command's timeout counts. All steps of the command share it.
     waits_since: Instant,
 }
 
@@ -365,8 +369,9 @@ impl Connection {
         is_admitted
     }
 
-    /// Returns the plan of a command that can be pipelined. Any other command is executed here,
-    /// after all earlier ones, and its plan only holds the reply.
+    /// Returns the plan of a command: its steps on the keyspace, and how to make its reply. Only
+    /// commands that can be pipelined have steps. Any other command is executed here, after all
+    /// earlier ones, and its plan only holds the reply.
     async fn take(&mut self, name: &str, words: &[Bytes]) -> Plan {
         let is_new_client = self.role == Role::Anonymous
             && self.shared.settings.password.is_none()
@@ -566,8 +571,8 @@ impl Connection {
             .await)
     }
 
-    /// The suffix of this cluster's session tokens, which tells them from the tokens of other
-    /// clusters.
+    /// The suffix of this cluster's session tokens, which distinguishes them from the tokens of
+    /// other clusters.
     fn origin(&self) -> String {
         let name = format!(
             "{} {}",
@@ -636,7 +641,8 @@ impl Connection {
         info
     }
 
-    /// Reads one key after the other, up to the first error.
+    /// Executes `MGET`, `EXISTS`, `STRLEN` or `TYPE` by reading one key after the other. Stops at
+    /// the first error.
     async fn read(&mut self, name: &str, keys: &[&str]) -> Value {
         let mut values = Vec::new();
         for key in keys {
@@ -873,7 +879,8 @@ impl Connection {
     }
 
     async fn ask(&mut self, kind: RequestKind) -> Reply {
-        // The other requests concern only this member, and work while it has no quorum.
+        // Only a command shares the deadline of the client's current wait. The other requests get a
+        // fresh one, because they concern only this member, and work even while it has no quorum.
         let patience = if let RequestKind::Command(_) = kind {
             self.patience()
         } else {
@@ -906,7 +913,8 @@ impl Connection {
             Reply::Value(value) => return value,
         };
         match answer {
-            // The imported reply to a command on one key.
+            // A batch is the answer here only if it is a reply that was imported from another
+            // cluster, for a command on one key.
             Answer::Batch(verdicts) => verdicts
                 .iter()
                 .flatten()
@@ -1008,8 +1016,8 @@ fn redis_value(name: &str, value: Value) -> Value {
     }
 }
 
-/// A page of the log from `first` to `last`, or to the end if `last` is -1. The machine limits the
-/// page's size.
+/// Builds the command that reads the log from position `first` to `last`, or to the end if `last`
+/// is -1. The machine limits the size of the page.
 fn page(key: &str, first: i64, last: i64) -> Result<Command, String> {
     let first_position = u64::try_from(first);
     let count = if last == -1 {

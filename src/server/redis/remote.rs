@@ -9,8 +9,8 @@ use crate::redis::resp::{Malformed, REPLY_BYTES_MAX, Value, reply, write_request
 use quorate_machine::NodeId;
 use std::io::{self, Read, Write};
 
-/// A client connection to one member. An error reply is a [`Value`] like any other here; a
-/// [`Caller`](crate::caller::Caller) interprets those, and retries.
+/// A client connection to one member. An error reply is returned as a [`Value`] like any other. Use
+/// a [`Caller`](crate::caller::Caller) to have errors interpreted and commands retried.
 #[derive(Debug)]
 pub struct Remote {
     stream: TcpStream,

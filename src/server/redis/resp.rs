@@ -85,8 +85,8 @@ pub enum Malformed {
 /// A parsed value and its length in bytes, or `None` if it is still incomplete.
 pub type Read<T> = Result<Option<(T, usize)>, Malformed>;
 
-/// The words of a request, or `None` if it was too long and was skipped. Some clients send requests
-/// without any words.
+/// The words of a request, or `None` if the request was too long and was skipped. The list may be
+/// empty, because some clients send requests without any words.
 pub type Words = Option<Vec<Bytes>>;
 
 /// A parser of requests that arrive piece by piece.
@@ -224,7 +224,8 @@ fn line(bytes: &[u8]) -> Read<&str> {
 }
 
 fn number(bytes: &[u8]) -> Read<i64> {
-    // A 64-bit number has at most 20 characters, so a longer line is an error even without its end.
+    // A 64-bit number has at most 20 characters, so a much longer line is an error even before its
+    // end has arrived.
     if bytes.iter().take(24).all(|byte| *byte != b'\n') && bytes.len() > 24 {
         return Err(Malformed::Length);
     }

@@ -52,9 +52,9 @@ pub(super) struct Driver<M: Served> {
 }
 
 impl<M: Served> Driver<M> {
-    /// Establishes sessions with the running members before this one reports that it is ready,
-    /// because it cannot decrypt messages in the sessions of its previous process. The wait is
-    /// short, because some members may be down.
+    /// Opens encrypted sessions with the running members, before this member reports that it is
+    /// ready. Until then they may send in the sessions of its previous process, which it cannot
+    /// decrypt. The wait is short, because some members may be down.
     pub(super) async fn await_sessions(&mut self) -> Result<(), Stop> {
         let started = self.started;
         self.settle().await?;
@@ -140,7 +140,8 @@ impl<M: Served> Driver<M> {
         }
     }
 
-    /// Lets the connections run, until there is input or the time since the start is `due`.
+    /// Lets the connections' tasks run until there is input, or until `due`, which counts from the
+    /// member's start.
     async fn wait(&mut self, due: Option<Duration>) -> io::Result<()> {
         if self.member.waits_for_disk() {
             // Only the disk can help: no input would be taken, and no timer would fire.
@@ -177,10 +178,12 @@ impl Alarm {
         Self { wake, timer }
     }
 
-    /// Waits for a notification or a datagram, at most for `longest`. Other tasks always run.
+    /// Waits for a notification or a datagram, at most for `longest`. Other tasks get a turn even
+    /// if there is no need to wait.
     async fn wait(&mut self, longest: Duration, socket: Option<&MemberSocket>) -> io::Result<()> {
         let mut has_waited = false;
-        // Tokio rounds a deadline up to a millisecond, so a time that is due needs no timer.
+        // Tokio rounds a deadline up to the next millisecond, so a timer would only delay a wait of
+        // zero.
         if !longest.is_zero() {
             let deadline = tokio::time::Instant::now() + longest.min(WAIT_MAX);
             // A timer that fires early costs one empty iteration, which is cheaper than setting the

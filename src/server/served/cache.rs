@@ -59,7 +59,8 @@ impl Freshness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
     default_need: Freshness,
-    /// The length of a tick at the member that answers, if the pending read asks for the age.
+    /// The length of the cache's clock tick in milliseconds, if the pending read asks for the age.
+    /// The cache reports ages in ticks, and this converts them.
     age_tick_ms: Option<u32>,
 }
 

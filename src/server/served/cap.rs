@@ -88,8 +88,9 @@ impl Served for Cap {
         let known = state.durable.version(operation.key()).tag.time();
         Ok(match operation {
             Operation::Get { key } => Call::Get { call_id, key },
-            // Commands without an assigned request id are not recorded, because the records of a
-            // key are limited and each new one displaces another client's.
+            // A put or a delete without an assigned request id is not recorded for deduplication. A
+            // key keeps only a limited number of such records, and each new one displaces another
+            // client's.
             Operation::Put { key, value } if !has_id => Call::Put {
                 call_id,
                 key,

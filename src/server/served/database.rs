@@ -112,8 +112,9 @@ impl Client {
         }
     }
 
-    /// Returns a timestamp that is no earlier than any time before the current millisecond, and no
-    /// earlier than any time that the client or this member has seen.
+    /// Returns the timestamp for a new request id. It is the latest of the end of the previous
+    /// millisecond, the last time that the client has seen, and the last time that this member has
+    /// seen.
     fn known(&self, state: &State<Rebalance>) -> u64 {
         let before = HybridTime {
             physical: now().saturating_sub(1),
@@ -244,8 +245,9 @@ impl Served for Rebalance {
                 let operation = Operation::CompareAndSwap { key, expected, new };
                 client.agreed_call(call_id, state, operation)
             }
-            // Commands without an assigned request id are not recorded, because the records of a
-            // key are limited and each new one displaces another client's.
+            // A compare-and-swap without an assigned request id is not recorded for deduplication.
+            // A key keeps only a limited number of such records, and each new one displaces another
+            // client's.
             Command::CompareAndSwap { key, expected, new } => database::Call::Transact {
                 call_id,
                 now,
@@ -380,7 +382,8 @@ impl Served for Rebalance {
             Tombstones::Collected => Stored::freed,
             Tombstones::Kept => Stored::per_key,
         };
-        // Only a ring that never changes has fences, and each token begins one replica set.
+        // Fences serve to collect tombstones, so only a ring that never changes has them. There is
+        // at most one for each replica set, and each token of the ring begins one replica set.
         let replica_sets = self.first.tokens().count();
         std::vec![
             collected("tombstones", tombstones),

@@ -13,11 +13,11 @@ use quorate_protocols::storage::gossip::{
 use quorate_protocols::timeouts::Timeout;
 use serde::Serialize;
 
-/// The members of a cluster that may be too large for a [`NodeSet`].
+/// The members of a cluster, which may have more than the 64 that a [`NodeSet`] holds.
 #[derive(Debug, Serialize)]
 pub struct Members {
     set: NodeSet,
-    /// The number of members, if the cluster is large.
+    /// The number of members, if there are more than 64.
     large_count: Option<usize>,
 }
 

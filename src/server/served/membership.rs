@@ -130,7 +130,8 @@ impl Served for Membership {
         })
     }
 
-    /// Suspects count as members, since most suspicions are refuted.
+    /// Lists the workers that are dead or have left. Suspects are not listed, because most
+    /// suspicions are refuted.
     fn describe_members(state: &State<Self>) -> Option<String> {
         let view = state.volatile.swim.view.iter();
         let gone = view.filter_map(|(node, member)| match member.status {
@@ -219,8 +220,8 @@ impl Served for Membership {
 }
 
 /// Returns the worker that runs the service, as far as this node knows: the live worker with the
-/// lowest id that is not passed over. Returns `None` if this node runs the service or is next in
-/// line for it.
+/// lowest id, leaving out those whose links are down (`passed_over`). Returns `None` if this node
+/// runs the service or is next in line for it.
 fn runner(state: &State<Membership>) -> Option<NodeId> {
     let view = state.volatile.swim.view.iter();
     let passed_over = state.volatile.singleton.links.passed_over;

@@ -83,8 +83,9 @@ pub trait Operated: Machine {
         Vec::new()
     }
 
-    /// Returns the membership in use, for a protocol that does not itself tell a removed member of
-    /// its removal. The runtime then reports the membership to the other nodes.
+    /// Returns the membership in use, if the protocol does not itself tell a removed member of its
+    /// removal. The runtime then reports the membership to the other nodes, so that a removed
+    /// member finds out.
     fn membership(_: &State<Self>) -> Option<Membership> {
         None
     }
@@ -189,8 +190,9 @@ impl<K: Keys> Operated for Pbft<K> {
         self.sizes.commits <= replicas.len()
     }
 
-    /// A replica that only acts as a proxy needs f + 1 replies, and backups pass its request on to
-    /// the primary. So it is ready if it reaches f + 1 replicas that each reach a quorum.
+    /// A replica without a quorum can still act as its clients' proxy. For that it needs f + 1
+    /// replies, and backups pass its request on to the primary. So it is ready if it reaches f + 1
+    /// replicas that each reach a quorum.
     fn is_ready_through(&self, _: &State<Self>, others: &BTreeMap<NodeId, NodeSet>) -> bool {
         let has_quorum = |reachable: &&NodeSet| {
             self.sizes.commits <= self.sizes.replicas.intersection(**reachable).len()
@@ -206,8 +208,8 @@ impl<K: Keys> Operated for Pbft<K> {
         self.sizes.honest - 1
     }
 
-    /// A replica that has lost its disk may contradict its earlier statements. It counts as one of
-    /// the f faulty replicas until a checkpoint covers those statements.
+    /// Always true. A replica that has lost its disk may contradict its earlier statements, so it
+    /// counts as one of the f faulty replicas until a checkpoint covers those statements.
     fn tolerates_empty_disk(&self, _: &State<Self>, _: NodeId) -> bool {
         true
     }
@@ -332,8 +334,8 @@ impl Operated for membership::Membership {
             && has_majority(lease.holders, reachable)
     }
 
-    /// Workers keep no data, and the resource uses the authority's fencing tokens to reject their
-    /// stale writes.
+    /// Only a worker may lose its disk. Workers keep no data, and the resource uses the authority's
+    /// fencing tokens to reject their stale writes.
     fn tolerates_empty_disk(&self, _: &State<Self>, node: NodeId) -> bool {
         self.is_worker(node)
     }

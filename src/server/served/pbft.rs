@@ -38,8 +38,8 @@ pub const NEW_VIEW_BYTES_MAX: usize = 64 << 10;
 pub struct ProxySession {
     client: ClientSession,
     by: Option<NodeId>,
-    /// True once the client has asked for a token, with which it can go back to an earlier serial.
-    /// A session that is decoded has come from a token.
+    /// True once the client has asked for a session token. By resuming that token, the client can
+    /// go back to an earlier serial number. A deserialized session always comes from a token.
     #[serde(skip, default = "always")]
     has_token: bool,
     /// The separate client id under which this connection reads once it has a token. This id is not
@@ -53,7 +53,8 @@ fn always() -> bool {
 }
 
 impl ProxySession {
-    /// The id of a read, which the replicas record if they have to order it.
+    /// Returns the request id for a read. The replicas record that id if they have to order the
+    /// read.
     ///
     /// A read cannot use the serial numbers of a session that has a token. A read would overtake
     /// the serial that is assigned to the next write, and after the token is resumed, a read would
@@ -81,9 +82,9 @@ pub struct ClusterParameters {
     page_bytes_max: usize,
 }
 
-/// The maximum size of a new-view message in bytes, for this window between the watermarks: a
-/// quorum of view changes, each with a stable checkpoint and a certificate per sequence number, and
-/// the resulting pre-prepares.
+/// An upper bound on the size of a new-view message, in bytes, if the watermarks are `window`
+/// sequence numbers apart. The message holds a quorum of view changes, each with a stable
+/// checkpoint and a certificate per sequence number, and the resulting pre-prepares.
 pub fn new_view_bytes_max(sizes: &Sizes, window: u64) -> usize {
     const NUMBER: usize = 10;
     const NODE: usize = 2;
@@ -356,7 +357,8 @@ impl<K: MemberKeys> Served for Pbft<K> {
         let checkpoints_max = size(window / interval) + 1;
         let window = size(window);
         let replicas = self.sizes.replicas.len();
-        // Each view may order other batches for the same sequence numbers.
+        // The bound grows with the view number, because each view may order other batches for the
+        // same sequence numbers.
         let batches_max = window.saturating_mul(size(durable.view.next().0));
         let sessions = durable.service.sessions.len();
         let checkpoint_votes = volatile.checkpoints.values().map(Map::len).sum();

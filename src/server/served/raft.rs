@@ -343,7 +343,8 @@ fn misfit(state: &State<Server>) -> String {
     why
 }
 
-/// The leader's lease, which lets it answer reads without contacting a quorum.
+/// Whether this node holds the leader's lease, which lets it answer reads without contacting a
+/// quorum: `held` or `none`.
 fn lease(role: &Role<Keyspace>) -> &'static str {
     match role {
         Role::Leader(leader) if leader.lease.held.is_some() => "held",

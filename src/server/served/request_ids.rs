@@ -2,6 +2,9 @@
 //!
 //! Raft and PBFT remember ids per client ([`ClientSession`]); the strong store, the consistent CAP
 //! store and the database remember them per key ([`KeyedSession`]).
+//!
+//! A request id consists of the client's id, a serial number, and the *position* that the store had
+//! reached when the id was assigned, such as a log index or a key's version.
 
 use serde::{Deserialize, Serialize};
 
@@ -69,15 +72,16 @@ impl ClientSession {
         Assigned { serial, since }
     }
 
-    /// The id of the command sent now: the assigned one, or else a new one. `now` is the position
-    /// that the store has reached.
+    /// Returns the request id for a command that is sent now: the id that was assigned in advance,
+    /// or else a new one. `now` is the position that the store has reached.
     pub(super) fn issue(&mut self, operation: &Operation, now: u64) -> RequestId {
         let assigned = self.next.take();
         let assigned = assigned.unwrap_or_else(|| self.next_serial(now));
         self.request_id(assigned, operation)
     }
 
-    /// A new id for a command sent now, which leaves the assigned one to a later command.
+    /// Returns a new request id for a command that is sent now. An id that was assigned in advance
+    /// is kept for a later command.
     pub(super) fn issue_new(&mut self, operation: &Operation, now: u64) -> RequestId {
         let assigned = self.next_serial(now);
         self.request_id(assigned, operation)
@@ -149,9 +153,11 @@ impl KeyedSession {
         }
     }
 
-    /// Assigns an id to the next command on `key`, or on the previous key if there is none. `known`
-    /// gives the version of a key that this member knows. An explicit key always gets a new id: the
-    /// store may have discarded what it knew when the previous id was assigned.
+    /// Assigns a request id to the next command on `key`, or on the previous key if `key` is
+    /// `None`. `known` returns the latest version of a key that this member knows.
+    ///
+    /// An explicit key always gets a new id. The previous id may be so old that the store has
+    /// discarded the records by which it would recognise a retry.
     pub(super) fn assign(&mut self, key: Option<&str>, known: impl FnOnce(&str) -> u64) {
         if let Some(key) = key {
             self.client.clear();
@@ -177,7 +183,8 @@ impl KeyedSession {
         self.key.as_deref() == Some(key)
     }
 
-    /// The id of the command sent now. `known` is the version of its key that this member knows.
+    /// Returns the request id for a command that is sent now. `known` is the latest version of the
+    /// command's key that this member knows.
     pub(super) fn issue(&mut self, operation: &Operation, known: u64) -> RequestId {
         if self.has_id_for(operation.key()) {
             self.client.issue(operation, known)

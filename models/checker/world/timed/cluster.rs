@@ -35,7 +35,7 @@ pub trait SystemModel: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
     type State: Value;
     /// A step of the cluster, such as a tick, a delivery or a crash.
     type Action: Value;
-    /// An event of the cluster, which the world's ghost observes.
+    /// An event of the cluster, which the world's ghost (history variable) records.
     type Event: Value;
 
     /// The initial state, given the members after their first boot.
@@ -67,8 +67,8 @@ pub trait SystemModel: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
     /// Wraps an event of a member as an event of the cluster.
     fn event(node: NodeId, event: <Self::Machine as Machine>::Event) -> Self::Event;
 
-    /// The delay of an action in a [recovery](crate::world::recovery), counted from the step that
-    /// made the action possible.
+    /// The delay of an action in a [recovery](crate::world::recovery), the run that checks progress
+    /// once faults end. The delay is counted from the step that made the action possible.
     fn delay(action: &Self::Action) -> Range<Duration>;
 }
 
@@ -149,7 +149,8 @@ fn machine_state<M: Machine>(member: &TimedNodeOf<M>) -> State<M> {
     }
 }
 
-/// A step of a [`TimedCluster`] in progress. [`SystemModel::act`] drives the members through it.
+/// A step of a [`TimedCluster`] in progress. [`SystemModel::act`] uses this handle to give inputs
+/// to the members and to advance their clock.
 pub struct ClusterStep<'a, S: SystemModel> {
     /// The state of the cluster.
     pub state: &'a mut S::State,
@@ -272,7 +273,8 @@ impl<S: SystemModel> Machine for TimedCluster<S> {
         for action in still_set.difference(&possible) {
             out.cancel_timer(action.clone());
         }
-        // A timer that is still set is not set again, since that would postpone it in a recovery.
+        // A timer that is still set is not set again, since that would restart its delay when
+        // progress is checked.
         for action in possible.difference(&still_set) {
             out.set_timer(action.clone());
         }

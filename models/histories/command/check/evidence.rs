@@ -1,9 +1,11 @@
-//! The difference between a history that passed a check and one that gave it nothing to check.
+//! Detects a *vacuous* pass: a history that is valid only because it gave the check nothing to
+//! test.
 //!
-//! A reply *constrains* the object if some state of the object would not have given it. Reads do,
-//! even of nil; so do a `cas`, a `dequeue`, an `acquire`, a `release`, and an update that returns a
-//! sum or an offset. The acknowledgement of a blind write does not, and neither does a failure or
-//! an unknown outcome. A history without a constraining reply is valid for every implementation.
+//! A reply *constrains* the object if some state of the object would not have given it. Reads
+//! constrain it, even if they return nil. So do a `cas`, a `dequeue`, an `acquire`, a `release`,
+//! and an update that returns a sum or an offset. The acknowledgement of a blind write does not,
+//! and neither does a failure or an unknown outcome. A history without a constraining reply is
+//! valid for every implementation.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,7 +17,8 @@ use crate::report::{Report, counted, listed};
 use crate::transactions::steps;
 use crate::value::Value;
 
-/// Turns a vacuous pass into an unknown verdict, and notes the parts of a pass that are vacuous.
+/// Turns a vacuous pass into an unknown verdict. If only some keys have no constraining reply, or
+/// some function never succeeded, adds a remark to the report instead.
 pub(super) fn weigh(report: &mut Report<'_>, model: Model) {
     if report.verdict != Verdict::Valid {
         return;

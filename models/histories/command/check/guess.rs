@@ -1,8 +1,8 @@
-//! The guess of a model, and the doubts about it.
+//! Guesses the model of a history, and tests whether a violation is only due to a wrong guess.
 //!
-//! A guess is *doubtful* if it refutes the history while another reading of the same operations
-//! does not: another model, another initial value, or values taken as `[key value]`. The verdict
-//! is then unknown, and the report asks which reading is meant.
+//! A *reading* is one way to interpret the operations: a model, an initial value, and whether
+//! values are taken as `[key value]`. If the guessed reading refutes the history and another
+//! reading does not, the verdict is unknown, and the report asks which one is meant.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;
@@ -66,7 +66,8 @@ pub(super) fn model(records: &[Record], options: &Options) -> Model {
     }
 }
 
-/// True if the value is a list of steps such as `[:r 1 nil]`, whatever the function is called.
+/// True if the record's value is a list of transaction steps such as `[:r 1 nil]`, whatever the
+/// function is called.
 fn has_steps(record: &Record) -> bool {
     let is_step = |step: &Value| match step.items("") {
         Ok([function, _] | [function, _, _]) => {
@@ -88,7 +89,8 @@ fn shows_register(step: &Value) -> Option<bool> {
     }
 }
 
-/// True if each transaction only reads, or else is the one write of a key.
+/// True if each transaction either only reads or consists of one write, and no key is written
+/// twice.
 fn fits_long_fork(records: &[Record]) -> bool {
     let mut written = HashSet::new();
     let is_read = |step: &Value| matches!(step.items(""), Ok([f, ..]) if f.names_read_step());
@@ -113,13 +115,14 @@ fn has_amount(record: &Record) -> bool {
     matches!(record.argument, Value::Nil | Value::Integer(_))
 }
 
-/// A value that may have been there from the start, and a read that it would explain.
+/// A candidate for the initial value, and the index of a read that this value would explain.
 struct Initial {
     value: Value,
     read: usize,
 }
 
-/// The value that an operation on a register or a counter found there, or looked for.
+/// The value that a register or a counter held just before this operation, if the operation shows
+/// it. For a `cas` that may have succeeded, this is the expected value.
 fn found(record: &Record) -> Option<Value> {
     match (record.function.name(), record.result()) {
         ("read" | "get", result) => result.cloned(),
@@ -134,7 +137,8 @@ fn found(record: &Record) -> Option<Value> {
     }
 }
 
-/// The values that were found on refuted keys before any update had certainly taken effect.
+/// Candidates for the initial value: the values that operations saw on a key with a violation,
+/// before any update of that key had certainly taken effect.
 fn early_values(report: &Report<'_>) -> Vec<Initial> {
     let records = &report.history.records;
     let mut first_updates: HashMap<&Value, usize> = HashMap::new();
@@ -170,8 +174,9 @@ fn early_values(report: &Report<'_>) -> Vec<Initial> {
     initials
 }
 
-/// A value that a refuted transaction read and that no transaction wrote to that key. For a list,
-/// the longest prefix of such values.
+/// A candidate for the initial value: a value that a transaction in a finding read, although no
+/// transaction wrote it to that key. For a list, the candidate is the longest prefix of the read
+/// that consists of such values.
 fn unwritten_value(report: &Report<'_>, has_lists: bool) -> Option<Initial> {
     let records = &report.history.records;
     let accesses = |at: usize| {
@@ -203,7 +208,8 @@ fn unwritten_value(report: &Report<'_>, has_lists: bool) -> Option<Initial> {
     })
 }
 
-/// True if a read found nothing. Unless nil is written too, the object then started empty.
+/// True if some read returned nil. Unless an operation writes nil, this shows that the object had
+/// no initial value.
 fn has_empty_read(records: &[Record], model: Model) -> bool {
     let is_empty_read = |step: &Value| {
         step.tuple("")
@@ -236,7 +242,7 @@ fn initials(report: &Report<'_>, model: Model) -> Vec<Initial> {
     initials
 }
 
-/// The other models that have the functions of a history, and might judge it differently.
+/// The other models that support all functions in the history, and might give a different verdict.
 fn rivals(records: &[Record], model: Model) -> Vec<Model> {
     let only_has = |names: &[&str]| {
         records
@@ -316,8 +322,9 @@ impl Retrial<'_> {
     }
 }
 
-/// Tries the other readings of a refuted history. If one of them is not refuted, a refutation by a
-/// guessed model becomes a question, and a refutation by a model that the user chose gets a note.
+/// Checks a refuted history again under its other readings. If one of them is not refuted and the
+/// model was guessed, the verdict becomes unknown and the report asks which reading is meant. If
+/// the user chose the model, the verdict stands and the report gets a remark.
 pub(super) fn reconsider<'a>(
     mut report: Report<'a>,
     model: Model,

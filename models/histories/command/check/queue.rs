@@ -1,8 +1,8 @@
 //! The check of a queue that clients drain.
 //!
 //! A `drain` stands for one dequeue of each element that it returned, in order unless its result is
-//! a set, and then one that found the queue empty. A drain of unknown outcome stands for any number
-//! of dequeues of unknown outcome.
+//! a set, followed by one dequeue that found the queue empty. A drain of unknown outcome stands for
+//! any number of dequeues of unknown outcome.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -58,9 +58,11 @@ fn parts_of<'a>(
     Ok(found.chain([dequeue(elements.len(), None)]).collect())
 }
 
-/// The dequeues that stand for the drains of unknown outcome. Such a drain never returns, so the
-/// first one on a key can do all that later ones can. That drain takes at most the elements that
-/// nobody else returned.
+/// The dequeues that stand for the drains of unknown outcome.
+///
+/// Such a drain never returns, so the earliest one on a key can take any element that a later one
+/// can, and only the earliest is needed. It gets one dequeue for each element that was enqueued and
+/// that no operation returned.
 fn unknown_drains(records: &[Record], parts: &[Part]) -> Vec<Part> {
     let mut balances: HashMap<(&Value, usize), isize> = HashMap::new();
     for part in parts {
@@ -93,7 +95,8 @@ fn unknown_drains(records: &[Record], parts: &[Part]) -> Vec<Part> {
     dequeues.collect()
 }
 
-/// The elements that a conflict enqueues, and that neither its drain nor the rest of it returns.
+/// A remark that lists the elements which the operations in `conflict` enqueue but never return.
+/// None if there are no such elements, or if `drain` is not the last operation of the conflict.
 fn lacking(records: &[Record], drain: usize, conflict: &[usize]) -> Option<String> {
     let mut enqueued = BTreeSet::new();
     let mut returned = BTreeSet::new();

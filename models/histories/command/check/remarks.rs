@@ -1,4 +1,5 @@
-//! Remarks that point at the value which puts a read in conflict.
+//! Remarks that name the value to blame for a *conflict*, which is a set of operations that have no
+//! valid order.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -55,7 +56,7 @@ fn written(record: &Record) -> Option<&Value> {
     }
 }
 
-/// The first value of a read that no write can have supplied, with the reason.
+/// A remark on the first value in `read` that no write can have supplied, which also says why.
 fn without_source(
     read: &Record,
     model: Model,
@@ -91,7 +92,8 @@ fn without_source(
     })
 }
 
-/// The elements on which a read of a set disagrees with the other operations of its conflict.
+/// A remark that lists the elements on which a read of a set disagrees with the other operations of
+/// its conflict.
 fn difference<'a>(read: &Record, others: impl Iterator<Item = &'a Record>) -> Option<String> {
     let elements = read.result().filter(|_| read.function.names_read())?;
     let elements: BTreeSet<&Value> = elements.items("").ok()?.iter().collect();

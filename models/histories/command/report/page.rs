@@ -6,14 +6,15 @@ use super::{Finding, Report, describe};
 use crate::history::{Outcome, Record};
 use crate::value::{Numbers, Value, shortened};
 
-/// The most operations on a page, unless its findings have more. A browser takes minutes to load a
-/// million.
+/// The maximum number of operations on a page, since a browser takes minutes to load a million.
+/// Operations that belong to findings are drawn even beyond this limit.
 const OPERATIONS_MAX: usize = 20_000;
-/// The most findings on a page.
+/// The maximum number of findings on a page.
 const FINDINGS_MAX: usize = 200;
 
-/// Lowers the distance of each of these records to its distance, in this list, from the nearest
-/// *anchor*: a record whose distance is 0.
+/// For each record in `records`, counts the positions in that list to the nearest *anchor*, and
+/// stores the count in `distances` if it is smaller than the entry there. An anchor is a record
+/// whose distance is 0.
 fn spread(distances: &mut [usize], records: &[usize]) {
     let mut sweep = |records: &mut dyn Iterator<Item = &usize>| {
         let mut distance = usize::MAX;
@@ -30,8 +31,11 @@ fn spread(distances: &mut [usize], records: &[usize]) {
     sweep(&mut records.iter().rev());
 }
 
-/// The indices of the records to draw, in ascending order: those that were called closest to an
-/// operation of a finding, counted among all operations or among those of its key.
+/// The indices of the records to draw, in ascending order.
+///
+/// Of a long history, these are the records closest to an operation of a finding. Distance is
+/// counted in the order of calls, either among all operations or among those on the same key,
+/// whichever gives less.
 fn neighbourhood(records: &[Record], findings: &[Finding]) -> Vec<usize> {
     let mut by_call: Vec<usize> = (0..records.len()).collect();
     if records.len() <= OPERATIONS_MAX {
@@ -63,7 +67,7 @@ fn neighbourhood(records: &[Record], findings: &[Finding]) -> Vec<usize> {
     by_call
 }
 
-/// An operation, with its times counted from `first`.
+/// Encodes an operation for the page, with its times relative to `first`.
 fn row(record: &Record, first: usize) -> Json {
     let outcome = match record.outcome {
         Outcome::Ok(_) | Outcome::Echo => "ok",

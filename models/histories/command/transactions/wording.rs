@@ -11,7 +11,7 @@ use crate::history::Record;
 use crate::report::{Case, Finding};
 use crate::value::{Value, brief, shortened};
 
-/// The most possible writers of a value that a finding lists.
+/// The maximum number of candidates that a finding lists as writers of a value.
 const WRITERS_LISTED: usize = 8;
 
 pub(super) struct Wording<'a> {
@@ -19,7 +19,8 @@ pub(super) struct Wording<'a> {
     pub(super) codec: &'a Codec<'a>,
 }
 
-/// The number of transactions whose order of writes the cases of an anomaly suppose.
+/// The number of transactions for which the "either ... or ..." cases of an anomaly assume an order
+/// of writes.
 fn supposed_writers(anomaly: &Anomaly) -> usize {
     let mut writers = BTreeSet::new();
     for edge in anomaly.cycles.iter().flatten() {
@@ -176,7 +177,8 @@ impl Wording<'_> {
         )
     }
 
-    /// The values of a transaction's reads of a key, or else of its writes.
+    /// The values that a transaction read from a key if `of_reads` is set, and otherwise the values
+    /// that it wrote to the key.
     fn values(&self, transaction: usize, key: &Value, of_reads: bool) -> Vec<&Value> {
         let steps = steps(&self.records[transaction]).unwrap_or_default().iter();
         let steps = steps.filter_map(|step| step.tuple("").ok());
@@ -185,7 +187,8 @@ impl Wording<'_> {
         matching.map(|[_, _, value]| value).collect()
     }
 
-    /// The values of a transaction that others can see in a key.
+    /// The writes of a transaction to a key that others can see, as text: all its appends to a
+    /// list, or its last write of a register.
     fn written(&self, transaction: usize, key: &Value) -> String {
         let values = self.values(transaction, key, false);
         let visible = if self.codec.has_lists {
@@ -197,7 +200,8 @@ impl Wording<'_> {
         shortened(values.join(" and "), 60)
     }
 
-    /// The read of a key that has a write of another transaction, or that lacks its last one.
+    /// The result of a read of `key` by `reader`, as text. Prefers a read that contains the last
+    /// write of `writer` if `has_write` is set, and otherwise a read that lacks that write.
     fn read(&self, reader: usize, key: &Value, writer: usize, has_write: bool) -> String {
         let reads = self.values(reader, key, true);
         let last_write = self.values(writer, key, false).pop();
@@ -214,7 +218,7 @@ impl Wording<'_> {
         read.map_or(String::new(), |read| brief(read))
     }
 
-    /// The order of two writes that a dependency supposes, if it does.
+    /// Describes the order of two writes that this dependency assumes. None if it assumes no order.
     fn supposition(&self, edge: &Dependency) -> Option<String> {
         let Evidence::SupposedAfter(earlier) = edge.evidence else {
             return None;

@@ -109,8 +109,9 @@ impl Debug for List {
     }
 }
 
-/// The storage of short lists that are no longer needed, for the next ones that are parsed. Packing
-/// frees thousands at once, which is slow with system allocators.
+/// A pool of allocations from short lists that are no longer needed, which the parser reuses for
+/// new lists. `pack` releases thousands of lists at once, and system allocators are slow to free
+/// that many.
 #[derive(Default)]
 pub(crate) struct Spares(Vec<Arc<Vec<Value>>>);
 
@@ -118,7 +119,7 @@ impl Spares {
     const CAPACITY_MAX: usize = 64;
     const COUNT_MAX: usize = 1 << 14;
 
-    /// The list of the `items` from `start` on, which are removed.
+    /// Moves `items[start..]` into a new list, reusing a spare allocation if there is one.
     pub(crate) fn list(&mut self, items: &mut Vec<Value>, start: usize) -> List {
         let mut storage = self.0.pop().unwrap_or_default();
         Arc::make_mut(&mut storage).extend(items.drain(start..));
@@ -186,7 +187,8 @@ pub(crate) fn pack(values: &mut [Value], spares: &mut Spares) {
     }
 }
 
-/// The starts of the lists of integers in a storage, by the hash of each of their prefixes.
+/// An index of the lists in a shared storage. It maps the hash of each all-integer prefix of a list
+/// to the position at which that list starts.
 #[derive(Default)]
 struct Prefixes(foldhash::HashMap<u64, u32>);
 

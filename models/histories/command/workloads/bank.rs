@@ -12,8 +12,8 @@ use crate::models::unknown;
 use crate::report::{Finding, Report, counted, listed};
 use crate::value::{UnexpectedValue, Value};
 
-/// The numbers of accounts. A read that is a list names accounts by position, so the names are not
-/// all values of the history.
+/// Assigns a number to each account. The names are owned rather than borrowed from the history,
+/// because a read that returns a list names its accounts only by position.
 #[derive(Default)]
 struct Accounts {
     numbers: BTreeMap<Value, usize>,
@@ -81,13 +81,15 @@ impl Ledger {
         Ok(())
     }
 
-    /// The invariant: as `--initial` gives it, and otherwise as most reads show it.
+    /// The accounts and the total that every read must show. They come from `--initial` as far as
+    /// it gives them, and otherwise from what most reads show.
     fn bank(&mut self, initial: &Value, allows_negative: bool) -> Result<Bank, UnexpectedValue> {
         let mut accounts = &bank::usual_accounts(&self.reads) | &self.named;
         let total = if let Value::Integer(total) = initial {
             i128::from(*total)
         } else if *initial == Value::Nil {
-            // Without a usual total no read has one, so any number will do.
+            // If there is no usual total, every read has a nil balance and no total is compared. So
+            // any number will do.
             bank::usual_total(&self.reads).unwrap_or(0)
         } else {
             let expected = || initial.is_not("a total or a map of balances for --initial");

@@ -12,7 +12,8 @@ use crate::report::{Finding, Report};
 use crate::transactions::steps;
 use crate::value::{Numbers, Value};
 
-/// The one write of a key, or a failed one if there is no other.
+/// The write of a key. Each key has at most one write that did not fail; a failed write is kept
+/// only if there is no other.
 struct Write<'a> {
     record: usize,
     value: &'a Value,
@@ -85,8 +86,7 @@ fn writes(records: &[Record]) -> Result<HashMap<&Value, Write<'_>>, ModelError> 
     Ok(writes)
 }
 
-/// The finding on a step that read what no write can have supplied, or what its transaction had
-/// read differently before.
+/// The finding for a step that read a value which nobody wrote to the key, or whose write failed.
 fn wrong_read(
     records: &[Record],
     index: usize,

@@ -55,7 +55,8 @@ impl<'a> Operations<'a> {
         })
     }
 
-    /// The finding on all these elements, with the operations that show it for the first.
+    /// One finding for `all` the elements that have this fault. It shows the operations that prove
+    /// the fault for the first element.
     fn finding(&self, records: &[Record], fault: Fault, all: &[&Timeline]) -> Option<Finding> {
         let first = *all.first()?;
         let element = self.elements.values[first.element];
@@ -139,10 +140,11 @@ impl Fault {
     }
 }
 
-/// The fates of the elements of all keys.
+/// Counts of the elements of all sets, by what happened to them.
 #[derive(Default)]
 struct Census {
-    /// For each stable element, stale or not, the time until every read had it.
+    /// For each element that was read and not lost, how long reads kept missing it after it was
+    /// known to be added. This is 0 if no read missed it.
     latencies: Vec<usize>,
     stale: usize,
     lost: usize,

@@ -1,4 +1,7 @@
 //! Seeded bugs of commands with request ids.
+//!
+//! A *completion record* is the stored reply to a client's latest command. It is kept in the key's
+//! version, so that a retry gets the same reply and is not executed again.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -18,7 +21,7 @@ use crate::prelude::*;
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// A full counter of the hybrid clock stays full.
+    /// When the counter of the hybrid logical clock reaches its maximum, the clock stops advancing.
     CounterSaturates,
     /// A retry has another request id.
     NoRequestIds,
@@ -29,7 +32,8 @@ pub(super) enum Bug {
     /// A coordinator answers from a proposal that it has accepted, whether or not that proposal was
     /// chosen.
     RetryAnsweredLocally,
-    /// A proposal that a collected tombstone superseded counts as unfinished.
+    /// A proposal that is older than a collected tombstone is treated as unfinished, and is
+    /// proposed again.
     ResumesCollectedProposal,
     /// A plain write discards the completion records without marking them as expired.
     PlainWriteHidesExpiry,
@@ -39,7 +43,7 @@ pub(super) enum Bug {
     CollectedSessionAccepted,
     /// Queued transactions never begin.
     QueueNeverDrains,
-    /// A fresh request id is mistaken for a possible retry.
+    /// A command that is declared a first attempt is treated as a possible retry.
     FreshIdTakenForRetry,
     /// A coordinator keeps a ballot that is older than the version it finds.
     OldBallot,

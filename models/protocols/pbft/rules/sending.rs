@@ -1,4 +1,7 @@
 //! The rules for the messages of a step: each is valid, and none that is due is missing.
+//!
+//! An *order* is a pre-prepare. A batch, request or page is *long* if it exceeds `short_bytes_max`.
+//! Long messages are retransmitted less often, so that they do not flood a slow link.
 
 use std::collections::BTreeSet;
 
@@ -197,16 +200,17 @@ fn lists_long_batches(step: &Step<'_>, message: &Message) -> bool {
         if *long_batches != long_batches_after(step, *executed))
 }
 
-/// The number of long messages with these sizes that may be sent together, starting with the first.
-/// One message is always allowed.
+/// Given the `sizes` of some long messages, returns how many of them, starting with the first, may
+/// be sent together. One message is always allowed.
 fn count_within_limit(replica: &Replica, sizes: &[usize]) -> usize {
     let fits = |count: &usize| sizes[..*count].iter().sum::<usize>() <= replica.flight_bytes_max;
     let count = (1..=sizes.len()).take_while(fits).count();
     count.max(1).min(sizes.len())
 }
 
-/// Removes the messages that a retransmission holds back for the sake of slow links. Returns the
-/// number of rounds for which the timer has held messages back, as of the end of this step.
+/// Removes from `mail` the long messages that a retransmission holds back for the sake of slow
+/// links. Returns the value that `held_rounds` must have after this step: the number of consecutive
+/// firings of the resend timer that have held messages back.
 fn hold_back(step: &Step<'_>, mail: &mut Mail) -> u32 {
     let State { durable, volatile } = step.before;
     let Input::Message { message, .. } = step.input else {
@@ -387,8 +391,8 @@ fn announcements(step: &Step<'_>) -> Mail {
     to_others(replica, topics)
 }
 
-/// The client requests that the step must forward, and the node's own request for the next page of
-/// a state transfer.
+/// The client requests that the step must send or forward, and the node's own request for the next
+/// page of a state transfer.
 fn forwarded(step: &Step<'_>) -> Mail {
     let replica = step.replica;
     let State { durable, volatile } = step.before;

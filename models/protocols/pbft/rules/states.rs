@@ -1,5 +1,5 @@
-//! The rules for the state between two steps: nothing in it is obsolete, and nothing in it is
-//! ready to be acted on.
+//! The rules for the state between two steps: the state holds nothing obsolete, and nothing that
+//! the replica should already have acted on.
 
 use std::collections::BTreeSet;
 

@@ -123,9 +123,9 @@ pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
     );
 }
 
-/// True if the step gives the primary more time. While a request is pending, executing other
-/// requests does not count as progress. Otherwise a Byzantine primary could leave that request out
-/// forever.
+/// True if the step makes progress, and must therefore restart the timer that suspects the primary.
+/// While a request is pending, executing other requests does not count as progress. Otherwise a
+/// Byzantine primary could leave that request out forever.
 fn has_progressed(step: &Step<'_>) -> bool {
     let before = step.before;
     let after = step.after;

@@ -24,7 +24,8 @@ const RECOVERY_MAX: Duration = Duration::from_secs(5);
 /// a view.
 const REST: Duration = Duration::from_secs(8);
 
-/// True if the call has returned at each of the `proxies`, and has taken effect for each of them.
+/// True if the call has returned at each of the `proxies`, the replicas at which it was made, and
+/// has taken effect for each of them.
 fn is_served_at(nodes: &[&NodeState<Variant<Replica>>], proxies: NodeSet, call: &Call) -> bool {
     let states = || nodes.iter().filter_map(|node| node.up());
     let mut proxies = (0..).zip(states()).filter_map(|(index, state)| {
@@ -38,8 +39,9 @@ fn is_served_at(nodes: &[&NodeState<Variant<Replica>>], proxies: NodeSet, call: 
     })
 }
 
-/// The world of a scenario after three puts, of which only nodes 0 and 1 have executed the last.
-/// A client of node 2 makes one more call.
+/// Builds the world of `scenario`, and adds `SERVES_DESPITE_CUT`. The world begins after three
+/// puts, of which only nodes 0 and 1 have executed the last. A client of node 2 makes one more
+/// call.
 ///
 /// Under each cut, every replica that is connected to a quorum must serve. That includes a backup
 /// that cannot reach the primary.

@@ -1,4 +1,5 @@
-//! Worlds in which batches, requests and pages count as long, so that the limits in bytes apply.
+//! Worlds in which batches, requests and pages of state count as long (above `short_bytes_max`), so
+//! that the byte limits on sending and retransmitting them apply.
 
 use quorate_checker::check::Check;
 use quorate_machine::Input;

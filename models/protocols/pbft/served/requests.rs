@@ -4,6 +4,9 @@
 //! and the world would grow exponentially in the number of replicas. Here the Byzantine node only
 //! picks requests, and the [`ByzantineClient`] sends the picked ones to all replicas. The network
 //! then delivers them to any subset of the replicas, in any order and any number of times.
+//!
+//! A request id has a field `since`: the last sequence number that the client claims to have seen
+//! executed. An id is *from the future* if no replica has reached that number.
 
 use std::time::Duration;
 
@@ -74,8 +77,8 @@ impl Mutation<Replica> for ByzantineClient {
     }
 }
 
-/// Loses all messages that a replica sends before the recovery. The recovery then has to retransmit
-/// them.
+/// Loses all messages that a replica sends during the search. The fault-free run that checks
+/// progress then has to retransmit them.
 #[derive(Debug)]
 struct MessagesLost;
 
@@ -110,7 +113,8 @@ fn after_three_clients(bug: Option<Bug>) -> Scenario {
     for node in &mut scenario.nodes {
         node.clients_max = 2;
         node.pending_max = 1;
-        // A checkpoint would discard the log, and hide a primary that orders no request twice.
+        // No checkpoint is reached. It would discard the log, and so hide the bug in which a
+        // primary refuses to order a request again because its log already has it.
         node.watermarks = Watermarks {
             interval: 8,
             window: 16,
@@ -169,8 +173,8 @@ fn sending(
 
 /// A request in which the client has chosen all fields except the signature.
 ///
-/// A replica signs whatever id a session token contains, so the client may choose a replica as its
-/// proxy.
+/// `proxy` is the node that signs the request. A replica signs whatever request id a client's
+/// session token contains, so the proxy may be a correct replica.
 fn chosen(proxy: NodeId, serial: u64, call: &Call) -> Signed<Request> {
     let mut call = call.clone();
     call.request_id.serial = serial;
@@ -253,8 +257,9 @@ fn conflicting_requests(name: &str) -> Model {
         )
 }
 
-/// A correct proxy, whose client resumes first an outdated session token, and then a token from
-/// before a restore. The id in the second token is from the future.
+/// A world in which a client of a correct replica first resumes an outdated session token, and so
+/// sends an old serial number. It then resumes a token from before the cluster was restored from a
+/// backup, whose request id is from the future.
 fn stale_tokens(name: &str, bug: Option<Bug>) -> Model {
     let happens = |me, _: &State<Replica>, input: &Input<Replica>| {
         matches!(input, Input::Timer(Timer::Retry))

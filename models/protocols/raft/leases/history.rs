@@ -26,7 +26,8 @@ struct Ticks {
 )]
 pub(in crate::raft) struct LeaseHistory<A: Application = KeyValues> {
     pub(in crate::raft) clients: ClientHistory<A>,
-    /// The ticks that the first leader's clock may lose in an election timeout.
+    /// The number of ticks by which the clock of the first leader, node 0, may fall behind during
+    /// one election timeout.
     drift: u64,
     /// The lease timers that are running at the first leader.
     counting: BTreeSet<Timer>,

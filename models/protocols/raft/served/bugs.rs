@@ -1,4 +1,5 @@
-//! Seeded bugs of a served member. Several are real mistakes that once passed every property.
+//! Seeded bugs of a member as `quorate serve` runs it. Several are real mistakes that once passed
+//! every property.
 //!
 //! Their names begin with `server-`, since they need a whole [`Server`] and not Raft alone.
 
@@ -276,7 +277,7 @@ impl Bug {
 }
 
 /// Handles a call to change the members, as if the nodes in `presumed_alive` had already answered
-/// the leader's poll.
+/// the poll by which the leader checks that the new voters are alive.
 fn change_presuming(
     server: &Server,
     state: &mut State<Server>,

@@ -1,4 +1,5 @@
-//! Progress of a served cluster while a cut lasts, or while a member stays dead.
+//! Progress of a cluster, as `quorate serve` runs it, while a member stays dead or a cut lasts. A
+//! cut is a set of links that are down.
 
 use std::time::Duration;
 
@@ -30,10 +31,10 @@ const STEADY: Duration = Duration::from_secs(1);
 
 type State<'a> = Snapshot<'a, Member, ServerHistory>;
 
-/// Adds [`SERVES`]. The operator, if there is one, changes the voters to `last_voters`.
+/// Adds [`SERVES`]. `last_voters` is the set of voters after all membership changes of the world.
 ///
-/// A membership takes effect as soon as it is appended. So a cut that leaves no majority of the
-/// last voters connected may stop the cluster, and is left out.
+/// A membership takes effect as soon as it is appended. So a cut that leaves no majority of
+/// `last_voters` connected may stop even a correct cluster, and such cuts are not checked.
 pub(super) fn with_lasting_cuts(world: Model, last_voters: NodeSet) -> Model {
     let all = NodeSet::first(world.len());
     let lasting_members = first_voters(&world).intersection(last_voters);
@@ -51,12 +52,14 @@ pub(super) fn with_lasting_cuts(world: Model, last_voters: NodeSet) -> Model {
     )
 }
 
-/// Adds [`STAYS_ALIVE`], and the one crash of the `dead` node with which the prefix must end.
+/// Adds [`STAYS_ALIVE`], and allows the `dead` node one crash. The fixed steps with which the world
+/// begins (`begins_after`) must end with that crash.
 ///
-/// The property is checked until that node restarts. A recovery restarts every node, so a cut that
-/// isolates the dead node stands in for its death.
+/// The property is checked from every state in which that node is still down. The checker restarts
+/// all nodes before it checks progress, so a cut that isolates the node stands in for its death.
 pub(super) fn with_dead_node(world: Model, dead: NodeId) -> Model {
-    // The operator may try to remove any other node, but never node 0.
+    // New commands go to node 0, because it is the only node that the operator never tries to
+    // remove.
     let contacts = NodeSet::first(1);
     let is_dead = move |state: &State<'_>| state.running().all(|(id, _)| id != dead);
     world.crashes(dead, 1).tolerates_cuts(
@@ -68,7 +71,8 @@ pub(super) fn with_dead_node(world: Model, dead: NodeId) -> Model {
     )
 }
 
-/// Adds [`FREED`]. A member gives up a call after three seconds.
+/// Adds [`FREED`]. Its time limit is just above the three seconds after which a member gives up a
+/// call.
 pub(super) fn with_freed_calls(world: Model) -> Model {
     let is_free = |state: &State<'_>, _: &Cut| {
         state.running().all(|(_, node)| {
@@ -88,8 +92,8 @@ fn first_voters(world: &Model) -> NodeSet {
     first.machine().raft.members
 }
 
-/// Requires that the leader remains the same, and that each of the `contacts` then serves a new
-/// command.
+/// Extends the progress check `recovery`: once a leader works, it must stay in office for `STEADY`,
+/// and each of the `contacts` must then serve a new command.
 fn then_stays_and_serves(
     recovery: Recovery<Member, ServerHistory>,
     cut: &Cut,
@@ -119,9 +123,10 @@ fn then_stays_and_serves(
         )
 }
 
-/// Returns the working leader and its term, if there is one. A working leader has committed its
-/// whole log at every member that it is connected to, and these members have no pending call. If
-/// leases are on, the leader also holds its lease.
+/// Returns the working leader and its term, if there is one. A working leader is connected to a
+/// quorum despite the `cut`, and is not transferring its leadership. It has committed its whole log
+/// at every member that it is connected to, and these members have no pending call. If leases are
+/// on, the leader also holds its lease.
 fn working_leader(state: &State<'_>, cut: &Cut) -> Option<(NodeId, Term)> {
     let mut leaders = running(state).filter(|node| {
         let Running {

@@ -1,5 +1,5 @@
-//! The history of a served cluster: the history of Raft and its clients, plus the calls in
-//! progress.
+//! The history of a cluster as `quorate serve` runs it: the history of Raft and its clients, plus
+//! the calls in progress.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,8 +15,8 @@ use super::super::history::{ClientHistory, History, operation_id};
 use super::Member;
 
 /// A call gets at most one answer, from the member that received the call. The reply to a change of
-/// the members comes only when the whole change is committed, and a node announces an entry as
-/// committed only after a leader has announced its decision.
+/// the members comes only when the whole change is committed, and a node emits `Event::Committed`
+/// for an entry only after a leader has emitted an `Event::Decided` that covers the entry.
 pub(super) const ANSWERS: &str = "each answer is due";
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
@@ -48,7 +48,7 @@ impl AsRef<History<Keyspace>> for ServerHistory {
 
 impl ServerHistory {
     /// True if the latest committed membership is the result of this change. Worlds have one
-    /// operator, who waits for each answer, so no later change can have undone it.
+    /// operator, who waits for each answer, so no later change can have undone this one.
     fn has_committed(&self, change: MemberChange) -> bool {
         let latest = self.clients.cluster.memberships().last();
         latest.is_some_and(|members| match change {

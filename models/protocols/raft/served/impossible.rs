@@ -22,8 +22,8 @@ pub(super) const IGNORED: &str = "impossible messages are ignored";
 /// Adds [`IGNORED`] to a world of at least two nodes.
 pub(super) fn with_impossible_messages(world: Model) -> Model {
     trials::always(world, IGNORED, |trial| {
-        // Any input makes a leader write the entries that it has sent. Such a leader changes its
-        // state even if it ignores the input, so it is not tried.
+        // Any input makes a leader write to disk the entries that it has sent but not yet written.
+        // Such a leader changes its state even if it ignores the input, so it is skipped.
         trial.state.volatile.unwritten.is_some() || ignores_messages(trial) && ignores_timers(trial)
     })
 }

@@ -1,5 +1,8 @@
-//! Progress properties of a served cluster that are stricter than *a leader commits*: they require
-//! progress sooner, or for longer.
+//! Progress properties of a cluster, as `quorate serve` runs it, that are stricter than
+//! *a leader commits*: they require progress sooner, or for longer.
+//!
+//! A cluster is *at rest* if a leader has committed its log, and no call, message or snapshot
+//! transfer is in progress.
 
 use std::time::Duration;
 
@@ -12,23 +15,26 @@ use super::history::ServerHistory;
 use super::properties::is_at_rest;
 use super::{Member, Model};
 
-/// In a recovery without a quorum, no member stays the leader for longer than two quorum checks.
+/// If a majority of the members stay down, no member remains the leader for longer than two quorum
+/// checks.
 pub(super) const STEPS_DOWN: &str = "a leader without a quorum steps down";
-/// In a recovery with a quorum, some leader lasts through two quorum checks.
+/// Once faults end, some leader stays in office through two quorum checks, even if one member stays
+/// down.
 pub(super) const STAYS: &str = "a leader with a quorum stays";
 /// If a cluster is at rest and no more messages are lost, all further calls return and all members
 /// get the log, without waiting for a heartbeat or a timeout.
 pub(super) const PROMPT: &str = "no call waits for a timer";
-/// While a leader stays in office, a recovery brings the cluster to rest within a few heartbeats,
-/// and therefore before any election timer fires.
+/// Once faults end, a cluster that has a leader comes to rest within a few heartbeats, and
+/// therefore before any election timer fires.
 pub(super) const CATCHES_UP: &str = "followers catch up within a few heartbeats";
 
 type State<'a> = Snapshot<'a, Member, ServerHistory>;
 
 /// Adds [`STEPS_DOWN`] and [`STAYS`] to a world of three members with leases.
 ///
-/// A goal cannot see the time. But with leases each heartbeat begins a round, so the number of the
-/// round tells how long a leader has led: 25 heartbeats take at least 750 ms.
+/// `STAYS` must know how long a leader has led, but a property cannot read the time. With leases
+/// each heartbeat begins a round, so the round number serves as a clock: 25 heartbeats take at
+/// least 750 ms.
 pub(super) fn with_quorum_checks(world: Model) -> Model {
     let all = NodeSet::first(3);
     let has_stepped_down = |state: &State<'_>| {
@@ -51,7 +57,8 @@ pub(super) fn with_quorum_checks(world: Model) -> Model {
         })
 }
 
-/// Adds [`PROMPT`]. A millisecond is enough for the timer after which a leader writes its log.
+/// Adds [`PROMPT`]. Its time limit of one millisecond lets only one timer fire: the one after which
+/// a leader writes its log to disk.
 pub(super) fn with_prompt_answers(world: Model) -> Model {
     let is_done = |state: &State<'_>| {
         running(state).any(|member| {

@@ -1,4 +1,4 @@
-//! The properties that a served member has besides those of Raft.
+//! The properties that a member has, as `quorate serve` runs it, besides those of Raft.
 
 use std::collections::BTreeSet;
 
@@ -70,8 +70,8 @@ impl HasServer for Timed<Member, Timeouts> {
         }
     }
 
-    /// A timer that counts ticks is set only when it may fire, so the timers that are still
-    /// counting are added here.
+    /// Includes the timers that are still counting clock ticks. The checker sees such a timer as
+    /// set only once it may fire.
     fn timers(node: &NodeState<Self>) -> BTreeSet<Timer> {
         let counting = node
             .up()
@@ -202,7 +202,8 @@ pub(super) fn has_no_repeated_command(nodes: &[&NodeState<Member>]) -> bool {
     })
 }
 
-/// True if a message is within the limits. One entry or piece is always allowed, whatever its size.
+/// True if a message is within the limits. A single entry, or a single piece of a snapshot, is
+/// always allowed, whatever its size.
 pub(super) fn message_fits(server: &Server, message: &Message) -> bool {
     let raft = &server.raft;
     let fits = |count: usize, count_max: u32, bytes: usize| {

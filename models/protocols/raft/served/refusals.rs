@@ -18,7 +18,8 @@ use crate::trials::{self, Trial};
 
 /// A call is refused if and only if there is a documented reason, and the refusal names that
 /// reason. A membership change that is not refused has exactly the requested effect. It takes
-/// effect at once, or after a poll if the new voters need one.
+/// effect at once, unless the leader must first poll the new voters to see that a majority of them
+/// answer.
 pub(super) const REFUSALS: &str = "calls are refused for their reasons only";
 
 /// Adds [`REFUSALS`].
@@ -51,8 +52,8 @@ fn refusal_in(event: &Event) -> Option<Refusal> {
     Some(*refusal)
 }
 
-/// The refusal of a call by Raft itself. A server hides this refusal, and keeps the call for the
-/// next leader.
+/// The reason, if any, for which the Raft member inside the server refuses the call. The server
+/// does not pass this refusal on to the client, but keeps the call for the next leader.
 fn refusal_by_raft(server: &Server, state: &State<Member>, call: Call) -> Option<Refusal> {
     let mut inner = State {
         durable: state.durable.clone(),

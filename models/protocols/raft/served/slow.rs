@@ -10,8 +10,8 @@ use super::{Member, Model};
 
 /// A leader sends another message only while the bytes in flight are below the window size.
 pub(super) const WINDOW: &str = "the window bounds the bytes in flight";
-/// The election timeout of a candidate doubles for each term since its last entry, up to a maximum.
-/// A node that has an entry of the current term has the shortest timeout.
+/// The election timeout of a candidate doubles for each failed election since the term of its last
+/// entry, up to a maximum. A node that has an entry of the current term has the shortest timeout.
 pub(super) const GROWS: &str = "election timeouts grow with failed elections";
 const ELECTED_LATE: &str = "a leader is elected with a longer timeout";
 
@@ -22,7 +22,7 @@ fn entries_before_latest(log: &Log<Keyspace>, progress: &Progress<Keyspace>) -> 
     encoded(indices.filter_map(|index| log.get(Index(index))))
 }
 
-/// The size of the chunks that were sent ahead, without the latest.
+/// The size of the snapshot chunks in flight, without the first and the latest.
 fn chunks_before_latest(sending: &Sending<Keyspace>) -> usize {
     let earlier = sending.ahead.iter().rev().skip(1);
     earlier.map(|chunk| chunk.bytes).sum()

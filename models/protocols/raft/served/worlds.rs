@@ -1,4 +1,8 @@
-//! The worlds of served Raft.
+//! The worlds of Raft with the settings of `quorate serve`.
+//!
+//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
+//! from every reachable state. In a recovery every timer fires on time, including those that the
+//! world holds back. A *cut* is a set of links that are down.
 
 use std::time::Duration;
 
@@ -59,7 +63,7 @@ const N0: NodeId = NodeId(0);
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 
-/// The election of node 0 by node 1, and the commit of its no-op.
+/// The steps in which node 1 elects node 0, and node 0 commits its no-op.
 const FIRST_COMMIT: [&str; 7] = [
     "n0's timer fires: Raft(Election)",
     "n1 receives from n0: RequestPreVote",
@@ -70,7 +74,8 @@ const FIRST_COMMIT: [&str; 7] = [
     "n0 receives from n1: Appended",
 ];
 
-/// The election of node 1 by node 2, after [`FIRST_COMMIT`]. Node 0 does not know of it.
+/// Steps that follow [`FIRST_COMMIT`]: node 2 elects node 1. Node 0 does not learn of this
+/// election.
 const SECOND_ELECTION: [&str; 5] = [
     "n1's timer fires: Raft(Election)",
     "n2 receives from n1: RequestPreVote",
@@ -79,8 +84,8 @@ const SECOND_ELECTION: [&str; 5] = [
     "n1 receives from n2: Vote",
 ];
 
-/// Steps that follow [`FIRST_COMMIT`]: the operator requests a change, and node 1 answers the
-/// leader's poll. That answer is still in flight.
+/// Steps that follow [`FIRST_COMMIT`]: the operator requests a membership change, the leader polls
+/// the new voters to see that they are alive, and node 1 answers. That answer is still in flight.
 const POLL_OF_N1: [&str; 2] = [
     "client 0 calls n0",
     "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
@@ -98,7 +103,7 @@ const TWO_TERMS: Scenario = Scenario {
     ..THREE
 };
 
-/// Node 0 and node 2 reach each other only with forwarded calls and their answers.
+/// Lossy links between node 0 and node 2: only forwarded calls and their answers get through.
 const APART: &[(u64, u64)] = &[(0, 2), (2, 0)];
 
 /// One member and a spare. The log is so short that the spare needs a snapshot to join.
@@ -138,8 +143,8 @@ pub(super) fn lagging(name: &str, make: Make<'_, Server>) -> Model {
     lagging_in(scenario, name, Duration::from_millis(100), make)
 }
 
-/// Like [`lagging`], but with a window that one chunk fills, although three messages may be in
-/// flight.
+/// Like [`lagging`], but with a flow-control window so small that one snapshot chunk fills it. The
+/// limit on the number of messages in flight is three, so the window is what holds chunks back.
 pub(super) fn lagging_with_window(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         snapshots: snapshots(1, 1),
@@ -244,7 +249,7 @@ pub(super) fn inheriting(name: &str, make: Make<'_, Server>) -> Model {
         .begins_after(&FIRST_COMMIT)
 }
 
-/// The addition of node 3 as a learner, which gets the whole log, after [`FIRST_COMMIT`].
+/// Steps that follow [`FIRST_COMMIT`]: node 3 is added as a learner, and gets the whole log.
 const ADDITION_OF_N3: [&str; 7] = [
     "client 0 calls n0",
     "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
@@ -255,7 +260,8 @@ const ADDITION_OF_N3: [&str; 7] = [
     "n0 receives from n3: Appended",
 ];
 
-/// Three members have added node 3 as a learner. Either leader may promote it.
+/// Three members have added node 3 as a learner. Node 0, or node 1 if it deposes node 0, may
+/// promote the learner.
 pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         spares: 1,
@@ -271,13 +277,13 @@ pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
 }
 
 /// A lone member takes commands of several sizes, and then a spare catches up. Sizes in bytes
-/// decide when a snapshot is taken, and how many entries and pieces a message has.
+/// decide when a snapshot is taken, and how many entries or snapshot pieces a message has.
 pub(super) fn by_size(name: &str, make: Make<'_, Server>) -> Model {
     showing(sized(name, 120, NO_WINDOW, make), &[INSTALLED])
 }
 
-/// Like [`by_size`], but the spare catches up from the log. The longer messages fill the window,
-/// and the shorter ones do not.
+/// Like [`by_size`], but the spare catches up from the log. The longer messages fill the
+/// flow-control window, and the shorter ones do not.
 pub(super) fn by_window(name: &str, make: Make<'_, Server>) -> Model {
     with_window(sized(name, 10_000, 100, make), 100)
 }
@@ -344,7 +350,8 @@ fn sized(
     without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], world)
 }
 
-/// A lone member that remembers one client. Clients retry, and one uses a request id twice.
+/// A lone member that keeps the session of only one client. Clients retry, and one uses a request
+/// id twice.
 fn sessions(name: &str) -> Model {
     let scenario = Scenario {
         spares: 0,
@@ -381,8 +388,9 @@ fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
     with_catching_up(with_prompt_answers(world), BEFORE_ANY_TIMEOUT)
 }
 
-/// Three members with leases, for [`with_quorum_checks`]. Nobody else campaigns, so the leader's
-/// read is correct without a model of the clocks.
+/// Three members with leases, for [`with_quorum_checks`]. Only node 0 campaigns, so no other leader
+/// can appear during its lease. Its read is therefore correct although this world does not model
+/// the clocks.
 pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     let scenario = Scenario {
         rounds: 3,
@@ -437,8 +445,10 @@ fn cut_while_electing(name: &str) -> Model {
     with_lasting_cuts(world, NodeSet::first(3))
 }
 
-/// Three members with leases, of which node 1 forwards a read. As in [`quorum_checks`], nobody else
-/// campaigns before a recovery, whose clocks are exact.
+/// Three members with leases, of which node 1 forwards a read. A cut may begin at any point.
+///
+/// The world needs no model of clock drift. As in [`quorum_checks`], only node 0 campaigns during
+/// the search. Other nodes campaign only in a recovery, and there all clocks are exact.
 fn cut_with_leases(name: &str) -> Model {
     let scenario = Scenario {
         lease_drift_ms: Some(TICK_MS),
@@ -553,7 +563,8 @@ fn dead_learner(name: &str) -> Model {
 
 const TICKS_OF_N0: [&str; 3] = ["n0's timer fires: Tick"; 3];
 
-/// Node 0 holds a lease that rests on node 1's promise. Node 2 may then elect node 1.
+/// Node 0 holds a lease, which relies on node 1's promise not to support an election for a while.
+/// Node 2 may later elect node 1.
 fn leases(name: &str) -> TimedModel {
     let scenario = Scenario {
         repeats: false,

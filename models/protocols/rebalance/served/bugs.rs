@@ -131,8 +131,8 @@ fn handle_with(
     quorate_machine::handle(&machine, state, input, out);
 }
 
-/// Makes each transaction forget that it has proposed its change, if tombstones have been collected
-/// past that proposal.
+/// Makes each transaction forget that it has proposed its change, if the node has collected
+/// tombstones up to that proposal's stamp or beyond.
 fn forget_collected_proposals(state: &mut State<Rebalance>) {
     let fences = state.durable.database.fences.values();
     let swept = fences.filter_map(|fence| fence.swept).max();
@@ -266,7 +266,7 @@ fn rebuilt(correct: &Rebalance, state: &State<Rebalance>) -> database::Volatile 
     correct.boot(&mut disk, &mut Outbox::default()).database
 }
 
-/// The message to another database, if the output is one.
+/// The database message that this output sends, if any.
 fn sent(output: &Output<Rebalance>) -> Option<&database::Message> {
     let Output::Send {
         message: Message::Database { message, .. },

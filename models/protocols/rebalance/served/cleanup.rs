@@ -1,4 +1,14 @@
 //! Worlds in which a transaction leaves Paxos state behind, and no later call touches its key.
+//!
+//! Terms used here:
+//!
+//! - A proposal or version is *open* at a replica that has accepted it without knowing whether it
+//!   was chosen. An *orphan* is an open proposal whose coordinator has died or given up.
+//! - An open version is *displaced* when its replica accepts a later proposal in its place.
+//! - A *collection* removes old tombstones and promises. First it *fences* each replica, which then
+//!   rejects writes and ballots up to the stamp of the fence.
+//! - A *change* is a compare-and-set.
+//! - The *recovery* is the fair, fault-free run that the checker makes from every state.
 
 use quorate_protocols::storage::database::{self, Database, Level};
 use quorate_protocols::storage::rebalance::{Rebalance, Timer};
@@ -24,8 +34,9 @@ pub(super) const FINISHED: &str = "orphaned proposals are finished";
 /// Once faults end no promise is left for a key without a value.
 pub(super) const PROMISES_FREED: &str = "promises are freed";
 
-/// Node 0 increments one key, and node 1 deletes another key of the same replicas with a later
-/// stamp. Among four members, those replicas are the nodes 1 to 3.
+/// Two clients. The first increments a key at node 0. The second, at node 1, deletes another key
+/// that has the same replicas, with a later stamp. Among four members, those replicas are the nodes
+/// 1 to 3.
 pub(super) fn increment_and_delete() -> Vec<Client> {
     let key = "a".into();
     vec![
@@ -98,7 +109,8 @@ pub(super) fn orphan_of_outsider(name: &str, make: Make<'_, Rebalance>) -> Model
     .describe("four members; one that is no replica dies permanently at any point of an increment")
 }
 
-/// Node 0 alone has accepted its change, and has told its client that the call timed out.
+/// The run after which `superseded` begins. Node 0 alone has accepted its change, and has told its
+/// client that the call timed out.
 const GIVEN_UP: &[&str] = &[
     "client 0 calls n0",
     "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
@@ -175,9 +187,10 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
     .describe("three members; an orphan is finished while another reads and a third collects")
 }
 
-/// All nodes store a value. Only node 0 accepts the deletion of that value, and then gives up. Node
-/// 2 begins to collect a later promise for another key, and node 1 is fenced. Then a read at node 1
-/// gets the deletion chosen, and only node 1 stores the deletion.
+/// The run after which `displaced` begins. All nodes store a value. Only node 0 accepts the
+/// deletion of that value, and then gives up. Node 2 begins to collect a later promise for another
+/// key, and node 1 is fenced. Then a read at node 1 gets the deletion chosen, and only node 1
+/// stores the deletion.
 const CHOSEN_BEHIND_FENCE: &[&str] = &[
     "client 0 calls n0",
     "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
@@ -240,7 +253,8 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
                 compare_and_set("x", Some("A"), None),
             ],
         ),
-        // The history treats this call as a read of `x`, which is empty at some moment of the call.
+        // The history ignores keys, and so treats this call as a read of `x` that finds nothing.
+        // That is harmless, because `x` is empty at some moment of the call.
         client(&[2], [serial_read("y")]),
         client(&[1, 2], [serial_read("x"), read("x")]),
         client(&[0], [compare_and_set("x", None, Some("B"))]),
@@ -259,8 +273,9 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
     .describe("three members; a deletion is chosen during a collection, and a change displaces it")
 }
 
-/// Node 2 begins to collect its promise of a ballot, and node 1 is fenced. Then the second ballot
-/// of node 0 gets the same change chosen, and only node 0 stores the change.
+/// The run after which `hidden` begins. Node 2 begins to collect its promise of a ballot, and node
+/// 1 is fenced. Then the second ballot of node 0 gets the same change chosen, and only node 0
+/// stores the change.
 const RETRIED_BEHIND_FENCE: &[&str] = &[
     "client 0 calls n0",
     "n2 receives from n0: Database { stage: e1 settled, message: Prepare",
@@ -280,9 +295,10 @@ const RETRIED_BEHIND_FENCE: &[&str] = &[
     "n0 receives from n1: Database { stage: e1 settled, message: Accepted",
 ];
 
-/// A plain write replaces the only copy of a chosen version, so that no replica's digest includes
-/// that version. The write and the version have the same value, so the ledger allows that value
-/// whichever call returns first.
+/// A world in which a plain write replaces the only copy of a chosen version, so that the digests
+/// which replicas compare in a collection do not show that version. The write and the version have
+/// the same value, so the `Ledger` of expected values allows that value whichever call returns
+/// first.
 pub(super) fn hidden(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let deployment = Deployment {
         arrives: |route| !is_of_write(route.of_database()),

@@ -14,11 +14,11 @@ use crate::database::properties::SERVES_UNDER_CUTS;
 use crate::database::{UNDER_A_CUT, worst_placed};
 use crate::prelude::*;
 
-/// The replicas that reach a majority converge and have no open proposal. If all replicas reach a
-/// majority, no tombstone is left either.
+/// While a cut lasts, the replicas that reach a majority converge, and are left with no undecided
+/// Paxos proposal. If all replicas reach a majority, no tombstone is left either.
 pub(super) const CLEANS_UP: &str = "cleans up while a cut lasts";
-/// The nodes that reach a majority agree on the stage, and serve writes in that stage. The ring is
-/// settled, unless a node that gains keys cannot reach a majority.
+/// While a cut lasts, the nodes that reach a majority learn the same steps of a ring change, and
+/// then serve writes. The change ends, unless a node that gains keys cannot reach a majority.
 pub(super) const CHANGE_ENDS: &str = "a change ends while a cut lasts";
 
 const MEMBERS: NodeSet = NodeSet::first(3);
@@ -55,7 +55,7 @@ fn serving(world: Model<Ledger>, call: Call) -> Model<Ledger> {
     )
 }
 
-/// A write and a read are in progress, and node 2 has heard of neither.
+/// A world of three members with a write and a read, of which node 2 hears nothing before the cut.
 fn plain(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let deployment = Deployment {
         arrives: |route| !route.involves(2),
@@ -104,7 +104,7 @@ pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model<Ledge
         .describe("three members; a cut begins during an increment, whose coordinator may crash")
 }
 
-/// A world in which node 1 proposes a change.
+/// A world in which node 1 proposes a ring change, which must end while a cut lasts.
 fn changing(
     name: &str,
     deployment: &Deployment,
@@ -148,7 +148,7 @@ fn changing(
 pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let deployment = Deployment {
         stored: vec![stored("x", 1, &[0, 1, 2])],
-        // The step that settles the ring is left to the recovery.
+        // `Ready` is lost, so the step that settles the ring happens only after the cut has begun.
         arrives: |route| !route.involves(2) && !matches!(route.message, Message::Ready { .. }),
         ..Deployment::new(3, 1)
     };

@@ -1,4 +1,7 @@
 //! A cluster as `quorate serve` builds it, the disks that it begins with, and a world's bounds.
+//!
+//! A *recovery* is the fair, fault-free run that the checker makes from every reachable state, to
+//! check progress. The bounds on messages and timers apply only before it.
 
 use quorate_checker::bounded::Bound;
 use quorate_protocols::storage::database::{
@@ -40,7 +43,8 @@ pub(super) fn join(node: NodeId) -> Proposal {
     }
 }
 
-/// The result of a call that was made before the world begins. The call's hint has expired.
+/// The data that a call from before the world's start has left on the disks. The coordinator's hint
+/// for that call has expired, so no hint repairs the replicas that missed it.
 #[derive(Clone, Debug)]
 pub(super) struct Stored {
     pub(super) key: Key,
@@ -49,8 +53,8 @@ pub(super) struct Stored {
     pub(super) value: Option<String>,
     /// The nodes that took part in the call.
     pub(super) holders: NodeSet,
-    /// The nodes that have accepted the value but not stored it, or that took part only in an
-    /// earlier ballot.
+    /// The nodes that have accepted the value in Paxos, but have not stored it. If `value` is
+    /// `None`, the nodes that took part only in an earlier ballot.
     pub(super) lagging: NodeSet,
 }
 
@@ -114,7 +118,8 @@ impl<'a> Route<'a> {
     }
 }
 
-/// The nodes of a world. Members come first, and spares after them.
+/// The nodes of a world, their initial disks, and the bounds on messages and timers. Members come
+/// first, and the spares, which may join later, after them.
 #[derive(Clone, Debug)]
 pub(super) struct Deployment {
     pub(super) members: usize,
@@ -135,13 +140,13 @@ pub(super) struct Deployment {
     pub(super) arrives: fn(Route<'_>) -> bool,
     /// True for the timers that may fire before a recovery.
     pub(super) fires: fn(&Timer) -> bool,
-    /// Restricts the timers of `fires` to some nodes, given by their numbers, and to some states.
+    /// Further restricts `fires`: true if the node with this id may fire this timer in this state.
     pub(super) fires_at: fn(u64, &State<Rebalance>, &Timer) -> bool,
 }
 
 impl Deployment {
-    /// Empty disks and the deployed sizes. Every message may arrive, and no timer fires before a
-    /// recovery.
+    /// A deployment with empty disks and the real size limits. Every message may arrive, and no
+    /// timer fires before a recovery.
     pub(super) fn new(members: usize, spares: usize) -> Self {
         Self {
             members,

@@ -1,4 +1,5 @@
-//! The ghost of worlds with many keys: a sequential specification that knows nothing of replicas.
+//! The history variable of worlds with many keys: a sequential specification that knows nothing of
+//! replicas.
 
 use quorate_protocols::storage::database::{
     Call, Database, Event, Failure, Key, Level, Outcome, TOKEN_KEYS_MAX, Token, Value,
@@ -21,14 +22,16 @@ pub(super) struct Ledger {
     /// The keys that were written at level ONE, so that a read at QUORUM may miss their value.
     pub(super) below_quorum: BTreeSet<Key>,
     open: BTreeMap<CallId, OpenCall>,
-    /// The merged tokens of all writes, in worlds that follow a session.
+    /// The merged session tokens that all writes have returned, or `None` if the world does not
+    /// check tokens.
     pub(super) session: Option<Token>,
     /// True after an answer that no possible value explains, or a second answer to a call.
     pub(super) has_false_answer: bool,
     /// The reasons for which calls were given up.
     pub(super) failures: BTreeSet<Failure>,
     pub(super) has_refusal: bool,
-    /// True in worlds in which a collection may hide the outcome of a transaction.
+    /// True if calls may time out without violating a property. This is set in worlds in which the
+    /// collection of tombstones can erase the evidence of a transaction's outcome.
     pub(super) may_time_out: bool,
 }
 
@@ -91,8 +94,8 @@ impl Ledger {
         }
     }
 
-    /// Checks the token of a write. A session must remember its latest writes, as many as a token
-    /// has room for.
+    /// Merges the token that a write returned into `session`, and checks the result. A session must
+    /// remember its latest writes, as many as a token has room for.
     fn on_written(&mut self, answer: &Token) {
         let Some(session) = &mut self.session else {
             return;

@@ -12,7 +12,8 @@ use crate::prelude::*;
 
 /// A change for which too few nodes are running is refused, and every other change proceeds.
 pub(super) const LACKING: &str = "changes that lack members are refused";
-/// No hint is left after a member was removed, even if that member is down permanently.
+/// No hint (a write kept for a replica that missed it) is left after a member was removed, even if
+/// that member is down permanently.
 pub(super) const HINTS_FREED: &str = "hints are freed";
 
 const LEAVING: NodeId = NodeId(0);
@@ -26,7 +27,7 @@ const SILENCE: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy)]
 enum Fate {
     Refused,
-    /// The change stays announced until the joining node starts.
+    /// The change begins, but gets no further until the joining node starts.
     Waits,
     Ends,
 }
@@ -84,7 +85,8 @@ fn world(
 }
 
 pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    // For any two nodes, some key that moves has both among its old or its new replicas.
+    // For any two nodes, some key that moves has both among its old replicas or both among its new
+    // replicas. So with two nodes down that key lacks a quorum, and the join must be refused.
     let fate = |down: NodeSet| match down.len() {
         2.. => Fate::Refused,
         _ if down.contains(SPARE) => Fate::Waits,

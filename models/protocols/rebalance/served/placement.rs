@@ -1,4 +1,5 @@
-//! The guarantees of the ring, checked for each view that a node has.
+//! The guarantees of the ring, checked for each view (current ring, or pair of rings during a
+//! change) that a node has.
 
 use quorate_protocols::storage::rebalance::{VIRTUAL_NODES, View};
 use quorate_protocols::values::ring::{Member, Rack, Ring, Token, TokenRange};
@@ -6,12 +7,13 @@ use quorate_protocols::values::ring::{Member, Rack, Ring, Token, TokenRange};
 use crate::prelude::*;
 
 /// Tokens are computed as in Cassandra. A key's replicas are the first distinct nodes on the ring,
-/// starting at the key's token. Ranges and moves agree with the replicas. Stored data outlives
-/// software versions, so this placement must never change.
+/// starting at the key's token. The token ranges of each node, and the ranges that move in a ring
+/// change, are consistent with these replicas. Stored data outlives software versions, so this
+/// placement must never change.
 pub(super) const PLACED: &str = "keys are placed as specified";
 
 /// Keys with their tokens according to Cassandra's `Murmur3Partitioner`: an empty key, a short key,
-/// and a key with full blocks and a long tail.
+/// and a key that fills two of the hash's 16-byte blocks and most of a third.
 const TOKENS: [(&str, i64); 3] = [
     ("", i64::MIN),
     ("test", -6_017_608_668_500_074_083),
@@ -32,7 +34,8 @@ fn owners(members: NodeSet) -> BTreeMap<Token, NodeId> {
     members.iter().flat_map(tokens).collect()
 }
 
-/// True if a wanted token lies in exactly one of the ranges, or an unwanted token lies in none.
+/// True if `token` lies in exactly one of the `ranges` when `is_wanted` is true, and in none of
+/// them otherwise.
 fn is_covered(ranges: &[TokenRange], token: Token, is_wanted: bool) -> bool {
     ranges.iter().filter(|range| range.contains(token)).count() == usize::from(is_wanted)
 }
@@ -74,8 +77,8 @@ fn prefers_another_rack(ring: &Ring, samples: &[Token]) -> bool {
 pub(super) fn is_placed(view: &View) -> bool {
     let old = view.old();
     let new = view.next();
-    // The replicas can differ only between a node's token and the next token value, so sampling
-    // these two covers every range.
+    // The replicas change only where a node's token ends one range and the next value begins
+    // another. So sampling these two values for each token covers every range.
     let tokens = old.tokens().chain(new.tokens());
     let samples = tokens.flat_map(|(token, _)| [token, Token(token.0.wrapping_add(1))]);
     let samples: Vec<Token> = samples.collect();

@@ -1,8 +1,8 @@
 //! Properties that specify how a single node would react to an input.
 //!
-//! A script tests a refusal only in the few states in which its client calls. A probe tests the
-//! refusal in every state of the node. The probe works on a copy, and so adds no states to the
-//! world.
+//! A client's script can test a refusal only in the few states in which that client calls. A
+//! *probe* gives the input to a copy of the node, in every reachable state. It therefore tests all
+//! states, and adds none to the world.
 
 use quorate_machine::handle;
 use quorate_protocols::storage::database::{
@@ -25,17 +25,19 @@ use crate::prelude::*;
 
 /// A call is refused if and only if there is a documented reason. A refused call changes nothing.
 pub(super) const REFUSED: &str = "refusals have their reason";
-/// A node neither answers nor acts on a message that no node with the same settings and stage would
-/// send.
+/// A node neither answers nor acts on a message that no node with the same settings and the same
+/// view of the ring would send.
 pub(super) const IGNORED: &str = "stray messages are ignored";
-/// A node keeps, sends and hands over no more hints than its limits allow, and only the hints of
-/// single writes expire.
+/// A hint is a write that a node keeps for replicas that missed it. A node stays within its limits
+/// on the hints that it keeps, the hints that it sends at once, and the keys that it hands over at
+/// once. Also, only the hints of single writes expire.
 pub(super) const LIMITED: &str = "hints keep their limits";
 
 /// A node id that no world uses.
 const STRANGER: NodeId = NodeId(9);
 
-/// A running node, without the bounds of its world.
+/// The node under test: its state, and its machine without the world's restrictions on messages and
+/// timers.
 #[derive(Clone, Copy)]
 pub(super) struct Probed<'a> {
     pub(super) machine: &'a Variant<Rebalance>,
@@ -442,8 +444,8 @@ pub(super) fn ignores_strays(node: Probed<'_>) -> bool {
         && ignores_all(STRANGER, stage, of_stranger)
         && ignores_all(peer, earlier, requests_to_store("x", 1))
         && about_the_ring.all(|message| node.ignores(STRANGER, message))
-        // Only the single node that stands in for the log, in other worlds, takes a step without a
-        // ballot.
+        // `Propose` is meant for the single node that keeps the log in other worlds. A member takes
+        // no step without a Paxos ballot, and so must ignore the message.
         && node.ignores(peer, Message::Propose { at, proposal })
         && node.ignores(peer, Message::Poll { stage })
 }

@@ -1,4 +1,8 @@
 //! Properties of a deployed cluster as a whole.
+//!
+//! A *cell* is the stored value or tombstone of a key, and a *hint* is a write that a node keeps
+//! for replicas that missed it. The `Ledger` lists the values that each key may have, judging by
+//! the clients' calls and their answers.
 
 use quorate_protocols::storage::database::{
     self, Cell, Cleanup, Key, Promise, Promises, Tombstones, Value,
@@ -10,7 +14,7 @@ use super::deployment::{EARLIER, Stored};
 use super::ledger::Ledger;
 use crate::prelude::*;
 
-/// Each call is answered at most once, and as a single map would answer it.
+/// Each call is answered at most once, and as a single, unreplicated key-value map would answer it.
 pub(super) const AS_ONE_MAP: &str = "answers are those of one map";
 /// The newest cell of a key, among all disks, has the last acknowledged value or the value of a
 /// later call.
@@ -18,7 +22,7 @@ pub(super) const KEPT: &str = "nothing is lost or comes back";
 /// Each call, hint and ballot has its timer, and no retry or hint timer outlives its purpose.
 pub(super) const TIMED: &str = "timers match the state";
 /// Once faults end, each cell is stored at all of its replicas and nowhere else. No call, hint,
-/// ballot or open proposal is left, and no tombstone or promise that could be collected.
+/// ballot or undecided proposal is left. Nor is any tombstone or promise that could be collected.
 pub(super) const RESTS: &str = "the cluster comes to rest";
 /// In a quiet cluster that loses no message, calls and changes succeed before any timer fires.
 pub(super) const PROMPT: &str = "a healthy cluster waits for no timer";
@@ -53,8 +57,9 @@ pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, ledger: &Ledger) -
 /// True if every majority of the replicas of a key includes a replica that has an allowed value
 /// and, if an earlier transaction left a ballot, knows that ballot.
 ///
-/// The replicas are those of the latest view. A pending replica that has its keys counts already,
-/// since reads may switch to it at any moment.
+/// The replicas are those of the latest view of the ring. During a change, the new ring counts as
+/// soon as the nodes that gain the key have streamed it, since reads may switch to them at any
+/// moment.
 pub(super) fn is_visible(
     machine: &Rebalance,
     nodes: &Nodes<'_>,
@@ -167,8 +172,8 @@ pub(super) fn have_converged(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     })
 }
 
-/// True if the disk has accepted a version without knowing whether that version was chosen. A later
-/// proposal may have displaced the version since.
+/// True if the disk has accepted a version without knowing whether that version was chosen. This
+/// includes a version that a later proposal has since replaced.
 pub(super) fn has_open_proposal(disk: &Durable) -> bool {
     let mut promises = disk.database.promises.values();
     promises.any(|promise| promise.open_version().is_some()) || !disk.database.displaced.is_empty()
@@ -178,8 +183,8 @@ pub(super) fn has_tombstone(disk: &Durable) -> bool {
     disk.database.table.cells.values().any(Cell::is_tombstone)
 }
 
-/// True if each promise is at a replica of its key. Where tombstones are collected, the key must
-/// also have a value.
+/// True if no node keeps a needless Paxos promise: each promise is at a replica of its key and, if
+/// the cluster collects tombstones, that key has a value.
 pub(super) fn are_promises_freed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     let collects = machine.database.tombstones == Tombstones::Collected;
     (0..).map(NodeId).zip(nodes).all(|(me, node)| {

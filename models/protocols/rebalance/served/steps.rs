@@ -1,7 +1,13 @@
 //! Assertions about single steps of a node.
 //!
-//! The properties of a world see neither single steps nor the states within a recovery. These
-//! assertions see both. A failed assertion violates *no machine panics*.
+//! The properties of a world see only the states of the search. They see neither single steps, nor
+//! the states of the fault-free runs by which progress is checked. These assertions see both. A
+//! failed assertion violates *no machine panics*.
+//!
+//! A *cell* is the stored value or tombstone of a key, and a *hint* is a write that a node keeps
+//! for replicas that missed it. A *collection* removes old tombstones and promises, after raising a
+//! *fence*: a stamp up to which a replica rejects writes. A *chunk* is one message of the keys that
+//! are streamed to a new replica.
 
 use quorate_protocols::storage::database::{
     self, Accepted, Cell, Database, Hint, KEY_BYTES_MAX, Key, Phase, Promise, Task,
@@ -118,7 +124,7 @@ fn watch_outputs(
     if before.durable.view != after.durable.view && outputs.iter().any(is_step) {
         let old = machine.view(&before.durable).old().clone();
         let has_ended = machine.view(&after.durable).old().members() != old.members();
-        // This step may have received one more `Ready` report, but not several.
+        // `before` does not include the `Ready` report that this step may have received.
         let reports = before.volatile.ready.len() + 1;
         assert!(
             !has_ended || old.quorum() <= reports,
@@ -148,7 +154,8 @@ fn is_redirected(
     kept.map(|it| it.missing) == (!lacking.is_empty()).then_some(lacking)
 }
 
-/// True if the node has counted no answer from another node, and has no Paxos state for the log.
+/// True if the node has started afresh, as it must when its view of the ring changes: it counts no
+/// answer from another node, and has no Paxos state for the log of ring changes.
 fn begins_anew(me: NodeId, state: &State<Rebalance>) -> bool {
     let counted = |task: &Task| match task {
         Task::Write { stored, .. } => *stored,
@@ -189,7 +196,7 @@ fn is_backed(disk: &database::Durable, message: &Message) -> bool {
 }
 
 /// True if no clock, fence or promise moves backwards. A promise may be removed if a collection has
-/// passed it, or if its key has moved.
+/// reached its ballot, or if its key has moved.
 fn only_advances(
     database: &Database,
     before: &database::Durable,

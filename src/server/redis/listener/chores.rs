@@ -1,9 +1,9 @@
-//! The log entries that a leader submits without a client: its quota, and deletions of expired
-//! keys, a limited number at a time.
+//! The log entries that a leader submits on its own initiative: one that sets the storage quota,
+//! and ones that delete expired keys, a limited number at a time.
 //!
 //! These *chores* wait in the same queue as the clients' transactions, and get their timestamps in
-//! the same way. A leader whose clock is wrong still sets its quota, but leaves expired keys to the
-//! batches of the other members.
+//! the same way. A leader whose clock is wrong still sets its quota, but deletes no expired keys.
+//! That is left to the batches that other members timestamp.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -45,8 +45,8 @@ impl Listener {
             let pause = match verdicts {
                 None => PAUSE,
                 Some(verdicts) => match verdicts.await.as_deref() {
-                    // More expired keys are left. The commands of clients run between two such
-                    // entries.
+                    // More expired keys are left, so the next chore follows at once. Clients'
+                    // commands still run between the two entries.
                     Ok([Ok(outcomes)]) if matches!(outcomes[..], [Outcome::Number(1..)]) => {
                         Duration::ZERO
                     }

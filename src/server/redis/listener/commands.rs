@@ -34,16 +34,17 @@ pub(super) const OVER_QUOTA: &str = "OOM command not allowed when used memory > 
 const KEY_BYTES_MAX: usize = 16 << 10;
 const CURSORS_MAX: usize = 4096;
 
-/// The latest cursors of `SCAN` at this member, each with its next key. The key itself cannot be
-/// the cursor, because clients expect a number.
+/// The latest `SCAN` cursors that this member has handed out, each with the key at which its scan
+/// continues. The key itself cannot be the cursor, because clients expect a number.
 pub(super) type Cursors = Rc<RefCell<VecDeque<(i64, Bytes)>>>;
 
 /// The steps of a command, and the function that makes its reply.
 pub(super) struct Plan {
     pub(super) steps: Transaction,
     pub(super) reply: Box<dyn FnOnce(&[Outcome]) -> Value>,
-    /// True if the library that sends this command takes an error reply for "this server cannot
-    /// do that", and silently repeats the command in steps that are not atomic.
+    /// True if the client library that sends this command hides errors: it takes any error reply to
+    /// mean that the server lacks the command, and silently repeats the work in steps that are not
+    /// atomic.
     pub(super) hides_errors: bool,
 }
 
@@ -59,7 +60,8 @@ impl Plan {
         }
     }
 
-    /// Actions on one key, with a reply that depends on the first.
+    /// A plan that runs `actions` on one key. `reply` makes the reply from the first action's
+    /// outcome.
     fn on<const N: usize>(
         key: &Bytes,
         actions: [Action; N],
@@ -70,7 +72,8 @@ impl Plan {
         })
     }
 
-    /// One transaction of several commands, after the checks of watched keys.
+    /// Joins the plans of several commands into one transaction, for `EXEC`. `steps` are the checks
+    /// of the watched keys, which run first.
     pub(super) fn joined(mut steps: Vec<Step>, plans: Vec<Self>) -> Self {
         let mut end = steps.len();
         steps.extend(plans.iter().flat_map(|plan| plan.steps.iter().cloned()));
@@ -302,7 +305,8 @@ fn expire(key: &Bytes, unit: &str, time: &Bytes, options: &[Bytes]) -> Result<Pl
     ))
 }
 
-/// A flush takes little time, so `ASYNC` and `SYNC` do the same.
+/// The plan of `FLUSHDB` and `FLUSHALL`. A flush takes little time, so the options `ASYNC` and
+/// `SYNC` make no difference.
 fn flush(options: &[Bytes]) -> Result<Plan, &'static str> {
     let is_mode = |word: &Bytes| matches!(upper(word).as_str(), "ASYNC" | "SYNC");
     if 1 < options.len() || !options.iter().all(is_mode) {
@@ -350,13 +354,14 @@ fn scan(cursor: &Bytes, options: &[Bytes], cursors: Cursors) -> Result<Plan, &'s
     ))
 }
 
-/// A hash of a script that ignores spaces, case and the kind of quotes.
+/// The hash by which a Lua script is recognised. It ignores spaces, case and the kind of quotes.
 fn script_id(text: &[u8]) -> String {
     let text: String = String::from_utf8_lossy(text).split_whitespace().collect();
     hex::encode(&Sha256::digest(text.replace('"', "'").to_lowercase())[..20])
 }
 
-/// The plan of a known script.
+/// The plan that does the work of the Lua script with the hash `id`, or `None` if the script is
+/// unknown. No Lua is executed: only a few scripts of common libraries are recognised.
 fn script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
     match id {
         "252a549ec28513c198ba5e92ccb3ff8edc5fb180" => {
@@ -369,7 +374,7 @@ fn script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
     }
 }
 
-/// The plan of one of the two scripts of `incr` in django-redis.
+/// The plan for either of the two scripts with which django-redis implements `incr`.
 fn counter_script(
     words: &[Bytes],
     increment: fn(&Bytes, i64) -> Result<Plan, &'static str>,
@@ -385,8 +390,9 @@ fn counter_script(
 
 /// Adds to a key that exists. The reply is nil if the key does not exist.
 fn increment_existing(key: &Bytes, by: i64) -> Result<Plan, &'static str> {
-    // A missing key holds a placeholder for the duration of the transaction, on which the
-    // increment fails. The placeholder is random, so that no existing value is mistaken for it.
+    // If the key is missing, it is set to a placeholder on which the increment fails, and deleted
+    // again in the same transaction. The placeholder is random, so that no existing value is
+    // mistaken for it.
     let random = crate::random().or(Err("ERR no random numbers"))?;
     let placeholder = Bytes::from(format!("missing {random:x}"));
     let actions = [
@@ -404,8 +410,8 @@ fn increment_existing(key: &Bytes, by: i64) -> Result<Plan, &'static str> {
     }))
 }
 
-/// The plan of a script of `redis.lock` in redis-py 8 and 5, of `Mutex` in redis-semaphore, or of
-/// the commonly used script that releases a lock.
+/// The plan for a known lock script: those of `redis.lock` in redis-py 8 and 5, those of `Mutex` in
+/// redis-semaphore, and the commonly used script that releases a lock.
 fn lock_script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
     let ms = || positive(&words[3]).map(i64::cast_unsigned);
     let arguments = match id {

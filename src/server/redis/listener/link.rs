@@ -43,8 +43,8 @@ pub(super) struct Link {
     /// The bytes read so far.
     pub(super) received: usize,
     pub(super) parser: Parser,
-    /// The bytes from `parsed` to `filled` wait for the parser. The room after them is zeroed only
-    /// once.
+    /// The input buffer. The bytes from `parsed` to `filled` wait for the parser. The room after
+    /// them is kept between reads, so that it is zeroed only once.
     input: Vec<u8>,
     parsed: usize,
     filled: usize,
@@ -52,12 +52,13 @@ pub(super) struct Link {
     all_output: Rc<Cell<usize>>,
     stalled_since: Option<Instant>,
     is_broken: bool,
-    /// True if no further answer is queued.
+    /// True once this side has hung up: further answers are discarded instead of queued.
     has_hung_up: bool,
 }
 
 impl Link {
-    /// `all_output` counts the unread answers of all connections, in bytes.
+    /// Creates a link. `all_output` is the shared count of the bytes that all connections have yet
+    /// to send.
     pub(super) fn new(slot: Slot, all_output: Rc<Cell<usize>>) -> Self {
         Self {
             peer: Rc::new(Peer::new(Arc::clone(&slot.stream))),
@@ -127,7 +128,8 @@ impl Link {
             return Poll::Ready(false);
         }
         let stream = &*self.slot.stream;
-        // After a full read, commands may still lack their answers, so this must not wait.
+        // A read that filled the buffer may have been the client's last, and its commands are not
+        // answered until the socket is found drained. So in that case this must not wait.
         if self.is_drained && stream.poll_read_ready(context).is_pending() {
             return Poll::Pending;
         }

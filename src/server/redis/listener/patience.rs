@@ -1,4 +1,4 @@
-//! The limits on a command's wait: its deadline, and a client that has left.
+//! The limits on how long a command waits: until its deadline, or until its client has left.
 //!
 //! Many libraries send a command again when its reply is late, on a new connection. So a member
 //! answers before such a library times out, and does not start a command for which nobody waits any
@@ -14,8 +14,9 @@ use std::time::{Duration, Instant};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// The wait after which a closed connection counts as a client that has given up. A tool such as
-/// `nc` closes its side right after its last command, and still expects it to be executed.
+/// The time that a command must have waited before a closed connection means that its client has
+/// given up. A tool such as `nc` closes its side right after its last command, and still expects
+/// that command to be executed.
 const CLOSE_GRACE: Duration = Duration::from_millis(250);
 
 /// The other end of a connection.
@@ -74,7 +75,7 @@ impl Timekeeper {
     /// A gap between two iterations of the event loop that counts as a pause of the process.
     const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-    /// `timeout` is the time from a command's arrival to its answer.
+    /// Creates a timekeeper. `timeout` is the longest time from a command's arrival to its answer.
     pub(super) fn new(timeout: Duration) -> Self {
         Self {
             timeout,
@@ -100,8 +101,9 @@ impl Timekeeper {
 
     /// True if a request that the node has taken must be answered without its outcome.
     pub(super) fn is_overdue(&self, patience: &Patience) -> bool {
-        // A client that has only closed its sending side still gets this answer, so its leaving
-        // is merely noted, for the commands behind this one.
+        // The result is ignored, because a client that has only closed its sending side still gets
+        // this answer. The call only records that the client has left, so that its later commands
+        // are not started.
         self.has_left(patience);
         // The margin covers the time until the event loop looks again.
         self.timeout * 19 / 20 <= self.now - patience.since

@@ -39,7 +39,7 @@ pub(super) struct Pipeline {
 /// The watched keys and the open transaction of a connection. `EXEC` and `DISCARD` reset them.
 #[derive(Default)]
 struct Open {
-    /// The watched keys, each with the stamp that it had when it was first watched.
+    /// The watched keys, each with the stamp (the version) that it had when it was first watched.
     stamps: BTreeMap<Bytes, i64>,
     /// The commands since `MULTI`.
     queued: Option<Vec<Plan>>,
@@ -96,7 +96,8 @@ impl Pipeline {
 }
 
 impl Connection {
-    /// The plan of a command, unless it is one that the connection handles alone.
+    /// Returns the plan of a command, and handles `MULTI`, `EXEC` and `WATCH`. Returns `None` for a
+    /// command that cannot be pipelined, which the caller must execute itself.
     pub(super) async fn plan(&mut self, name: &str, words: &[Bytes]) -> Option<Plan> {
         let pipeline = &mut self.pipeline;
         let has_keyspace = self.shared.has_keyspace.get();
@@ -119,7 +120,8 @@ impl Connection {
                 pipeline.open = Open::default();
                 done()
             }
-            // Libraries send a whole transaction before they read the answer to MULTI.
+            // A transaction is opened even if it is refused. Libraries send a whole transaction
+            // before they read the answer to MULTI, and its commands must not run one by one.
             ("MULTI", [], false) => {
                 pipeline.open.queued = Some(Vec::new());
                 if has_keyspace {
@@ -212,7 +214,9 @@ impl Connection {
                 Some(Ok(Ok(outcomes))) if outcomes.len() == plan.steps.len() => {
                     (plan.reply)(&outcomes)
                 }
-                // An imported reply is a value, which any client can write.
+                // The number of outcomes can be wrong only in a reply that was imported from
+                // another cluster. Such a reply is stored as an ordinary value, which any client
+                // can overwrite.
                 Some(Ok(Ok(_))) => self.value(Reply::Answer(Answer::Forgotten)),
                 Some(Ok(Err(Abort::Changed))) => Value::NilArray,
                 Some(Ok(Err(Abort::TooLarge))) => error(TOO_LONG),
@@ -245,7 +249,8 @@ impl Connection {
         {
             return error(&format!("LOADING the command was not executed: {why}"));
         }
-        // Libraries take LOADING for "not executed". Only a lost connection says "unknown".
+        // Libraries take LOADING to mean "not executed". The only way to tell them that the outcome
+        // is unknown is to drop the connection.
         self.is_closing = true;
         self.link.hang_up();
         failure

@@ -1,5 +1,6 @@
-//! The requests that wait for the node. Transactions of all connections share batches: one log
-//! entry or one read, one request id, and with PBFT one signature.
+//! The requests that wait for the node. The transactions of all connections are combined into
+//! shared batches, each of which costs only one log entry or one read, one request id, and with
+//! PBFT one signature.
 //!
 //! A request stays here until the moment at which the node takes it. Until then it can be refused
 //! with the certainty that it was not executed.
@@ -25,8 +26,8 @@ pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
 /// batches.
 const BATCHES_MAX: usize = 2;
 
-/// The verdicts of the transactions that were executed, which are a prefix of those submitted. An
-/// error applies to all submitted transactions.
+/// The results of submitted transactions. If only the first few were executed, the list has only
+/// their results. An error applies to all submitted transactions.
 pub(super) type Verdicts = Result<Vec<Verdict>, Reply>;
 
 /// A task that waits for an outcome, until it has been given one.
@@ -52,7 +53,8 @@ impl<T> Waiter<T> {
 struct Single {
     session: u64,
     kind: RequestKind,
-    /// `None` for a notice, which needs no reply and is never dropped.
+    /// `None` for a notice to the node, such as the end of a session. A notice needs no reply, and
+    /// is never dropped.
     waiter: Option<Waiter<Reply>>,
 }
 
@@ -94,7 +96,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// `timeout` is the time from a command's arrival to its answer.
+    /// Creates an empty queue. `timeout` is the longest time from a command's arrival to its
+    /// answer.
     pub(super) fn new(wake: Arc<Notify>, timeout: Duration) -> Self {
         Self {
             wake,
@@ -107,7 +110,8 @@ impl Queue {
         }
     }
 
-    /// Queues a request of a session. The future is its reply, or the answer for a timeout.
+    /// Queues a request of a session. The future resolves to the node's reply, or to an error
+    /// answer if the request times out.
     pub(super) fn ask(
         &mut self,
         session: u64,
@@ -139,7 +143,7 @@ impl Queue {
         self.wake.notify_one();
     }
 
-    /// Queues transactions for a shared batch. The future is their verdicts.
+    /// Queues transactions for a shared batch. The future resolves to their results.
     pub(super) fn submit(
         &mut self,
         transactions: Vec<Transaction>,
@@ -281,7 +285,8 @@ impl Queue {
         }
     }
 
-    /// Answers the overdue jobs of a batch. They stay in it, as verdicts are matched by position.
+    /// Keeps waiting for a batch, but answers its overdue jobs. Those jobs stay in the batch,
+    /// because results are matched to jobs by position.
     fn keep_waiting(&mut self, mut sent: Sent) {
         for Job { waiter, .. } in &mut sent.jobs {
             if waiter.is_waiting() && self.time.is_overdue(&waiter.patience) {
