@@ -638,6 +638,24 @@ fn a_world_forgets_its_steps_when_its_machines_change() {
     assert_eq!(sent(&world.with_bug(SendsNothing)), 0);
 }
 
+#[derive(Clone, Debug)]
+struct WaitsAnHour;
+
+const HOUR: Range<Duration> = Duration::from_secs(3600)..Duration::from_secs(3601);
+
+impl Mutation<Member<Mistake>> for WaitsAnHour {
+    fn delay(&self, _: &Member<Mistake>, (): &()) -> Range<Duration> {
+        HOUR
+    }
+}
+
+#[test]
+fn a_bound_does_not_hide_the_delay_of_a_seeded_bug() {
+    let buggy = broadcast(Mistake::None).with_bug(WaitsAnHour);
+    let bounded = buggy.timers_fire_if(|_, ()| true);
+    assert!(bounded.machines().all(|it| it.delay(&()) == HOUR));
+}
+
 /// The watchdog ends the process, so each endless handler runs in a process of its own.
 #[test]
 fn a_handler_that_does_not_return_is_named() {

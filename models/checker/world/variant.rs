@@ -59,8 +59,8 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
         true
     }
 
-    /// The delay of a timer: see [`Machine::delay`]. If a machine has several mutations, only the
-    /// outermost one is asked.
+    /// The delay of a timer: see [`Machine::delay`]. If a machine has several mutations, the
+    /// outermost one that changes the delay decides.
     fn delay(&self, correct: &M, timer: &M::Timer) -> Range<Duration> {
         correct.delay(timer)
     }
@@ -266,10 +266,13 @@ impl<M: Machine> Machine for Variant<M> {
     }
 
     fn delay(&self, timer: &M::Timer) -> Range<Duration> {
-        match self.active().last() {
-            Some(layer) => layer.delay(&self.correct, timer),
-            None => self.correct.delay(timer),
-        }
+        let unchanged = self.correct.delay(timer);
+        // Every layer is asked, because a bound that leaves delays alone must not hide the delay of
+        // a seeded bug beneath it.
+        let layers = self.active().into_iter().rev();
+        let mut delays = layers.map(|layer| layer.delay(&self.correct, timer));
+        let changed = delays.find(|delay| *delay != unchanged);
+        changed.unwrap_or(unchanged)
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
