@@ -426,7 +426,7 @@ pub enum Answer {
     Swapped(bool),
     /// This node did not execute the command. The given member may be able to.
     NotLeader(Option<NodeId>),
-    /// The node is overloaded and did not execute the command.
+    /// The node did not execute the command, because it is overloaded or doubts its clock.
     Busy,
     /// The command was not executed, for this reason.
     Refused(String),

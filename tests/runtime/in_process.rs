@@ -4,9 +4,11 @@ use std::io::Read as _;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use quorate_protocols::values::transaction::Batch;
 use quorate_server::configuration::{Member, Settings};
 use quorate_server::loopback::free_addresses;
 use quorate_server::redis::remote::Remote;
@@ -111,6 +113,23 @@ fn an_asynchronous_call_needs_no_tokio_runtime() {
         Poll::Pending => false,
     });
     assert_eq!(member.call(get()), Ok(Answer::Value(Some("green".into()))));
+}
+
+#[test]
+fn a_member_that_doubts_its_clock_is_busy_and_not_excluded() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = Settings {
+        protocol: Some("raft".into()),
+        ..settings(0, &free_addresses(3).unwrap(), directory.path())
+    };
+    // The other two members never start, so this one cannot compare its clock with theirs.
+    let member = start(settings, options(Start::Bootstrap)).unwrap();
+    let batch = Batch {
+        now: 0,
+        is_logged: true,
+        transactions: Arc::new([Arc::from([])]),
+    };
+    assert_eq!(member.call(Command::Batch(batch)), Ok(Answer::Busy));
 }
 
 #[test]

@@ -238,6 +238,8 @@ impl Client {
 fn answer(reply: Option<Reply>) -> Result<Answer, CallError> {
     match reply.ok_or(CallError::Stopped)? {
         Reply::Answer(answer) => Ok(answer),
+        // The member doubts its clock. Unlike an exclusion, that passes, so the caller may retry.
+        Reply::Value(Value::Error(why)) if why.starts_with("BUSY") => Ok(Answer::Busy),
         Reply::Value(Value::Error(why)) => Err(CallError::Excluded(why)),
         Reply::Value(other) => unreachable!("a command was answered by {other:?}"),
     }
