@@ -13,16 +13,15 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "commit",
         "Two-phase commit blocks if its coordinator is deaf, mute or cut off, as if it were down.",
     ),
-    ("clock", "Clocks are values: nothing in them waits."),
+    ("clock", "A logical clock never waits for a message, so a cut cannot block it."),
     (
         "detector",
-        "The cluster is one synchronous machine, and a node is rightly suspected while its link is \
-         down.",
+        "A detector is right to suspect a node whose link is down, so no progress is owed.",
     ),
     (
         "split_brain",
-        "The cluster is one synchronous machine, which asks *a side goes on* under cuts of its \
-         own.",
+        "Its model has a common clock and cuts the links itself. The property *a side goes on* is \
+         checked under those cuts.",
     ),
     (
         "singleton",
@@ -43,7 +42,7 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ),
     (
         "matrix",
-        "These worlds compare the guarantees of stores, whose own worlds are asked.",
+        "These worlds only compare stores. Each store is checked under cuts in its own worlds.",
     ),
 ];
 
@@ -74,7 +73,7 @@ fn asked_worlds(protocol: &Suite) -> Vec<Asked> {
 
 /// The table, unless a protocol lacks a world or an exception, or has an exception in vain.
 pub(crate) fn table(registry: &[Suite]) -> Result<String, String> {
-    let mut table = "| protocol | worlds, with the cuts that each lists | exception |\n".to_owned();
+    let mut table = "| protocol | worlds, with the number of cuts under which each is checked | exception |\n".to_owned();
     table.push_str("|---|---|---|\n");
     let mut wrong = String::new();
     for protocol in registry {

@@ -52,7 +52,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Three or five members, each of either kind. The first of ours, if there is one, is the
+    /// Three or five members, each of either kind. The first of ours, if there is one, has the
     /// seeded bug.
     pub fn of(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = Rng::with_seed(seed);
