@@ -13,7 +13,10 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "commit",
         "Two-phase commit blocks if its coordinator is deaf, mute or cut off, as if it were down.",
     ),
-    ("clock", "A logical clock never waits for a message, so a cut cannot block it."),
+    (
+        "clock",
+        "A logical clock never waits for a message, so a cut cannot block it.",
+    ),
     (
         "detector",
         "A detector is right to suspect a node whose link is down, so no progress is owed.",
@@ -73,7 +76,9 @@ fn asked_worlds(protocol: &Suite) -> Vec<Asked> {
 
 /// The table, unless a protocol lacks a world or an exception, or has an exception in vain.
 pub(crate) fn table(registry: &[Suite]) -> Result<String, String> {
-    let mut table = "| protocol | worlds, with the number of cuts under which each is checked | exception |\n".to_owned();
+    let mut table =
+        "| protocol | worlds, with the number of cuts under which each is checked | exception |\n"
+            .to_owned();
     table.push_str("|---|---|---|\n");
     let mut wrong = String::new();
     for protocol in registry {
