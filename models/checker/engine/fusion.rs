@@ -191,8 +191,9 @@ impl Space<'_> {
         })
     }
 
-    /// The step that the node state `other` takes on `input`, if it can take one. `input` was meant
-    /// for `node`: a timer is identified by its index at a node, so that index is translated.
+    /// The step that the node state `other` takes on `input`, if it can take one. `input` is given
+    /// relative to the node state `node`: a timer input is an index into the timers of `node`, and
+    /// is mapped to the index of the same timer in `other`.
     fn step_like(&mut self, node: u32, input: Input, other: u32) -> Option<u32> {
         let statuses = (&self.nodes.get(node).status, &self.nodes.get(other).status);
         let input = match (input, statuses) {

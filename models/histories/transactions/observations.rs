@@ -78,7 +78,9 @@ pub(super) struct Read {
     pub(super) excuse_for_missing: Excuse,
 }
 
-/// Two transactions whose appends a list has, or will have, in this order.
+/// The fact that `earlier` appended to the list at `key` before `later` did. Either the longest
+/// read shows both appends in this order, or it ends with the append of `earlier` and lacks that of
+/// `later`.
 pub(super) struct Overwrite {
     pub(super) key: u32,
     pub(super) earlier: u32,

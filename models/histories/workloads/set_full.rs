@@ -80,12 +80,12 @@ pub struct Timeline {
     pub fate: Fate,
     /// The moment from which reads should have the element, if there is one.
     pub known: Option<Known>,
-    /// The last read, by call, that has the element.
+    /// Of the reads that contain the element, the one that was called last.
     pub last_seen: Option<usize>,
-    /// The last read, by call, that misses the element. The time from [`Self::known`] to its call
-    /// is the *stable latency* of a stale element.
+    /// Of the reads that miss the element, the one that was called last. The time from
+    /// [`Self::known`] to its call is the *stable latency* of a stale element.
     pub last_missed: Option<usize>,
-    /// The first read, by call, that has the element more than once.
+    /// Of the reads that contain the element more than once, the one that was called first.
     pub duplicated: Option<usize>,
 }
 

@@ -42,7 +42,8 @@ pub const FORK_FOUND: &str = "a fork is found";
 pub const NEVER_ACCUSED: &str = "an honest log is never accused";
 /// Every client reaches the last head of the log.
 pub const CATCHES_UP: &str = "clients catch up";
-/// While a cut lasts, every client that receives from the log reaches its last head.
+/// While a cut lasts, every client that can still receive the log's messages catches up with the
+/// log's latest head.
 const UNDER_CUTS: &str = "clients catch up while a cut lasts";
 /// No two lists share a root.
 pub const ONE_LIST: &str = "a root has one list of entries";

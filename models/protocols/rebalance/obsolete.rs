@@ -18,9 +18,10 @@ type RebalanceNode = NodeState<Variant<Rebalance>>;
 /// bug.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Droppable {
-    /// Only messages between databases, because nodes may forget steps.
+    /// Only `Message::Database`. This is for seeded bugs in which a node falls back to an earlier
+    /// step, so that messages about steps can matter again.
     Database,
-    /// Messages between databases, and messages about steps. The messages that stream keys are
+    /// `Message::Database`, and messages about steps. The messages that stream keys are
     /// kept, because a node that crashes streams its keys again.
     Steps,
     All,
