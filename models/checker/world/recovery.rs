@@ -142,7 +142,7 @@ pub(crate) fn lines(
     } else {
         "arrive"
     };
-    let log = vec![format!("The messages on their way {fate}.")];
+    let log = vec![format!("The messages sent before this point {fate}.")];
     let mut schedule = Schedule::new(world, state, start, Some(log));
     schedule.recovers(limit);
     schedule.log.unwrap_or_default()
