@@ -373,14 +373,18 @@ pub(crate) fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
         String::new()
     };
     let first = first.display();
+    let protocol = plan.protocol.name();
     let (redis, client) = if let ServedProtocol::Registered(_) = plan.protocol {
         ("call YOUR-CALL", "call YOUR-CALL")
     } else {
         ("set colour green", "client get colour")
     };
     format!(
-        "Settings and a key are ready for each member. Start each, with --bootstrap the first time \
-         only:\n{serve}Then try:\n  {password}redis-cli{host} -p {CLIENTS_PORT} {redis}\n  quorate \
-         {client} --config {first}\n  quorate status --config {first}"
+        "Settings and a key are ready for each member of a `{protocol}` cluster.\n\
+         Start each, with --bootstrap the first time only:\n\
+         {serve}Then try:\n  \
+         {password}redis-cli{host} -p {CLIENTS_PORT} {redis}\n  \
+         quorate {client} --config {first}\n  \
+         quorate status --config {first}"
     )
 }
