@@ -536,16 +536,31 @@ fn run_status(arguments: StatusArguments) -> ExitCode {
                 status = ExitCode::from(UNAVAILABLE);
                 why
             }
-            Ok(reply) => {
-                let reply = display(&reply);
-                let lines = reply.lines().filter(|line| !line.starts_with('#'));
-                let reply: Vec<String> = lines.map(|line| line.replacen(':', " ", 1)).collect();
-                reply.join(", ")
-            }
+            Ok(reply) => format_status(&display(&reply)),
         };
         print(&format!("{node}: {line}"));
     }
     status
+}
+
+/// Formats the reply to `INFO` for a person. The first line says whether the member is ready. The
+/// other fields follow on indented lines, which break only between two fields.
+fn format_status(info: &str) -> String {
+    const COLUMNS: usize = 80;
+    const INDENT: &str = "    ";
+    let mut lines = vec![String::new()];
+    for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
+        let field = format!("{name} {value}");
+        match &mut lines[..] {
+            [first, ..] if name == "ready" && value == "yes" => *first = "ready".to_owned(),
+            [first, ..] if name == "ready" => *first = format!("not ready: {value}"),
+            [_, .., last] if last.len() + ", ".len() + field.len() <= COLUMNS => {
+                *last += &format!(", {field}");
+            }
+            _ => lines.push(format!("{INDENT}{field}")),
+        }
+    }
+    lines.join("\n")
 }
 
 /// Prints a line, and ignores errors.

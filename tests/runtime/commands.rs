@@ -477,6 +477,7 @@ fn a_new_cluster_runs_and_is_restored_from_backups() {
     let Finished { status, output, .. } = run(quorate("status --config").arg(&files[1]));
     assert_eq!(status, 0, "{output}");
     assert_eq!(output.matches("channels 2").count(), 3, "{output}");
+    assert!(output.starts_with("n0: ready\n    role ") || output.starts_with("n0: not ready: "));
     assert_refused(&mut copy("backup", 0, 0), "is in use by another process");
     (0..3).for_each(|id| members.kill(id));
     for (id, file) in files.iter().enumerate() {
