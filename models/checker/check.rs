@@ -179,6 +179,9 @@ pub struct Report {
     pub collision: f64,
     /// The number of times that each kind of action changed something.
     pub coverage: Vec<TransitionCount>,
+    /// The ids to which messages were sent, although the world has no node with such an id. Those
+    /// messages are never delivered.
+    pub unknown_receivers: Vec<u64>,
     /// The number of properties checked.
     pub properties: usize,
     /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left out)
@@ -501,13 +504,8 @@ impl Check {
         {
             mismatch.extend(queue_advice(world));
         }
-        // A progress property also fails if a node panics after faults have ended. Name the panic,
-        // or it would look like a mere lack of progress.
-        let failure = counterexample
-            .as_ref()
-            .and_then(Counterexample::failure_in_recovery);
-        if let (Some(mismatch), Some(failure)) = (&mut mismatch, failure) {
-            *mismatch += &format!(", because {failure}");
+        if let (Some(mismatch), Some(counterexample)) = (&mut mismatch, &counterexample) {
+            *mismatch += &describe_failure(counterexample);
         }
         Report {
             protocol: protocol.into(),
@@ -534,6 +532,7 @@ impl Check {
             counterexample,
             mismatch: mismatch.or_else(|| self.vacuity(world, &outcome)),
             coverage: outcome.coverage,
+            unknown_receivers: outcome.unknown_receivers.into_iter().collect(),
         }
     }
 
@@ -742,6 +741,20 @@ fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
         }
         None => None,
     }
+}
+
+/// The words that a mismatch gets if its counterexample ends with a panic or a violated invariant.
+fn describe_failure(counterexample: &Counterexample) -> String {
+    let mut words = String::new();
+    // A progress property also fails if a node panics after faults have ended. Name the panic, or
+    // it would look like a mere lack of progress.
+    if let Some(failure) = counterexample.failure_in_recovery() {
+        words += &format!(", because {failure}");
+    }
+    if let Some(location) = counterexample.panic_location() {
+        words += &format!("; the panic is at {location}");
+    }
+    words
 }
 
 /// Describes the surprises in the coverage of a complete search, if there are any. A kind of action

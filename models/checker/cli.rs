@@ -954,6 +954,12 @@ fn print_row(report: &Report, coverage: bool) {
             println!("      note: \"{}\" never changed anything", idle.kind);
         }
     }
+    // A wrong receiver may also be the cause of a mismatch, so this note is printed in either case.
+    if report.expected == Expected::Unpinned {
+        for receiver in &report.unknown_receivers {
+            println!("      note: messages to n{receiver} are lost, as the world has no such node");
+        }
+    }
     if coverage {
         let fired = report.coverage.iter().map(ToString::to_string);
         print_wrapped("      ", &fired.collect::<Vec<_>>().join(", "));

@@ -306,6 +306,8 @@ state! {
         PanickingDelay,
         HugeDelay,
         PanickingTimer,
+        PanickingReceiver,
+        UnknownReceiver,
     }
 }
 
@@ -330,11 +332,15 @@ impl Protocol for Mistake {
         ) {
             return node.set_timer(());
         }
+        if *self == Self::UnknownReceiver {
+            node.send(NodeId(3), 7);
+        }
         node.broadcast(7);
         node.reply(id, reply);
     }
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: u8) {
+        assert!(*self != Self::PanickingReceiver, "no message was expected");
         if *self == Self::Recursion {
             // `black_box` keeps the compiler from turning the recursion into a loop.
             self.on_message(node, from, std::hint::black_box(message));
@@ -436,6 +442,29 @@ fn a_recovery_names_a_panic_and_takes_any_delay() {
     };
     assert!(mismatch(Mistake::PanickingTimer).contains("panics: no timer was expected"));
     assert!(mismatch(Mistake::HugeDelay).contains(RETURNS));
+}
+
+#[test]
+fn a_mismatch_says_where_the_panic_is() {
+    // The receiver panics in the search. The timer is beyond the world's bounds, and so panics in a
+    // recovery.
+    for mistake in [Mistake::PanickingReceiver, Mistake::PanickingTimer] {
+        let report = run(&check_of(broadcast(mistake)), 1).unwrap();
+        let mismatch = report.mismatch.unwrap();
+        let words = format!("the panic is at {}:", file!());
+        assert!(mismatch.contains(&words), "{mismatch}");
+        assert!(!report.trace.unwrap().contains(file!()));
+    }
+}
+
+#[test]
+fn a_message_to_a_node_that_does_not_exist_is_reported() {
+    let receivers = |mistake| {
+        let report = run(&check_of(broadcast(mistake)), 2).unwrap();
+        report.unknown_receivers
+    };
+    assert_eq!(receivers(Mistake::UnknownReceiver), [3]);
+    assert!(receivers(Mistake::OnlyAtN0).is_empty());
 }
 
 #[test]

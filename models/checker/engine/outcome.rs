@@ -4,6 +4,7 @@
 //! environment and the messages to Byzantine nodes) and more messages. The states that remain are
 //! *maximal*. A *recovery* is the fair run, once faults end, that checks a `recovers` property.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -213,6 +214,8 @@ pub struct Outcome {
     /// that fuses invisible steps, each worker counts such a step when it computes it, not in every
     /// state.
     pub coverage: Vec<TransitionCount>,
+    /// The receivers of messages that are not nodes of the world.
+    pub unknown_receivers: BTreeSet<u64>,
     /// Size of the set of visited states, in bytes.
     pub bytes: usize,
     /// Findings for each property, in the world's order.
@@ -307,6 +310,7 @@ pub(super) struct Tally {
     pub(super) is_halted: bool,
     pub(super) sizes: Sizes,
     pub(super) coverage: Vec<TransitionCount>,
+    pub(super) unknown_receivers: BTreeSet<u64>,
     /// For each property, the level of its first counterexample, or of its first example in the
     /// case of a `sometimes`.
     pub(super) decided: Vec<Option<usize>>,
@@ -343,6 +347,7 @@ impl Tally {
         self.wants_checkpoint |= other.wants_checkpoint;
         self.sizes = self.sizes.max(other.sizes);
         self.coverage = coverage::join(self.coverage, other.coverage);
+        self.unknown_receivers.extend(other.unknown_receivers);
         for (one, other) in self.decided.iter_mut().zip(other.decided) {
             *one = [*one, other].into_iter().flatten().min();
         }
@@ -418,6 +423,7 @@ impl Tally {
             elapsed,
             sizes: self.sizes,
             coverage: self.coverage,
+            unknown_receivers: self.unknown_receivers,
             bytes,
             findings,
             verdict,

@@ -45,7 +45,10 @@ impl Permutation {
 
     fn failure(&self, failure: &Failure) -> Shared<Failure> {
         // The message of a panic is left as it is: node ids cannot be located in free text.
-        Failure::new(self.node(failure.node), failure.kind.clone())
+        Shared::new(Failure {
+            node: self.node(failure.node),
+            ..failure.clone()
+        })
     }
 }
 

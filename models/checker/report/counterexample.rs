@@ -51,6 +51,9 @@ pub struct Counterexample {
     /// For `recovers`: the run that follows `steps` once faults end, and that does not reach the
     /// goal.
     recovery: Option<Recorded>,
+    /// The file, line and column of the panic with which `steps` end, if they end with one.
+    #[serde(skip)]
+    panic_location: Option<String>,
 }
 
 /// The name and the kind of a property.
@@ -98,6 +101,12 @@ impl Counterexample {
         self.recovery.as_ref()?.failure.as_deref()
     }
 
+    /// The file, line and column of the panic that ends the run or its recovery, if one does.
+    pub(crate) fn panic_location(&self) -> Option<&str> {
+        let in_recovery = || self.recovery.as_ref()?.panic_location.as_deref();
+        self.panic_location.as_deref().or_else(in_recovery)
+    }
+
     /// The number of steps that the search found, without those in the fields `prefix` and
     /// `recovery`.
     pub fn steps(&self) -> usize {
@@ -132,6 +141,7 @@ impl Counterexample {
             cycle: trace::cycle(&trace::replay(world, path))
                 .filter(|_| property.kind == Kind::Eventually),
             recovery: recovery::record(world, &state, property),
+            panic_location: (state.environment.failure.as_ref()).and_then(|it| it.location.clone()),
         })
     }
 

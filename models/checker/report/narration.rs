@@ -57,7 +57,7 @@ pub(crate) fn consequences(
     lines
 }
 
-pub(crate) fn failure(Failure { node, kind }: &Failure) -> String {
+pub(crate) fn failure(Failure { node, kind, .. }: &Failure) -> String {
     match kind {
         FailureKind::Panic(words) => format!("{node} panics: {words}"),
         FailureKind::Invariant => format!("{node} violates its local invariant"),

@@ -65,6 +65,12 @@ pub(crate) fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, String> {
     })
 }
 
+/// The file, line and column of the panic that [`quietly`] has just caught on this thread. Returns
+/// `None` if the program has replaced this module's panic hook, which records them.
+pub(crate) fn take_panic_location() -> Option<String> {
+    Some(LOCATION.take()).filter(|location| !location.is_empty())
+}
+
 fn catch<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
     install_hook();
     let was_caught = IS_CAUGHT.replace(true);

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
 
-use crate::rules::guard::quietly;
+use crate::rules::guard::{quietly, take_panic_location};
 use crate::rules::watchdog::{Code, Running};
 use crate::world::encoding::{Encoding, JournalFault, encoding, replay_journal, round_trip};
 use crate::world::input::{AnyEnvelope, NodeInput};
@@ -389,12 +389,30 @@ impl Debug for AnyNode {
 
 /// A panic or a violated local invariant at one node. It ends the run: no action is possible
 /// afterwards.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug)]
 pub struct Failure {
     /// The node that failed.
     pub node: NodeId,
     /// Whether the node panicked or violated its invariant.
     pub kind: FailureKind,
+    /// The file, line and column of a panic. Comparisons and traces leave the location out, so that
+    /// moving a line of code changes neither a number of states nor a stored trace.
+    pub(crate) location: Option<String>,
+}
+
+impl PartialEq for Failure {
+    fn eq(&self, other: &Self) -> bool {
+        self.node == other.node && self.kind == other.kind
+    }
+}
+
+impl Eq for Failure {}
+
+impl Hash for Failure {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.node.hash(state);
+        self.kind.hash(state);
+    }
 }
 
 /// A kind of failure that every world detects, whatever properties its author has added.
@@ -404,12 +422,6 @@ pub enum FailureKind {
     Panic(String),
     /// [`Machine::holds`] is false.
     Invariant,
-}
-
-impl Failure {
-    pub(crate) fn new(node: NodeId, kind: FailureKind) -> Shared<Self> {
-        Shared::new(Self { node, kind })
-    }
 }
 
 /// The fault model of disks.
@@ -556,7 +568,7 @@ fn compute<M: Machine>(
     };
     let (state, outputs) = match attempt(machine, durable, begin) {
         Ok(done) => done,
-        Err(words) => return Some(Effect::failed(before, me, words)),
+        Err(words) => return Some(Effect::panicked(before, me, words)),
     };
     // Most messages change nothing. Reusing the old node then saves hashing it and checking its
     // invariant, which was done when that node was built.
@@ -612,7 +624,13 @@ fn collect<M: Machine>(
         sent,
         timers: set.into_iter().map(AnyValue::new).collect(),
         events,
-        failure: (!holds).then(|| Failure::new(me, FailureKind::Invariant)),
+        failure: (!holds).then(|| {
+            Shared::new(Failure {
+                node: me,
+                kind: FailureKind::Invariant,
+                location: None,
+            })
+        }),
     }
 }
 
@@ -645,9 +663,14 @@ impl Effect {
         }
     }
 
-    fn failed(before: &AnyNode, me: NodeId, words: String) -> Self {
+    /// The effect of a step whose handler has just panicked with the message `words`.
+    fn panicked(before: &AnyNode, me: NodeId, words: String) -> Self {
         Self {
-            failure: Some(Failure::new(me, FailureKind::Panic(words))),
+            failure: Some(Shared::new(Failure {
+                node: me,
+                kind: FailureKind::Panic(words),
+                location: take_panic_location(),
+            })),
             ..Self::none(before)
         }
     }

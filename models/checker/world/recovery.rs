@@ -166,6 +166,9 @@ pub(crate) struct Recorded {
     end: String,
     /// The panic or the violated local invariant that ends the schedule, if one does.
     pub(crate) failure: Option<String>,
+    /// The file, line and column of that panic.
+    #[serde(skip)]
+    pub(crate) panic_location: Option<String>,
 }
 
 impl Recorded {
@@ -193,12 +196,14 @@ pub(crate) fn record(
     let start = failing(world, state, within, property)?;
     let mut schedule = Schedule::new(world, state, start, Some(Vec::new()));
     schedule.recovers(within);
+    let failed = schedule.state.environment.failure.as_deref();
     Some(Recorded {
         delivers: start.delivers,
         down: start.failed.iter().map(|node| node.0).collect(),
         cut: start.case.plan.cut.as_ref().map(ToString::to_string),
         end: schedule.log?.pop()?,
-        failure: schedule.state.environment.failure.as_deref().map(failure),
+        failure: failed.map(failure),
+        panic_location: failed.and_then(|it| it.location.clone()),
         ..schedule.recorded
     })
 }
@@ -584,9 +589,9 @@ impl<'a> Schedule<'a> {
                 None => return true,
             }
         }
-        let failure = self.state.environment.failure.clone();
-        self.note(|| match failure {
-            Some(failure) => format!("{} fails: {:?}.", failure.node, failure.kind),
+        let failed = self.state.environment.failure.clone();
+        self.note(|| match failed {
+            Some(failed) => format!("The run ends, because {}.", failure(&failed)),
             None => "Messages cause each other without end.".to_owned(),
         });
 

@@ -6,11 +6,11 @@
 //! attempt failed waits and tries again. Its longest wait doubles with each attempt, up to a bound,
 //! so that many clients spread out.
 //!
-//! Doubling alone is not enough. Two clients that collided and wait equally long collide again, for
-//! ever, without any crash or lost message: they move in *lockstep*. So each client draws its wait
-//! at random, from zero up to the current bound, which is called *full jitter*. No state holds a
-//! random number. The wait is a timer: the checker tries every order in which timers can fire, and
-//! the runtime draws the delay from [`Machine::delay`].
+//! Doubling alone is not enough. Two clients that collided and wait equally long collide again
+//! forever, without any crash or lost message: they move in *lockstep*. So each client draws its
+//! wait at random, from zero up to the current bound, which is called *full jitter*. No state holds
+//! a random number. The wait is a timer: the checker tries every order in which timers can fire,
+//! and the runtime draws the delay from [`Machine::delay`].
 //!
 //! - **Source.** Metcalfe and Boggs, *Ethernet: Distributed Packet Switching for Local Computer
 //!   Networks*, CACM 19(7), 1976 (binary exponential back-off, drawn at random); Brooker,
