@@ -236,7 +236,7 @@ impl File {
             .find(|it| it.name == name)
     }
 
-    /// The names of seeded bugs: variants of [`ENUMS`], and unit structs that implement `Mutation`.
+    /// The names of seeded bugs: variants of [`ENUMS`], and unit structs that implement `Modification`.
     fn bugs(&self) -> impl Iterator<Item = &str> {
         let outline = &self.outline;
         let variants = outline
@@ -247,7 +247,7 @@ impl File {
         let types = outline
             .impls
             .iter()
-            .filter(|it| it.trait_name.as_deref() == Some("Mutation"))
+            .filter(|it| it.trait_name.as_deref() == Some("Modification"))
             .map(|it| &it.type_name)
             .filter(|name| outline.unit_structs.contains(name));
         variants

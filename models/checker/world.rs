@@ -67,7 +67,7 @@ use crate::world::state::{
     WorldState,
 };
 use crate::world::value::{AnyValue, Shared};
-use crate::world::variant::{Mutation, Variant};
+use crate::world::variant::{Modification, Variant};
 
 /// A function that builds the recovery for one cut, by applying the user's options. Its arguments
 /// are the cut, the default options, and the world's `probes` so far.
@@ -1042,7 +1042,7 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// [`World::drop_obsolete`] hides a bug that reacts to obsolete messages. Use
     /// [`AnyWorld::with_obsolete`] to keep those messages.
     #[must_use]
-    pub fn with_bug(self, bug: impl Mutation<M> + Clone) -> Self {
+    pub fn with_bug(self, bug: impl Modification<M> + Clone) -> Self {
         self.vary(|machine| machine.with_bug(bug.clone()))
     }
 

@@ -9,7 +9,7 @@ pub(crate) use quorate_checker::action::Cut;
 pub(crate) use quorate_checker::check::{Check, Obligation, Suite};
 pub(crate) use quorate_checker::ghost::{Ghost, Violations};
 pub(crate) use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
-pub(crate) use quorate_checker::variant::{Make, Mutation, Variant};
+pub(crate) use quorate_checker::variant::{Make, Modification, Variant};
 pub(crate) use quorate_checker::world::{Disk, World};
 pub(crate) use quorate_machine::{
     CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State,
@@ -18,7 +18,9 @@ pub(crate) use serde::{Deserialize, Serialize};
 
 /// Returns a [`Make`] (a function that wraps each machine of a world) that seeds `bug` into every
 /// node.
-pub(crate) fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
+pub(crate) fn with<M: Machine>(
+    bug: impl Modification<M> + Copy,
+) -> impl Fn(M) -> Variant<M> + Sync {
     move |correct| Variant::buggy(correct, bug)
 }
 

@@ -396,8 +396,8 @@ impl Bug {
     }
 }
 
-impl<M: Machine> Mutation<M> for Bug {
-    fn mutate_input(
+impl<M: Machine> Modification<M> for Bug {
+    fn modify_input(
         &self,
         correct: &M,
         state: &mut State<M>,

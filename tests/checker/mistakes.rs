@@ -13,7 +13,7 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::state::Envelope;
-use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::{AnyWorld, Byzantine, INVARIANTS};
 use quorate_machine::protocol::Member;
 use quorate_machine::{Durable, Input, Output};
@@ -642,8 +642,8 @@ fn a_failure_at_the_first_boot_is_not_hidden_by_the_next_boot() {
 #[derive(Clone, Debug)]
 struct SendsNothing;
 
-impl Mutation<Member<Mistake>> for SendsNothing {
-    fn mutate_input(
+impl Modification<Member<Mistake>> for SendsNothing {
+    fn modify_input(
         &self,
         _: &Member<Mistake>,
         _: &mut State<Member<Mistake>>,
@@ -672,7 +672,7 @@ struct WaitsAnHour;
 
 const HOUR: Range<Duration> = Duration::from_secs(3600)..Duration::from_secs(3601);
 
-impl Mutation<Member<Mistake>> for WaitsAnHour {
+impl Modification<Member<Mistake>> for WaitsAnHour {
     fn delay(&self, _: &Member<Mistake>, (): &()) -> Range<Duration> {
         HOUR
     }

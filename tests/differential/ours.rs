@@ -77,7 +77,7 @@ impl Member for Ours {
         let message = message.into_ours();
         match self.bug {
             None => self.step(Input::Message { from, message }),
-            Some(bug) => self.mutate_input(bug, from, message),
+            Some(bug) => self.modify_input(bug, from, message),
         }
     }
 
@@ -216,7 +216,7 @@ impl Ours {
         self.state.durable.log.last()
     }
 
-    fn mutate_input(&mut self, bug: Bug, from: NodeId, mut message: Message) -> Effects {
+    fn modify_input(&mut self, bug: Bug, from: NodeId, mut message: Message) -> Effects {
         match (bug, &mut message) {
             (Bug::VotesTwice, Message::RequestVote { .. }) => self.state.durable.vote = None,
             (Bug::Panics, Message::RequestVote { .. }) => panic!("the seeded bug"),
@@ -252,7 +252,7 @@ impl Ours {
                     entries.clear();
                 }
                 let effects = self.step(Input::Message { from, message });
-                return self.mutate_output(bug, effects, matched, until);
+                return self.modify_output(bug, effects, matched, until);
             }
             _ => {}
         }
@@ -260,7 +260,7 @@ impl Ours {
     }
 
     /// Changes the effects of an `AppendEntries` that ends at `matched`.
-    fn mutate_output(
+    fn modify_output(
         &mut self,
         bug: Bug,
         mut effects: Effects,

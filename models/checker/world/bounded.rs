@@ -17,7 +17,7 @@ use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 use crate::world::input::NodeInput;
 use crate::world::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
 use crate::world::value::AnyValue;
-use crate::world::variant::{Mutation, Variant};
+use crate::world::variant::{Modification, Variant};
 
 /// Limits that make a machine finite. Within the limits, the bounded machine has the same states
 /// and transitions as the original.
@@ -54,12 +54,12 @@ impl<M: Machine, F: Fn(&State<M>, &M::Timer) -> bool + Send + Sync + 'static> Bo
 #[derive(Debug)]
 struct Bounded<B>(B);
 
-impl<M: Machine, B: Bound<M>> Mutation<M> for Bounded<B> {
-    fn mutates_outputs(&self) -> bool {
+impl<M: Machine, B: Bound<M>> Modification<M> for Bounded<B> {
+    fn modifies_outputs(&self) -> bool {
         false
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         _: &M,
         state: &mut State<M>,

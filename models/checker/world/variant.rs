@@ -1,6 +1,6 @@
 //! Variants of a machine: with a seeded bug, which some property must catch, or with bounds.
 //!
-//! A [`Mutation`] changes what goes into the correct machine, or what comes out of it. The variant
+//! A [`Modification`] changes what goes into the correct machine, or what comes out of it. The variant
 //! has the same types of calls, messages, timers, events and states as the correct machine, so that
 //! the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are mutations
 //! that ignore a timer which would take the node out of a world's bounds.
@@ -16,7 +16,7 @@ use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
 
 /// A modification of a machine, given as hooks around its handlers. By default, each hook changes
 /// nothing.
-pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
+pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
     /// Boots the node. `correct` does what the correct machine does.
     fn boot(
         &self,
@@ -29,7 +29,7 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
 
     /// Changes an input before the correct machine gets it. Returns `None` if the mutation has
     /// handled the input itself, or ignores it.
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &M,
         state: &mut State<M>,
@@ -42,7 +42,7 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
 
     /// Changes the state and the outputs after the correct machine has handled an input. `before`
     /// is the state in which the correct machine received the input.
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &M,
         before: &State<M>,
@@ -53,9 +53,9 @@ pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
         outputs
     }
 
-    /// Whether [`Mutation::mutate_output`] may change anything. Returning false skips that hook,
+    /// Whether [`Modification::modify_output`] may change anything. Returning false skips that hook,
     /// and saves a copy of the state in every step.
-    fn mutates_outputs(&self) -> bool {
+    fn modifies_outputs(&self) -> bool {
         true
     }
 
@@ -86,8 +86,8 @@ pub struct Variant<M: Machine> {
 /// One modification of a machine. In a list of layers, the last one is the outermost.
 #[derive(Clone)]
 enum Layer<M: Machine> {
-    Bug(Arc<dyn Mutation<M>>),
-    Bound(Arc<dyn Mutation<M>>),
+    Bug(Arc<dyn Modification<M>>),
+    Bound(Arc<dyn Modification<M>>),
 }
 
 thread_local! {
@@ -113,12 +113,12 @@ impl<M: Machine> Variant<M> {
     }
 
     /// Wraps the correct machine, and seeds `bug` into it.
-    pub fn buggy(machine: M, bug: impl Mutation<M>) -> Self {
+    pub fn buggy(machine: M, bug: impl Modification<M>) -> Self {
         Self::correct(machine).with_bug(bug)
     }
 
     /// Adds a bug as the innermost layer, so that existing bounds apply to the buggy machine too.
-    pub(crate) fn with_bug(mut self, bug: impl Mutation<M>) -> Self {
+    pub(crate) fn with_bug(mut self, bug: impl Modification<M>) -> Self {
         self.layers.insert(0, Layer::Bug(Arc::new(bug)));
         self
     }
@@ -126,7 +126,7 @@ impl<M: Machine> Variant<M> {
     /// Adds a bound as the outermost layer. Unlike a bug, a bound stays in force when a trace
     /// compares the buggy machine with the correct machine.
     #[must_use]
-    pub fn bounded(mut self, bound: impl Mutation<M>) -> Self {
+    pub fn bounded(mut self, bound: impl Modification<M>) -> Self {
         self.layers.push(Layer::Bound(Arc::new(bound)));
         self
     }
@@ -145,7 +145,7 @@ impl<M: Machine> Variant<M> {
     }
 
     /// The mutations in force, the outermost last. Within [`as_correct`], bugs are left out.
-    fn active(&self) -> Vec<&dyn Mutation<M>> {
+    fn active(&self) -> Vec<&dyn Modification<M>> {
         let is_correct = CORRECT.get();
         let layers = self.layers.iter().filter_map(|layer| match layer {
             Layer::Bug(_) if is_correct => None,
@@ -181,7 +181,7 @@ impl<M: Machine> Variant<M> {
 /// Handles an input by passing it through `layers`, outermost first, to the correct machine.
 fn run<M: Machine>(
     correct: &M,
-    layers: &[&dyn Mutation<M>],
+    layers: &[&dyn Modification<M>],
     state: &mut State<M>,
     input: Input<M>,
     out: &mut Outbox<M>,
@@ -189,17 +189,17 @@ fn run<M: Machine>(
     let Some((outermost, rest)) = layers.split_last() else {
         return handle(correct, state, input, out);
     };
-    let Some(input) = outermost.mutate_input(correct, state, input, out) else {
+    let Some(input) = outermost.modify_input(correct, state, input, out) else {
         return;
     };
-    if !outermost.mutates_outputs() {
+    if !outermost.modifies_outputs() {
         return run(correct, rest, state, input, out);
     }
     let before = state.clone();
     let mut inner = Outbox::default();
     run(correct, rest, state, input, &mut inner);
     let outputs = inner.drain().collect();
-    for output in outermost.mutate_output(correct, &before, state, outputs) {
+    for output in outermost.modify_output(correct, &before, state, outputs) {
         out.push(output);
     }
 }
@@ -207,7 +207,7 @@ fn run<M: Machine>(
 /// Boots the correct machine through `layers`, outermost first.
 fn start<M: Machine>(
     correct: &M,
-    layers: &[&dyn Mutation<M>],
+    layers: &[&dyn Modification<M>],
     durable: &mut M::Durable,
     out: &mut Outbox<M>,
 ) -> M::Volatile {
@@ -296,7 +296,7 @@ fn unwrapped<M: Machine>(state: &State<Variant<M>>) -> State<M> {
 }
 
 impl<M: Machine> Layer<M> {
-    fn change(&self) -> &Arc<dyn Mutation<M>> {
+    fn change(&self) -> &Arc<dyn Modification<M>> {
         let (Self::Bug(change) | Self::Bound(change)) = self;
         change
     }

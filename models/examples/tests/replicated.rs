@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use quorate::checker::{check::Settings, engine::ignore_progress, obsolete, variant::Mutation};
+use quorate::checker::{check::Settings, engine::ignore_progress, obsolete, variant::Modification};
 use quorate::machine::protocol::{Answer, Member, Numbered};
 use quorate::machine::{Input, Output, boot, step};
 use quorate::prelude::*;
@@ -49,8 +49,8 @@ enum Deposed {
     Forgets,
 }
 
-impl Mutation<M> for Deposed {
-    fn mutate_output(
+impl Modification<M> for Deposed {
+    fn modify_output(
         &self,
         _: &M,
         _: &State<M>,

@@ -28,8 +28,8 @@ pub(super) enum Bug {
     NoDeduplication,
 }
 
-impl Mutation<Backoff> for Bug {
-    fn mutate_input(
+impl Modification<Backoff> for Bug {
+    fn modify_input(
         &self,
         correct: &Backoff,
         state: &mut State<Backoff>,
@@ -67,7 +67,7 @@ impl Mutation<Backoff> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Backoff,
         _: &State<Backoff>,

@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::clients::batch::{
     Batch, Batcher, Call, Durable, Event, Message, Outcome, Refusal, Timer, Volatile,
@@ -51,7 +51,7 @@ pub(super) enum Bug {
     RetryNeverCancelled,
 }
 
-impl Mutation<Batch> for Bug {
+impl Modification<Batch> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Batch>) -> Volatile,
@@ -66,7 +66,7 @@ impl Mutation<Batch> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Batch,
         state: &mut State<Batch>,
@@ -105,7 +105,7 @@ impl Mutation<Batch> for Bug {
         (!is_handled).then_some(Input::Message { from, message })
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Batch,
         _: &State<Batch>,

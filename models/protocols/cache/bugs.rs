@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::clients::cache::{
     Age, Cache, Call, Durable, Event, Fallback, Message, Need, Reach, Timer, Volatile, Waiting,
@@ -55,7 +55,7 @@ pub(super) enum Bug {
     KeepsExpiredValues,
 }
 
-impl Mutation<Cache> for Bug {
+impl Modification<Cache> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Cache>) -> Volatile,
@@ -68,7 +68,7 @@ impl Mutation<Cache> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Cache,
         state: &mut State<Cache>,
@@ -112,7 +112,7 @@ impl Mutation<Cache> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Cache,
         before: &State<Cache>,

@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::storage::cap::{
     Call, Cap, Durable, Effect, Epoch, Event, Goal, Message, Operation, Phase, Tag, Timer, Version,
@@ -42,7 +42,7 @@ pub(super) enum Bug {
     NoTombstones,
 }
 
-impl Mutation<Cap> for Bug {
+impl Modification<Cap> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Cap>) -> Volatile,
@@ -61,7 +61,7 @@ impl Mutation<Cap> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Cap,
         state: &mut State<Cap>,
@@ -81,7 +81,7 @@ impl Mutation<Cap> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Cap,
         before: &State<Cap>,

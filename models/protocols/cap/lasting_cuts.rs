@@ -179,8 +179,8 @@ enum Bug {
     SpreadsOnlyOwnWrites,
 }
 
-impl Mutation<Cap> for Bug {
-    fn mutate_output(
+impl Modification<Cap> for Bug {
+    fn modify_output(
         &self,
         correct: &Cap,
         before: &quorate_machine::State<Cap>,

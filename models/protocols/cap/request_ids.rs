@@ -231,8 +231,8 @@ enum Bug {
     ExpiredSessionAccepted,
 }
 
-impl Mutation<Cap> for Bug {
-    fn mutate_input(
+impl Modification<Cap> for Bug {
+    fn modify_input(
         &self,
         correct: &Cap,
         state: &mut State<Cap>,
@@ -284,7 +284,7 @@ impl Mutation<Cap> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Cap,
         _: &State<Cap>,

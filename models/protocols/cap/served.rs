@@ -234,8 +234,8 @@ pub(super) fn bugs() -> Vec<Check> {
 #[derive(Clone, Copy, Debug)]
 struct FirstBatchOnly;
 
-impl Mutation<Cap> for FirstBatchOnly {
-    fn mutate_output(
+impl Modification<Cap> for FirstBatchOnly {
+    fn modify_output(
         &self,
         _: &Cap,
         _: &State<Cap>,

@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::causal::{
     Call, Causal, Durable, Event, Message, Timer, Update, Version, Volatile,
@@ -47,7 +47,7 @@ pub(super) enum Bug {
 /// later.
 const LATER: NodeId = NodeId(2);
 
-impl Mutation<Causal> for Bug {
+impl Modification<Causal> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Causal>) -> Volatile,
@@ -60,7 +60,7 @@ impl Mutation<Causal> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Causal,
         state: &mut State<Causal>,
@@ -87,7 +87,7 @@ impl Mutation<Causal> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Causal,
         before: &State<Causal>,

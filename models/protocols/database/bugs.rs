@@ -69,7 +69,7 @@ pub(super) enum Bug {
     CommitForgetsBallot,
 }
 
-impl Mutation<Database> for Bug {
+impl Modification<Database> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Database>) -> Volatile,
@@ -83,7 +83,7 @@ impl Mutation<Database> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Database,
         state: &mut State<Database>,
@@ -132,7 +132,7 @@ impl Mutation<Database> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Database,
         before: &State<Database>,
@@ -400,8 +400,8 @@ fn answer_before_repair(
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CoordinatorNotRepaired;
 
-impl Mutation<Database> for CoordinatorNotRepaired {
-    fn mutate_input(
+impl Modification<Database> for CoordinatorNotRepaired {
+    fn modify_input(
         &self,
         correct: &Database,
         state: &mut State<Database>,
@@ -427,7 +427,7 @@ impl Mutation<Database> for CoordinatorNotRepaired {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Database,
         _: &State<Database>,

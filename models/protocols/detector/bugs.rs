@@ -1,6 +1,6 @@
 //! Seeded bugs of the failure detector.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, Outbox, Output, State};
 use quorate_protocols::membership::detector::{
     Detector, Durable, Event, Message, Timer, Verdict, Volatile,
@@ -19,7 +19,7 @@ pub(super) enum Bug {
     NoHeartbeatsToSuspects,
 }
 
-impl Mutation<Detector> for Bug {
+impl Modification<Detector> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Detector>) -> Volatile,
@@ -38,7 +38,7 @@ impl Mutation<Detector> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Detector,
         state: &mut State<Detector>,
@@ -63,7 +63,7 @@ impl Mutation<Detector> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Detector,
         _: &State<Detector>,

@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::gossip::{
     Batch, Call, Cell, Durable, Event, Gossip, Index, Message, Timer, VALUE_BYTES_MAX, Value,
@@ -49,7 +49,7 @@ pub(super) enum Bug {
     TrustsTallies,
 }
 
-impl Mutation<Gossip> for Bug {
+impl Modification<Gossip> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Gossip>) -> Volatile,
@@ -64,7 +64,7 @@ impl Mutation<Gossip> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Gossip,
         state: &mut State<Gossip>,
@@ -110,7 +110,7 @@ impl Mutation<Gossip> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Gossip,
         before: &State<Gossip>,

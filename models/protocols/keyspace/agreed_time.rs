@@ -38,7 +38,7 @@ enum Host {
     TrustsThePrimary,
 }
 
-impl Mutation<Replica> for Host {
+impl Modification<Replica> for Host {
     fn boot(
         &self,
         correct: &dyn Fn(&mut pbft::Durable, &mut Outbox<Replica>) -> pbft::Volatile,
@@ -50,7 +50,7 @@ impl Mutation<Replica> for Host {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         replica: &Replica,
         state: &mut State<Replica>,
@@ -71,7 +71,7 @@ impl Mutation<Replica> for Host {
         proposal.is_none_or(admits).then_some(input)
     }
 
-    fn mutates_outputs(&self) -> bool {
+    fn modifies_outputs(&self) -> bool {
         false
     }
 }

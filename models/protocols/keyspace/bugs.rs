@@ -1,6 +1,6 @@
 //! Seeded bugs of transactions, forwarding and expiry.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{self, Pbft};
 use quorate_protocols::consensus::raft::Refusal;
@@ -45,8 +45,8 @@ impl Bug {
     }
 }
 
-impl Mutation<Server> for Bug {
-    fn mutate_input(
+impl Modification<Server> for Bug {
+    fn modify_input(
         &self,
         _: &Server,
         state: &mut State<Server>,
@@ -98,7 +98,7 @@ impl Mutation<Server> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Server,
         before: &State<Server>,
@@ -130,8 +130,8 @@ impl Mutation<Server> for Bug {
 
 type Replica = Pbft<Symbolic>;
 
-impl Mutation<Replica> for Bug {
-    fn mutate_output(
+impl Modification<Replica> for Bug {
+    fn modify_output(
         &self,
         _: &Replica,
         before: &State<Replica>,
@@ -175,8 +175,8 @@ fn renews_watch(command: &replica::Command, before: &State<replica::Replica>) ->
     *action == Action::Watch && before.volatile.store.values.stamp(key).is_some()
 }
 
-impl Mutation<replica::Replica> for ReplicaBug {
-    fn mutate_input(
+impl Modification<replica::Replica> for ReplicaBug {
+    fn modify_input(
         &self,
         correct: &replica::Replica,
         state: &mut State<replica::Replica>,
@@ -192,7 +192,7 @@ impl Mutation<replica::Replica> for ReplicaBug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &replica::Replica,
         before: &State<replica::Replica>,

@@ -112,8 +112,8 @@ enum Bug {
     OneWitnessOutvotesAll,
 }
 
-impl Mutation<Member> for Bug {
-    fn mutate_output(
+impl Modification<Member> for Bug {
+    fn modify_output(
         &self,
         member: &Member,
         before: &State<Member>,

@@ -2,7 +2,7 @@
 //! expired keys a few at a time, and the packing of the keyspace's rows (its stored entries) into
 //! pages.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_protocols::values::keyspace::{Limits, Packing};
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_protocols::values::transaction::{Action, Condition, Expiry, Outcome, Step};
@@ -159,8 +159,8 @@ fn has_step(command: &Command, is_sought: impl Fn(&Action) -> bool) -> bool {
         if transactions[0].iter().any(|(_, action)| is_sought(action)))
 }
 
-impl Mutation<Replica> for Bug {
-    fn mutate_output(
+impl Modification<Replica> for Bug {
+    fn modify_output(
         &self,
         correct: &Replica,
         before: &State<Replica>,

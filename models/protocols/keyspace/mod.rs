@@ -26,7 +26,7 @@ use quorate_checker::calls::RETURNS;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::state::nobody_waits;
-use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::World;
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::consensus::pbft::{self, Pbft, Sizes, Watermarks};
@@ -220,8 +220,8 @@ impl Bound<Server> for Bounds {
 /// A forwarded read begins a round of heartbeats each time that it arrives. To keep the world
 /// finite, the leader drops forwarded reads once it has begun as many rounds as the scripts have
 /// reads.
-impl Mutation<Server> for Bounds {
-    fn mutate_input(
+impl Modification<Server> for Bounds {
+    fn modify_input(
         &self,
         _: &Server,
         state: &mut State<Server>,

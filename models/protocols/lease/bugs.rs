@@ -48,7 +48,7 @@ pub(super) enum Bug {
     WaitsForResource,
 }
 
-impl Mutation<Lease> for Bug {
+impl Modification<Lease> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Lease>) -> Volatile,
@@ -68,7 +68,7 @@ impl Mutation<Lease> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         _: &Lease,
         state: &mut State<Lease>,
@@ -99,7 +99,7 @@ impl Mutation<Lease> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Lease,
         _: &State<Lease>,

@@ -143,8 +143,8 @@ impl fmt::Display for Place {
 #[derive(Debug)]
 struct NoTimeouts;
 
-impl Mutation<Cap> for NoTimeouts {
-    fn mutate_output(
+impl Modification<Cap> for NoTimeouts {
+    fn modify_output(
         &self,
         _: &Cap,
         _: &State<Cap>,

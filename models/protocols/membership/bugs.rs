@@ -1,6 +1,6 @@
 //! Seeded bugs of membership.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::lease::{self, Epoch};
 use quorate_protocols::membership::singleton::{self, Role};
@@ -33,8 +33,8 @@ pub(super) enum Bug {
     ReturnsUnanswered,
 }
 
-impl Mutation<Membership> for Bug {
-    fn mutate_input(
+impl Modification<Membership> for Bug {
+    fn modify_input(
         &self,
         correct: &Membership,
         state: &mut State<Membership>,
@@ -99,7 +99,7 @@ impl Mutation<Membership> for Bug {
     }
 
     /// Undoes a view change that this bug withholds from the service.
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Membership,
         before: &State<Membership>,

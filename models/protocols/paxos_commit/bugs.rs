@@ -6,7 +6,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, Map, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::commit::paxos_commit::{
     Ballot, Durable, Leading, Message, PaxosCommit, Phase, Timer, Values, Volatile,
@@ -73,7 +73,7 @@ pub(super) enum Bug {
     LocksNothing,
 }
 
-impl Mutation<PaxosCommit> for Bug {
+impl Modification<PaxosCommit> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<PaxosCommit>) -> Volatile,
@@ -94,7 +94,7 @@ impl Mutation<PaxosCommit> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &PaxosCommit,
         state: &mut State<PaxosCommit>,
@@ -118,7 +118,7 @@ impl Mutation<PaxosCommit> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &PaxosCommit,
         _: &State<PaxosCommit>,

@@ -6,7 +6,7 @@
 //! changes, checkpoints and retransmissions.
 
 use quorate_checker::state::{Failure, FailureKind};
-use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::variant::{Modification, Variant};
 use quorate_machine::{Input, Machine as _, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{Durable, Volatile};
 
@@ -23,7 +23,7 @@ pub(super) fn violates(failure: Option<&Failure>, property: &str) -> bool {
         .is_some_and(|it| matches!(&it.kind, FailureKind::Panic(words) if words.contains(property)))
 }
 
-impl Mutation<Replica> for Audit {
+impl Modification<Replica> for Audit {
     fn boot(
         &self,
         _: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
@@ -44,7 +44,7 @@ impl Mutation<Replica> for Audit {
         state.volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         replica: &Replica,
         state: &mut State<Replica>,
@@ -83,7 +83,7 @@ impl Mutation<Replica> for Audit {
         None
     }
 
-    fn mutates_outputs(&self) -> bool {
+    fn modifies_outputs(&self) -> bool {
         false
     }
 }

@@ -1,7 +1,7 @@
 //! Bounds of the worlds. Every world has a last view, and worlds about safety contain only the part
 //! of a replica on which safety depends.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Map, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{Durable, Message, Timer, View, ViewStatus, Volatile};
 
@@ -33,7 +33,7 @@ pub(super) struct Bounds {
 
 const SUSPECT: Timer = Timer::Suspect { failed_views: 0 };
 
-impl Mutation<Replica> for Bounds {
+impl Modification<Replica> for Bounds {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
@@ -54,7 +54,7 @@ impl Mutation<Replica> for Bounds {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Replica,
         state: &mut State<Replica>,
@@ -79,7 +79,7 @@ impl Mutation<Replica> for Bounds {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Replica,
         before: &State<Replica>,

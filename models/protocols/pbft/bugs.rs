@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::mem;
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{
     Assignment, Certificate, Durable, Event, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
@@ -112,7 +112,7 @@ pub(super) enum Bug {
     LongMessagesRepeated,
 }
 
-impl Mutation<Replica> for Bug {
+impl Modification<Replica> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
@@ -129,7 +129,7 @@ impl Mutation<Replica> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Replica,
         state: &mut State<Replica>,
@@ -188,7 +188,7 @@ impl Mutation<Replica> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Replica,
         before: &State<Replica>,

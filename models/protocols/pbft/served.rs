@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost as _;
 use quorate_checker::state::{FailureKind, NodeState, Snapshot as Now, nobody_waits};
-use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::{NO_PANIC, World};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{
@@ -164,7 +164,7 @@ struct Phase {
     happens: fn(NodeId, &State<Replica>, &Input<Replica>) -> bool,
 }
 
-impl Mutation<Replica> for Phase {
+impl Modification<Replica> for Phase {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
@@ -177,7 +177,7 @@ impl Mutation<Replica> for Phase {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         replica: &Replica,
         state: &mut State<Replica>,
@@ -196,7 +196,7 @@ impl Mutation<Replica> for Phase {
         }
     }
 
-    fn mutates_outputs(&self) -> bool {
+    fn modifies_outputs(&self) -> bool {
         false
     }
 }

@@ -6,7 +6,7 @@
 )]
 
 use quorate_checker::check::Check;
-use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::variant::{Modification, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{
     Call, Durable, Event, Index, Leader, Leadership, Message, Position, Progress, Raft, Reply,
@@ -66,7 +66,7 @@ pub(super) enum Bug {
 /// A world with a seeded bug. The world uses no reductions (symmetry, dropping obsolete messages),
 /// because they are designed for the correct machine and could hide the bug.
 pub(super) fn buggy(
-    bug: impl Mutation<Raft> + Copy,
+    bug: impl Modification<Raft> + Copy,
     name: &str,
     cluster: Cluster,
     clients: &[Script],
@@ -76,7 +76,7 @@ pub(super) fn buggy(
 
 /// A world with a seeded bug, no reductions, and clients that wait for replies.
 pub(super) fn buggy_serving(
-    bug: impl Mutation<Raft> + Copy,
+    bug: impl Modification<Raft> + Copy,
     name: &str,
     cluster: Cluster,
     clients: &[Script],
@@ -84,7 +84,7 @@ pub(super) fn buggy_serving(
     serving(name, cluster, clients, &make(bug))
 }
 
-pub(super) fn make(bug: impl Mutation<Raft> + Copy) -> impl Fn(Raft) -> Variant<Raft> {
+pub(super) fn make(bug: impl Modification<Raft> + Copy) -> impl Fn(Raft) -> Variant<Raft> {
     move |raft| Variant::buggy(raft, bug)
 }
 
@@ -423,7 +423,7 @@ pub(super) fn change_progress(state: &mut State<Raft>, change: impl Fn(&mut Prog
     }
 }
 
-impl Mutation<Raft> for Bug {
+impl Modification<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
@@ -442,7 +442,7 @@ impl Mutation<Raft> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Raft,
         state: &mut State<Raft>,
@@ -471,7 +471,7 @@ impl Mutation<Raft> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Raft,
         before: &State<Raft>,

@@ -1,7 +1,7 @@
 //! Membership changes (§6; thesis chapter 4).
 
 use quorate_checker::check::{Check, Obligation};
-use quorate_checker::variant::{Make, Mutation, Variant};
+use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
@@ -136,7 +136,7 @@ fn leader_of_four(name: &str, make: Make<'_, Raft>) -> Model {
 #[derive(Debug)]
 struct ReplacedDisk;
 
-impl Mutation<Raft> for ReplacedDisk {
+impl Modification<Raft> for ReplacedDisk {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
@@ -398,7 +398,7 @@ enum Bug {
     LearnerHidesTerm,
 }
 
-impl Mutation<Raft> for Bug {
+impl Modification<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
@@ -414,7 +414,7 @@ impl Mutation<Raft> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Raft,
         state: &mut State<Raft>,
@@ -461,7 +461,7 @@ impl Mutation<Raft> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Raft,
         _: &State<Raft>,

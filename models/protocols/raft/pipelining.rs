@@ -1,7 +1,7 @@
 //! Pipelining: a leader sends entries before earlier ones are acknowledged (thesis §10.2.2).
 
 use quorate_checker::check::{Check, Obligation};
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{FirstEntry, Flow, Message, Raft};
 
@@ -89,8 +89,8 @@ enum Bug {
     InFlightNeverReset,
 }
 
-impl Mutation<Raft> for Bug {
-    fn mutate_input(
+impl Modification<Raft> for Bug {
+    fn modify_input(
         &self,
         _: &Raft,
         state: &mut State<Raft>,
@@ -108,7 +108,7 @@ impl Mutation<Raft> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Raft,
         _: &State<Raft>,

@@ -2,7 +2,7 @@
 //! expired.
 
 use quorate_checker::check::Check;
-use quorate_checker::variant::{Make, Mutation};
+use quorate_checker::variant::{Make, Modification};
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Call, Event, Message, Raft};
 
@@ -165,8 +165,8 @@ enum Bug {
     SnapshotOmitsExpiry,
 }
 
-impl Mutation<Raft> for Bug {
-    fn mutate_input(
+impl Modification<Raft> for Bug {
+    fn modify_input(
         &self,
         _: &Raft,
         state: &mut State<Raft>,
@@ -181,7 +181,7 @@ impl Mutation<Raft> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Raft,
         _: &State<Raft>,

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::timed::{Timed, TimedEvent};
-use quorate_checker::variant::{Make, Mutation, Variant};
+use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
@@ -439,12 +439,12 @@ impl Bound<Server> for Bounds {
 
 /// Drops the forwarded reads that would exceed the bound on rounds. [`Bound::is_lost`] cannot do
 /// this, because it does not see the state.
-impl Mutation<Server> for Bounds {
-    fn mutates_outputs(&self) -> bool {
+impl Modification<Server> for Bounds {
+    fn modifies_outputs(&self) -> bool {
         false
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         _: &Server,
         state: &mut State<Server>,

@@ -3,7 +3,7 @@
 
 use quorate_checker::check::{Check, Obligation};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::variant::{Modification, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{
     Durable, Flow, Index, Message, Raft, Role, Snapshots, Store, Volatile,
@@ -282,7 +282,7 @@ enum Bug {
     RestartsEmpty,
 }
 
-impl Mutation<Raft> for Bug {
+impl Modification<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
@@ -296,7 +296,7 @@ impl Mutation<Raft> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Raft,
         state: &mut State<Raft>,
@@ -338,7 +338,7 @@ impl Mutation<Raft> for Bug {
         Some(Input::Message { from, message })
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Raft,
         before: &State<Raft>,

@@ -1,7 +1,7 @@
 //! Transfers of the leadership (thesis §3.10). The transferee is always node 2.
 
 use quorate_checker::check::{Check, Obligation};
-use quorate_checker::variant::{Make, Mutation, Variant};
+use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Call, Message, Raft, Timer};
 
@@ -82,8 +82,8 @@ enum Bug {
     TransferNeverTimesOut,
 }
 
-impl Mutation<Raft> for Bug {
-    fn mutate_input(
+impl Modification<Raft> for Bug {
+    fn modify_input(
         &self,
         correct: &Raft,
         state: &mut State<Raft>,

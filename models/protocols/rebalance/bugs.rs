@@ -115,7 +115,7 @@ pub(super) enum Bug {
     NoRetries,
 }
 
-impl Mutation<Rebalance> for Bug {
+impl Modification<Rebalance> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Rebalance>) -> Volatile,
@@ -147,7 +147,7 @@ impl Mutation<Rebalance> for Bug {
         }
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Rebalance,
         state: &mut State<Rebalance>,
@@ -212,7 +212,7 @@ impl Mutation<Rebalance> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Rebalance,
         before: &State<Rebalance>,
@@ -261,7 +261,7 @@ impl Bug {
         let before = state.clone();
         let mut out = Outbox::default();
         correct.on_message(state, from, message, &mut out);
-        self.mutate_output(correct, &before, state, out.drain().collect())
+        self.modify_output(correct, &before, state, out.drain().collect())
     }
 
     /// Changes how a node treats its hints, and the cells that it no longer replicates, when it

@@ -80,7 +80,7 @@ impl Bound<Rebalance> for ReadyIsLost {
 #[derive(Debug)]
 struct Dead;
 
-impl Mutation<Rebalance> for Dead {
+impl Modification<Rebalance> for Dead {
     fn boot(
         &self,
         _: &dyn Fn(&mut Durable, &mut Outbox<Rebalance>) -> Volatile,
@@ -90,7 +90,7 @@ impl Mutation<Rebalance> for Dead {
         Volatile::default()
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         _: &Rebalance,
         _: &mut State<Rebalance>,

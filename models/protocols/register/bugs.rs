@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::register::{
     Durable, Event, Goal, Message, Operation, Phase, Register, Tag, Timer, Version, Volatile,
@@ -47,7 +47,7 @@ pub(super) enum Bug {
     AnsweredOperationKept,
 }
 
-impl Mutation<Register> for Bug {
+impl Modification<Register> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Register>) -> Volatile,
@@ -61,7 +61,7 @@ impl Mutation<Register> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Register,
         state: &mut State<Register>,
@@ -81,7 +81,7 @@ impl Mutation<Register> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Register,
         before: &State<Register>,
@@ -219,7 +219,7 @@ impl Bug {
                 let mut inner = Outbox::default();
                 correct.on_message(state, other, agreement.clone(), &mut inner);
                 let outputs = inner.drain().collect();
-                for output in self.mutate_output(correct, &before, state, outputs) {
+                for output in self.modify_output(correct, &before, state, outputs) {
                     out.push(output);
                 }
             }

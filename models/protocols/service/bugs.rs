@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{CallId, Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::clients::service::{
     Budget, Durable, Event, Message, Outcome, Pending, Permit, Refusal, Request, Seen, Service,
@@ -57,7 +57,7 @@ pub(super) enum Bug {
     NoTimeout,
 }
 
-impl Mutation<Service> for Bug {
+impl Modification<Service> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Service>) -> Volatile,
@@ -70,7 +70,7 @@ impl Mutation<Service> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Service,
         state: &mut State<Service>,
@@ -108,7 +108,7 @@ impl Mutation<Service> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Service,
         before: &State<Service>,

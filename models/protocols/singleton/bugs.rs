@@ -1,6 +1,6 @@
 //! Seeded bugs of the singleton service.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, Outbox, State};
 use quorate_protocols::membership::lease::{self, Durable, Epoch, Holder, Holding};
 use quorate_protocols::membership::singleton::{Call, Message, Role, Singleton, Timer, Volatile};
@@ -27,7 +27,7 @@ pub(super) enum Bug {
     WaitsToBeToldToGiveWay,
 }
 
-impl Mutation<Singleton> for Bug {
+impl Modification<Singleton> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Singleton>) -> Volatile,
@@ -47,7 +47,7 @@ impl Mutation<Singleton> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Singleton,
         state: &mut State<Singleton>,

@@ -49,7 +49,7 @@ pub(super) enum Bug {
     MembersForgotten,
 }
 
-impl Mutation<SplitBrain> for Bug {
+impl Modification<SplitBrain> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<SplitBrain>) -> Volatile,
@@ -78,7 +78,7 @@ impl Mutation<SplitBrain> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &SplitBrain,
         state: &mut State<SplitBrain>,
@@ -123,7 +123,7 @@ impl Mutation<SplitBrain> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &SplitBrain,
         before: &State<SplitBrain>,

@@ -1,7 +1,7 @@
 //! Bounds of the strong store: a last term, crashes without a restart, and instant pre-votes.
 
 use quorate_checker::bounded::Bound;
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::store::server::Server;
 use quorate_protocols::storage::store::{Durable, Message, Role, Store, Term, Timer, Volatile};
@@ -25,8 +25,8 @@ impl Bound<Store> for LastTerm {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct InstantPreVotes;
 
-impl Mutation<Server> for InstantPreVotes {
-    fn mutate_output(
+impl Modification<Server> for InstantPreVotes {
+    fn modify_output(
         &self,
         correct: &Server,
         _: &State<Server>,
@@ -69,7 +69,7 @@ impl CrashStop {
     }
 }
 
-impl Mutation<Store> for CrashStop {
+impl Modification<Store> for CrashStop {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Store>) -> Volatile,
@@ -82,7 +82,7 @@ impl Mutation<Store> for CrashStop {
         Volatile { role: self.role() }
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         _: &Store,
         state: &mut State<Store>,

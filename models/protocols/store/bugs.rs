@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::storage::store::{
     Call, Durable, Event, Leader, Message, Phase, Purpose, Record, Refusal, Role, Status, Store,
@@ -50,7 +50,7 @@ pub(super) struct MemberBug {
     pub(super) bug: Bug,
 }
 
-impl Mutation<Store> for MemberBug {
+impl Modification<Store> for MemberBug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Store>) -> Volatile,
@@ -78,7 +78,7 @@ impl Mutation<Store> for MemberBug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Store,
         state: &mut State<Store>,
@@ -94,7 +94,7 @@ impl Mutation<Store> for MemberBug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Store,
         before: &State<Store>,

@@ -130,8 +130,8 @@ enum Bug {
     ForwardedOnce,
 }
 
-impl Mutation<Server> for Bug {
-    fn mutate_input(
+impl Modification<Server> for Bug {
+    fn modify_input(
         &self,
         _: &Server,
         state: &mut State<Server>,
@@ -170,7 +170,7 @@ impl Mutation<Server> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Server,
         _: &State<Server>,

@@ -93,8 +93,8 @@ enum Bug {
     TimeoutNeverShrinks,
 }
 
-impl Mutation<Server> for Bug {
-    fn mutate_input(
+impl Modification<Server> for Bug {
+    fn modify_input(
         &self,
         _: &Server,
         _: &mut State<Server>,

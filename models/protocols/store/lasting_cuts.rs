@@ -277,8 +277,8 @@ enum Bug {
     LaterTermUnreported,
 }
 
-impl Mutation<Server> for Bug {
-    fn mutate_input(
+impl Modification<Server> for Bug {
+    fn modify_input(
         &self,
         correct: &Server,
         state: &mut State<Server>,

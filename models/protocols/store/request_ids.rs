@@ -110,8 +110,8 @@ enum Bug {
     ExpiredSessionAccepted,
 }
 
-impl Mutation<Store> for Bug {
-    fn mutate_input(
+impl Modification<Store> for Bug {
+    fn modify_input(
         &self,
         _: &Store,
         _: &mut State<Store>,
@@ -130,7 +130,7 @@ impl Mutation<Store> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Store,
         _: &State<Store>,

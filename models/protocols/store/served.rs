@@ -368,8 +368,8 @@ enum Bug {
     OldCommitsIgnored,
 }
 
-impl Mutation<Server> for Bug {
-    fn mutate_input(
+impl Modification<Server> for Bug {
+    fn modify_input(
         &self,
         _: &Server,
         state: &mut State<Server>,
@@ -391,7 +391,7 @@ impl Mutation<Server> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Server,
         before: &State<Server>,

@@ -1,7 +1,7 @@
 //! The bounds that keep the models of SWIM finite: the number of probes, and what becomes of
 //! crashed members and of suspicions.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Outbox, State};
 use quorate_protocols::membership::swim::{Durable, Swim, Timer, Volatile};
 
@@ -53,7 +53,7 @@ pub(super) fn has_restarted(volatile: &Volatile) -> bool {
     NUMBERS <= volatile.number
 }
 
-impl Mutation<Swim> for Bounds {
+impl Modification<Swim> for Bounds {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Swim>) -> Volatile,
@@ -69,7 +69,7 @@ impl Mutation<Swim> for Bounds {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         _: &Swim,
         state: &mut State<Swim>,

@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::swim::{
     Durable, Event, MemberState, MemberStates, Message, Status, Suspicion, Swim, Timer, Volatile,
@@ -64,7 +64,7 @@ pub(super) enum Bug {
     UpdatesNeverExpire,
 }
 
-impl Mutation<Swim> for Bug {
+impl Modification<Swim> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Swim>) -> Volatile,
@@ -77,7 +77,7 @@ impl Mutation<Swim> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Swim,
         state: &mut State<Swim>,
@@ -114,7 +114,7 @@ impl Mutation<Swim> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Swim,
         before: &State<Swim>,

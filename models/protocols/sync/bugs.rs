@@ -29,7 +29,7 @@ pub(super) enum Bug {
     PushesOwnEntriesOnly,
 }
 
-impl Mutation<Replica> for Bug {
+impl Modification<Replica> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile<String>,
@@ -42,7 +42,7 @@ impl Mutation<Replica> for Bug {
         correct(durable, out)
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Replica,
         state: &mut State<Replica>,
@@ -58,7 +58,7 @@ impl Mutation<Replica> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Replica,
         before: &State<Replica>,

@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, State};
 use quorate_protocols::commit::two_phase_commit::{
     Branch, Commit, Durable, Event, Message, Outcome, Timer, Transaction, Volatile, Vote,
@@ -58,7 +58,7 @@ pub(super) enum Bug {
     AsksOnlyTheCoordinator,
 }
 
-impl Mutation<Commit> for Bug {
+impl Modification<Commit> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Commit>) -> Volatile,
@@ -80,7 +80,7 @@ impl Mutation<Commit> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Commit,
         state: &mut State<Commit>,

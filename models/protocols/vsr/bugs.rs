@@ -1,6 +1,6 @@
 //! Seeded bugs of Viewstamped Replication, including the mistakes in the paper as it was published.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::protocol::Member;
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::consensus::vsr::{Durable, Message, Status, Timer, Volatile, Vsr};
@@ -36,7 +36,7 @@ impl Bug {
     }
 }
 
-impl Mutation<Replica> for Bug {
+impl Modification<Replica> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
@@ -55,7 +55,7 @@ impl Mutation<Replica> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Replica,
         state: &mut State<Replica>,
@@ -126,7 +126,7 @@ impl Mutation<Replica> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Replica,
         before: &State<Replica>,

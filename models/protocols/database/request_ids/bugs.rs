@@ -53,8 +53,8 @@ pub(super) enum Bug {
     FreshAfterProposal,
 }
 
-impl Mutation<Database> for Bug {
-    fn mutate_input(
+impl Modification<Database> for Bug {
+    fn modify_input(
         &self,
         _: &Database,
         state: &mut State<Database>,
@@ -74,7 +74,7 @@ impl Mutation<Database> for Bug {
         }
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Database,
         before: &State<Database>,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_checker::check::Check;
 use quorate_checker::state::NodeState;
 use quorate_checker::value::fingerprint;
-use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::World;
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{
@@ -46,8 +46,8 @@ struct ByzantineClient {
     requests_max: usize,
 }
 
-impl Mutation<Replica> for ByzantineClient {
-    fn mutate_input(
+impl Modification<Replica> for ByzantineClient {
+    fn modify_input(
         &self,
         node: &Replica,
         state: &mut State<Replica>,
@@ -72,7 +72,7 @@ impl Mutation<Replica> for ByzantineClient {
         None
     }
 
-    fn mutates_outputs(&self) -> bool {
+    fn modifies_outputs(&self) -> bool {
         false
     }
 }
@@ -82,8 +82,8 @@ impl Mutation<Replica> for ByzantineClient {
 #[derive(Debug)]
 struct MessagesLost;
 
-impl Mutation<Replica> for MessagesLost {
-    fn mutate_output(
+impl Modification<Replica> for MessagesLost {
+    fn modify_output(
         &self,
         _: &Replica,
         _: &State<Replica>,

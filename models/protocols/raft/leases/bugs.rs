@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Durable, Event, Message, Raft, Role, Timer, Volatile};
 
@@ -22,7 +22,7 @@ pub(super) enum Bug {
     LeasesAgain,
 }
 
-impl Mutation<Raft> for Bug {
+impl Modification<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
@@ -34,7 +34,7 @@ impl Mutation<Raft> for Bug {
         volatile
     }
 
-    fn mutate_input(
+    fn modify_input(
         &self,
         correct: &Raft,
         state: &mut State<Raft>,
@@ -69,7 +69,7 @@ impl Mutation<Raft> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Raft,
         before: &State<Raft>,

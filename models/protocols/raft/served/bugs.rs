@@ -4,7 +4,7 @@
 //! Their names begin with `server-`, since they need a whole [`Server`] and not Raft alone.
 
 use quorate_checker::check::Check;
-use quorate_checker::variant::{Make, Mutation};
+use quorate_checker::variant::{Make, Modification};
 use quorate_machine::{Input, Map, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{self, Leadership, MemberChange, Reply, Role};
@@ -293,8 +293,8 @@ fn change_presuming(
     }
 }
 
-impl Mutation<Server> for Bug {
-    fn mutate_input(
+impl Modification<Server> for Bug {
+    fn modify_input(
         &self,
         correct: &Server,
         state: &mut State<Server>,
@@ -372,7 +372,7 @@ impl Mutation<Server> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Server,
         before: &State<Server>,

@@ -158,8 +158,8 @@ fn count_rejected_commit(state: &State<Rebalance>, message: &mut Message) {
     }
 }
 
-impl Mutation<Rebalance> for Bug {
-    fn mutate_input(
+impl Modification<Rebalance> for Bug {
+    fn modify_input(
         &self,
         correct: &Rebalance,
         state: &mut State<Rebalance>,
@@ -232,7 +232,7 @@ impl Mutation<Rebalance> for Bug {
         Some(input)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         _: &Rebalance,
         before: &State<Rebalance>,

@@ -235,7 +235,7 @@ impl Host {
     }
 }
 
-impl Mutation<Rebalance> for Host {
+impl Modification<Rebalance> for Host {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Rebalance>) -> Volatile,
@@ -248,7 +248,7 @@ impl Mutation<Rebalance> for Host {
         correct(durable, out)
     }
 
-    fn mutate_output(
+    fn modify_output(
         &self,
         correct: &Rebalance,
         before: &State<Rebalance>,
