@@ -59,7 +59,7 @@ use crate::world::bounded::{TimerBound, Unbounded};
 use crate::world::ghost::{AnyGhost, Ghost};
 use crate::world::memo::Memo;
 use crate::world::network::Network;
-pub use crate::world::node::Disk;
+pub use crate::world::node::DiskModel;
 use crate::world::node::{AnyMachine, AnyNode, NodeState};
 use crate::world::property::{Condition, Kind, Pairs, Plan, Property, Recovery, Within};
 use crate::world::state::{
@@ -129,7 +129,7 @@ pub(crate) struct Faults {
     pub(crate) link_capacity: Option<u32>,
     pub(crate) can_crash: NodeSet,
     pub(crate) crashes: u32,
-    pub(crate) disk: Disk,
+    pub(crate) disk: DiskModel,
     pub(crate) cuts: Vec<Cut>,
     pub(crate) cut_budget: u32,
     pub(crate) byzantine: NodeSet,
@@ -447,9 +447,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.faults.crashes = 0)
     }
 
-    /// Sets whether disks may lose acknowledged writes in a crash. Default: [`Disk::Honest`].
+    /// Sets whether disks may lose acknowledged writes in a crash. Default: [`DiskModel::Honest`].
     #[must_use]
-    pub fn disk(self, disk: Disk) -> Self {
+    pub fn disk(self, disk: DiskModel) -> Self {
         self.with(|world| world.faults.disk = disk)
     }
 
@@ -714,7 +714,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.always("agreement", |state| {
-    ///     let decisions: BTreeSet<u8> = state.disks().filter_map(|(_, disk)| *disk).collect();
+    ///     let decisions: BTreeSet<u8> = state.durable_states().filter_map(|(_, disk)| *disk).collect();
     ///     decisions.len() <= 1
     /// })
     /// # }
@@ -792,7 +792,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// world.sometimes("a node decides", |state| state.disks().any(|(_, disk)| disk.is_some()))
+    /// world.sometimes("a node decides", |state| state.durable_states().any(|(_, disk)| disk.is_some()))
     /// # }
     /// ```
     #[must_use]
@@ -841,7 +841,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.recovers("all nodes decide", Duration::from_secs(5), |state| {
-    ///     state.disks().all(|(_, disk)| disk.is_some())
+    ///     state.durable_states().all(|(_, disk)| disk.is_some())
     /// })
     /// # }
     /// ```
@@ -1077,7 +1077,7 @@ impl AnyWorld {
                 link_capacity: None,
                 can_crash: NodeSet::EMPTY,
                 crashes: 0,
-                disk: Disk::Honest,
+                disk: DiskModel::Honest,
                 cuts: Vec::new(),
                 cut_budget: 0,
                 byzantine: NodeSet::EMPTY,

@@ -235,7 +235,7 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
                     let has_all = |it: &View| it.leads.is_some() && it.committed == committed;
                     committed.is_empty() || views(state).any(|(_, view)| has_all(view))
                 },
-                |recovery| recovery.from_disks().without_calls(),
+                |recovery| recovery.from_durable_states().without_calls(),
             )
             .recovers_with(
                 PROGRESS,

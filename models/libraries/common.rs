@@ -121,7 +121,7 @@ pub fn with_snapshot_at_n2<L: Library<Call = Call, View = View>>(
 ) -> LogWorld<L> {
     world.sometimes_without_messages("n2 installs a snapshot", move |state| {
         state
-            .disks()
+            .durable_states()
             .any(|(id, disk)| id == N2 && disk.is_some_and(|it| has_snapshot(it.get())))
     })
 }

@@ -10,7 +10,7 @@ pub(crate) use quorate_checker::check::{Check, Obligation, Suite};
 pub(crate) use quorate_checker::ghost::{Ghost, Violations};
 pub(crate) use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 pub(crate) use quorate_checker::variant::{Make, Modification, Variant};
-pub(crate) use quorate_checker::world::{Disk, World};
+pub(crate) use quorate_checker::world::{DiskModel, World};
 pub(crate) use quorate_machine::{
     CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State,
 };

@@ -18,7 +18,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate_checker::replay::{Bytes, Instruction, Line, LocalInput, Outcome, Script};
-use quorate_checker::world::Disk;
+use quorate_checker::world::DiskModel;
 use quorate_machine::NodeId;
 use quorate_runtime::Identity;
 use quorate_runtime::net::{Received, Transport};
@@ -244,7 +244,7 @@ impl<'a> Controller<'a> {
 
     /// Saves the journal before a step that writes, if the disk may lose that write.
     fn save_journal(&mut self, node: usize, line: &Line) -> Result<(), String> {
-        if self.script.disk == Disk::Lying && line.writes {
+        if self.script.disk == DiskModel::Lying && line.writes {
             let journal = match std::fs::read(self.journal(node)) {
                 Ok(journal) => Some(journal),
                 Err(error) if error.kind() == ErrorKind::NotFound => None,

@@ -5,7 +5,7 @@ use quorate_checker::check::{Engine, Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::growth::growing_fields;
 use quorate_checker::prelude::*;
-use quorate_checker::world::{AnyWorld, Disk};
+use quorate_checker::world::{AnyWorld, DiskModel};
 
 state! {
     /// A node sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.
@@ -224,7 +224,7 @@ fn a_mistake_in_a_world_gets_one_sentence() {
             of(2).recovers_with("all is well", 1, |_| false, |it| it.when(|_| false)),
             "\"some state asks that all is well\" never happens",
         ),
-        (of(2).disk(Disk::Lying), "only in a crash: add"),
+        (of(2).disk(DiskModel::Lying), "only in a crash: add"),
         (of(2).cuts(Cut::all(0), 1), "the list of cuts is empty"),
         (of(2).cuts(Cut::all(64), 1), "the list of cuts is empty"),
         (of(2).cuts(vec![Cut::Isolate(NodeId(2))], 1), "cuts no link"),

@@ -21,12 +21,12 @@ struct Port {
 
 /// A network to which the processes connect in order, before any of them searches.
 #[derive(Clone, Default)]
-struct Memory {
+struct Volatile {
     ports: Arc<Mutex<Vec<Port>>>,
     process: usize,
 }
 
-impl Connector for Memory {
+impl Connector for Volatile {
     fn connect(&self, hosts: &Hosts, deliver: Deliver) -> Result<Box<dyn Link>, NetworkError> {
         let shares = VecDeque::new();
         self.ports.lock().unwrap().push(Port { deliver, shares });
@@ -37,7 +37,7 @@ impl Connector for Memory {
     }
 }
 
-impl Link for Memory {
+impl Link for Volatile {
     fn send(&self, process: usize, bytes: Vec<u8>) {
         (self.ports.lock().unwrap()[process].deliver)(Event::Message(bytes));
     }
@@ -67,7 +67,7 @@ impl Link for Memory {
 /// The outcome of each of `count` processes.
 fn together(world: &AnyWorld, options: Options, count: usize, threads: usize) -> Vec<Outcome> {
     let list: String = (1..=count).map(|at| format!("host:{at}\n")).collect();
-    let network = Memory::default();
+    let network = Volatile::default();
     let connect = |process| Workers {
         threads,
         processes: Some(Processes::connect(Hosts::new(&list, process).unwrap(), &network).unwrap()),

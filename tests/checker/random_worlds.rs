@@ -8,7 +8,7 @@ use quorate_checker::action::Cut;
 use quorate_checker::ghost::Ghost;
 use quorate_checker::state::{Envelope, Snapshot, nobody_waits};
 use quorate_checker::value::fingerprint;
-use quorate_checker::world::{Byzantine, Disk, World};
+use quorate_checker::world::{Byzantine, DiskModel, World};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ pub(crate) struct RandomMachine {
 pub(crate) struct Stored(u64);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Memory {
+pub(crate) struct Volatile {
     value: u64,
     pending: Vec<CallId>,
 }
@@ -72,12 +72,12 @@ impl Machine for RandomMachine {
     type Timer = u64;
     type Event = CallId;
     type Durable = Stored;
-    type Volatile = Memory;
+    type Volatile = Volatile;
 
-    fn boot(&self, durable: &mut Stored, out: &mut Outbox<Self>) -> Memory {
+    fn boot(&self, durable: &mut Stored, out: &mut Outbox<Self>) -> Volatile {
         let mut state = State {
             durable: durable.clone(),
-            volatile: Memory::default(),
+            volatile: Volatile::default(),
         };
         if self.draw("wakes", &state, 0, 2) == 0 {
             out.set_timer(0);
@@ -118,7 +118,7 @@ impl Machine for RandomMachine {
 
     fn holds(&self, state: &State<Self>) -> bool {
         // A violation at the first boot would end the world before anything happens.
-        state.volatile == Memory::default() || self.draw("holds", state, 0, 200) != 0
+        state.volatile == Volatile::default() || self.draw("holds", state, 0, 200) != 0
     }
 }
 
@@ -233,9 +233,9 @@ impl Plan {
         let Self { seed, nodes, .. } = *self;
         let machines = (0..nodes).map(|me| RandomMachine { seed, me, nodes });
         let disk = if self.has_lying_disks {
-            Disk::Lying
+            DiskModel::Lying
         } else {
-            Disk::Honest
+            DiskModel::Honest
         };
         let mut world = World::new("random", machines.collect(), Digest::default())
             .crashes(NodeSet::first(2), self.crashes)
@@ -377,7 +377,7 @@ impl Plan {
                 "the disk of a failed node counts",
                 2,
                 |state| {
-                    state.disks().any(|(id, disk)| disk.0 != id.0 % 2)
+                    state.durable_states().any(|(id, disk)| disk.0 != id.0 % 2)
                         || state.running().count() == state.nodes().len()
                 },
                 |recovery| {
@@ -404,7 +404,7 @@ impl Plan {
                 |state| state.ghost.0 != 1,
                 |recovery| {
                     recovery
-                        .from_disks()
+                        .from_durable_states()
                         .without_calls()
                         .then_reaches(all, 0, |nodes| {
                             nodes[0].up().is_some_and(|state| state.volatile.value != 1)

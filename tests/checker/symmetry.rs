@@ -29,7 +29,7 @@ struct Unbiased {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-struct Memory {
+struct Volatile {
     senders: NodeSet,
     values: Map<NodeId, u64>,
     favourite: Option<NodeId>,
@@ -94,11 +94,11 @@ impl Machine for Unbiased {
     type Timer = Option<NodeId>;
     type Event = (CallId, Option<NodeId>);
     type Durable = ();
-    type Volatile = Memory;
+    type Volatile = Volatile;
 
-    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Memory {
+    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Volatile {
         out.set_timer(None);
-        Memory::default()
+        Volatile::default()
     }
 
     fn on_call(&self, state: &mut State<Self>, call_id: CallId, out: &mut Outbox<Self>) {

@@ -13,7 +13,7 @@ use quorate_checker::reference::Reference;
 use quorate_checker::state::{Envelope, FailureKind, WorldState};
 use quorate_checker::trace::{Source, page, replay};
 use quorate_checker::value::{AnyValue, fingerprint};
-use quorate_checker::world::{AnyWorld, Byzantine, Disk, NO_PANIC, World};
+use quorate_checker::world::{AnyWorld, Byzantine, DiskModel, NO_PANIC, World};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_models::reference_models::{self, Stage, TwoPhase, two_phase};
 use serde::{Deserialize, Serialize};
@@ -215,14 +215,17 @@ fn a_panic_is_a_violation_with_a_trace() {
 }
 
 /// Whether node 0 may have sent a count that its disk has lost.
-fn loses_writes(disk: Disk) -> bool {
+fn loses_writes(disk: DiskModel) -> bool {
     const STORED: &str = "counts that were sent are on disk";
     let world = (correct_counters().crashes(NodeSet::first(1), 1))
         .disk(disk)
         .always(STORED, |state| {
             let own = state.messages().filter(|sent| sent.from == NodeId(0));
             let largest = own.map(|sent| *sent.message).max().unwrap_or(0);
-            let stored = state.disks().next().map_or(0, |(_, count)| count.0);
+            let stored = state
+                .durable_states()
+                .next()
+                .map_or(0, |(_, count)| count.0);
             largest <= stored
         });
     match refute(&world).verdict {
@@ -234,8 +237,8 @@ fn loses_writes(disk: Disk) -> bool {
 
 #[test]
 fn an_honest_disk_keeps_its_writes_and_a_lying_one_may_not() {
-    assert!(!loses_writes(Disk::Honest));
-    assert!(loses_writes(Disk::Lying));
+    assert!(!loses_writes(DiskModel::Honest));
+    assert!(loses_writes(DiskModel::Lying));
 }
 
 #[test]
@@ -249,7 +252,7 @@ fn transitions_across_a_boundary_are_counted() {
 fn a_sometimes_that_is_never_true_is_violated() {
     let property = "a count of four";
     let world = correct_counters().sometimes(property, |state| {
-        state.disks().any(|(_, count)| count.0 == 4)
+        state.durable_states().any(|(_, count)| count.0 == 4)
     });
     let outcome = search(&world, Options::default(), &mut ignore_progress);
     assert_eq!(outcome.verdict, Verdict::Refuted { property });
@@ -261,7 +264,7 @@ fn recovers_holds_from_every_state_or_is_violated() {
     let verdict = |goal: u8| {
         let world = correct_counters().crashes(NodeSet::first(2), 1);
         let world = world.recovers(property, 6, move |state| {
-            state.disks().all(|(_, count)| count.0 == goal)
+            state.durable_states().all(|(_, count)| count.0 == goal)
         });
         refute(&world).verdict
     };
@@ -290,7 +293,7 @@ fn a_byzantine_node_sends_everything_that_it_can_forge_and_nothing_else() {
     let verdict = |limit: u8| {
         let world = correct_counters().byzantine(NodeSet::from_iter([NodeId(1)]), PlusOne);
         let world = world.always(property, move |state| {
-            state.disks().all(|(_, count)| count.0 < limit)
+            state.durable_states().all(|(_, count)| count.0 < limit)
         });
         refute(&world).verdict
     };

@@ -139,7 +139,7 @@ impl Case {
 
     fn with_safety(&self) -> WorldOf<Dice> {
         self.with_client().always("some disk is below 2", |it| {
-            it.disks().any(|(_, disk)| *disk < 2)
+            it.durable_states().any(|(_, disk)| *disk < 2)
         })
     }
 }
@@ -249,7 +249,8 @@ fn recoveries_fail_where_their_definition_does() {
         for value in 0..3 {
             let name = |kind| &*format!("no disk is {value} {kind}").leak();
             let goal = move |it: &quorate_checker::state::Snapshot<'_, _, _>| {
-                it.disks().all(|(_, disk): (_, &u8)| *disk != value)
+                it.durable_states()
+                    .all(|(_, disk): (_, &u8)| *disk != value)
             };
             world = world
                 .recovers(name("in the end"), 3, goal)
@@ -257,7 +258,7 @@ fn recoveries_fail_where_their_definition_does() {
                     it.despite(1, case.nodes)
                 })
                 .recovers_with(name("after restarts"), 3, goal, |it| {
-                    it.from_disks().without_calls()
+                    it.from_durable_states().without_calls()
                 })
                 .tolerates_cuts(
                     name("in a cut"),

@@ -70,11 +70,17 @@ fn heartbeats(network: Network) -> WorldOf<Stream> {
 /// A stream of 1 and 2 with a property for each guarantee that a network can give.
 fn judged(nodes: usize, network: Network) -> WorldOf<Stream> {
     stream(nodes, &[1, 2], network)
-        .always("once", |it| it.disks().all(|(_, log)| *log != [1, 1]))
-        .always("in order", |it| it.disks().all(|(_, log)| log.is_sorted()))
-        .always("no gap", |it| it.disks().all(|(_, log)| *log != [2]))
+        .always("once", |it| {
+            it.durable_states().all(|(_, log)| *log != [1, 1])
+        })
+        .always("in order", |it| {
+            it.durable_states().all(|(_, log)| log.is_sorted())
+        })
+        .always("no gap", |it| {
+            it.durable_states().all(|(_, log)| *log != [2])
+        })
         .recovers("complete", 5, |it| {
-            it.disks().all(|(_, log)| log.len() >= 2)
+            it.durable_states().all(|(_, log)| log.len() >= 2)
         })
 }
 
@@ -151,7 +157,9 @@ fn the_failure_of_a_third_node_loses_nothing_on_an_ordered_link() {
 #[test]
 fn a_fair_run_delivers_what_no_reset_has_lost() {
     let live = |world: WorldOf<Stream>| {
-        violated(&world.eventually("heard", |it| it.disks().all(|(_, log)| !log.is_empty())))
+        violated(&world.eventually("heard", |it| {
+            it.durable_states().all(|(_, log)| !log.is_empty())
+        }))
     };
     assert!(live(stream(2, &[1], RELIABLE)).is_empty());
     assert_eq!(live(stream(2, &[1], RESETTING)), ["heard"]);

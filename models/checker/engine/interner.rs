@@ -31,7 +31,7 @@ use crate::world::state::{
     Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState,
 };
 use crate::world::value::{AnyValue, Shared, fingerprint, variant};
-use crate::world::{AnyWorld, Disk};
+use crate::world::{AnyWorld, DiskModel};
 
 /// Combines a content hash with an index, so that equal content at different indices has different
 /// fingerprints.
@@ -297,7 +297,7 @@ impl<'w> Interner<'w> {
             link_capacity: faults.link_capacity,
             can_crash: faults.can_crash,
             crashes: faults.crashes,
-            lying_disk: faults.disk == Disk::Lying,
+            lying_disk: faults.disk == DiskModel::Lying,
             cuts: (faults.cuts.iter())
                 .map(|cut| Barrier::new(cut, node_count))
                 .collect(),

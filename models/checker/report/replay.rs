@@ -12,7 +12,7 @@ pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput
 use crate::world::node::Effect;
 use crate::world::state::AnyEnvelope;
 use crate::world::value::AnyValue;
-use crate::world::{AnyWorld, Disk};
+use crate::world::{AnyWorld, DiskModel};
 
 /// One step of a script.
 #[derive(Clone, Debug)]
@@ -80,7 +80,7 @@ pub struct Script {
     /// For each node, whether it is Byzantine.
     pub byzantine: Vec<bool>,
     /// Whether disks may lose acknowledged writes.
-    pub disk: Disk,
+    pub disk: DiskModel,
     /// The lines, in order.
     pub lines: Vec<Line>,
 }

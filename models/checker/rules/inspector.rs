@@ -305,7 +305,7 @@ impl<'w> Inspector<'w> {
     fn add_node(&mut self, at: At<'_>, node: &AnyNode) -> u64 {
         let disk = node.disk_fingerprint();
         if self.disks.insert(disk) {
-            if let Err(evidence) = node.round_trip_disk() {
+            if let Err(evidence) = node.round_trip_durable() {
                 at.fail_to_encode("the disk", &evidence);
             }
             // The runtime compacts a journal into the changes since the empty disk, so replaying
@@ -315,7 +315,7 @@ impl<'w> Inspector<'w> {
         // A deployed node never decodes its memory. Only the symmetry reduction and the replay of
         // traces do, so testing a sample is enough.
         if self.memories.takes_next()
-            && let Err(evidence) = node.round_trip_memory()
+            && let Err(evidence) = node.round_trip_volatile()
         {
             at.fail_to_encode("the memory", &evidence);
         }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 
 use crate::world::input::NodeInput;
-use crate::world::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
+use crate::world::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
 use crate::world::value::AnyValue;
 use crate::world::variant::{Modification, Variant};
 
@@ -107,7 +107,7 @@ impl AnyMachine for Unbounded {
 
     fn step(
         &self,
-        _: Disk,
+        _: DiskModel,
         me: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
@@ -115,7 +115,7 @@ impl AnyMachine for Unbounded {
     ) -> Option<Effect> {
         let were_lifted = LIFTED.replace(true);
         // This machine runs only once faults have ended, so its disk loses no writes.
-        let effect = self.0.step(Disk::Honest, me, before, input, detail);
+        let effect = self.0.step(DiskModel::Honest, me, before, input, detail);
         LIFTED.set(were_lifted);
         effect
     }

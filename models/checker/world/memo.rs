@@ -12,7 +12,7 @@ use quorate_machine::NodeId;
 
 use crate::world::ghost::AnyGhost;
 use crate::world::input::NodeInput;
-use crate::world::node::{AnyMachine, AnyNode, Detail, Disk, Effect};
+use crate::world::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
 use crate::world::state::AnyEnvelope;
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
@@ -87,7 +87,7 @@ impl Default for Memo {
 #[derive(Clone, Copy)]
 pub(crate) struct At<'a> {
     pub(crate) machine: &'a dyn AnyMachine,
-    pub(crate) disk: Disk,
+    pub(crate) disk: DiskModel,
     pub(crate) id: NodeId,
     pub(crate) node: &'a AnyNode,
 }

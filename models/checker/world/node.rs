@@ -108,8 +108,8 @@ trait ErasedNode: Any + Send + Sync {
     fn disk_fingerprint(&self) -> u64;
     fn equal_parts(&self, other: &AnyNode) -> [bool; 2];
     fn encodings(&self) -> [Encoding; 2];
-    fn round_trip_disk(&self) -> Result<(), String>;
-    fn round_trip_memory(&self) -> Result<(), String>;
+    fn round_trip_durable(&self) -> Result<(), String>;
+    fn round_trip_volatile(&self) -> Result<(), String>;
     fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault>;
 }
 
@@ -203,11 +203,11 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
         ]
     }
 
-    fn round_trip_disk(&self) -> Result<(), String> {
+    fn round_trip_durable(&self) -> Result<(), String> {
         (self.value.durable()).map_or(Ok(()), |disk| round_trip(disk).map(drop))
     }
 
-    fn round_trip_memory(&self) -> Result<(), String> {
+    fn round_trip_volatile(&self) -> Result<(), String> {
         (self.value.up()).map_or(Ok(()), |state| round_trip(&state.volatile).map(drop))
     }
 
@@ -350,12 +350,12 @@ impl AnyNode {
         self.0.encodings()
     }
 
-    pub(crate) fn round_trip_disk(&self) -> Result<(), String> {
-        self.0.round_trip_disk()
+    pub(crate) fn round_trip_durable(&self) -> Result<(), String> {
+        self.0.round_trip_durable()
     }
 
-    pub(crate) fn round_trip_memory(&self) -> Result<(), String> {
-        self.0.round_trip_memory()
+    pub(crate) fn round_trip_volatile(&self) -> Result<(), String> {
+        self.0.round_trip_volatile()
     }
 
     /// Tests that replaying the journal reproduces this node's disk. `since` gives the node before
@@ -426,7 +426,7 @@ pub enum FailureKind {
 
 /// The fault model of disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Disk {
+pub enum DiskModel {
     /// The disk keeps every write that it has acknowledged.
     Honest,
     /// In a crash, the disk may lose any number of its most recent writes, back to the last boot.
@@ -467,7 +467,7 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
     /// node that is down, or a timer that is not set.
     fn step(
         &self,
-        disk: Disk,
+        disk: DiskModel,
         me: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
@@ -496,7 +496,7 @@ impl<M: Machine> AnyMachine for M {
 
     fn step(
         &self,
-        disk: Disk,
+        disk: DiskModel,
         me: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
@@ -528,7 +528,7 @@ enum Begin<'a, M: Machine> {
 
 fn compute<M: Machine>(
     machine: &M,
-    disk: Disk,
+    disk: DiskModel,
     me: NodeId,
     before: &AnyNode,
     input: &NodeInput<'_>,
@@ -576,7 +576,7 @@ fn compute<M: Machine>(
     if may_be_idle && outputs.is_empty() && before.typed::<M>().up() == Some(&state) {
         return Some(Effect::none(before));
     }
-    if disk == Disk::Lying && state.durable != *durable {
+    if disk == DiskModel::Lying && state.durable != *durable {
         unflushed.push(durable.clone());
     }
     Some(collect(machine, me, state, timers, unflushed, outputs))

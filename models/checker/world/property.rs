@@ -468,7 +468,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// Crashes and restarts every node first, so that the recovery depends only on the disks. This
     /// suits a world whose machines, to keep the search small, omit volatile state and timers that
     /// only progress needs.
-    pub fn from_disks(mut self) -> Self {
+    pub fn from_durable_states(mut self) -> Self {
         self.plan.restarts = true;
         self.without_messages()
     }

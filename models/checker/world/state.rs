@@ -308,7 +308,7 @@ impl<'a, M: Machine, G: Ghost<M>> WithoutMessages<'a, M, G> {
 
     /// The durable state of each node, whether the node is running or has crashed. Byzantine nodes
     /// have none.
-    pub fn disks(&self) -> impl Iterator<Item = (NodeId, &'a M::Durable)> + use<'a, M, G> {
+    pub fn durable_states(&self) -> impl Iterator<Item = (NodeId, &'a M::Durable)> + use<'a, M, G> {
         let nodes = (0..).map(NodeId).zip(self.nodes());
         nodes.filter_map(|(id, node)| Some((id, node.durable()?)))
     }

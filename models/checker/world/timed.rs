@@ -102,7 +102,7 @@ impl<E: fmt::Debug, T: fmt::Debug> fmt::Debug for TimedEvent<E, T> {
 /// The volatile state of the machine, and its timed timers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound(deserialize = "V: Value, T: Value"))]
-pub struct TimedMemory<V, T: Element + Ord> {
+pub struct TimedVolatile<V, T: Element + Ord> {
     /// The volatile state of the machine.
     pub volatile: V,
     /// The timed timers that are running.
@@ -188,14 +188,14 @@ impl<M: Machine, C: Timing<M>> Machine for Timed<M, C> {
     type Timer = TimedTimer<M::Timer>;
     type Event = TimedEvent<M::Event, M::Timer>;
     type Durable = M::Durable;
-    type Volatile = TimedMemory<M::Volatile, M::Timer>;
+    type Volatile = TimedVolatile<M::Volatile, M::Timer>;
 
     fn boot(&self, durable: &mut M::Durable, out: &mut Outbox<Self>) -> Self::Volatile {
         let mut inner_out = Outbox::default();
         let volatile = self.machine.boot(durable, &mut inner_out);
         let mut left = Countdown::new();
         self.forward(&mut left, &mut inner_out, out);
-        TimedMemory { volatile, left }
+        TimedVolatile { volatile, left }
     }
 
     fn on_call(&self, state: &mut State<Self>, call: M::Call, out: &mut Outbox<Self>) {

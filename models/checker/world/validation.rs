@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use quorate_machine::NodeSet;
 
-use super::{AnyWorld, Disk};
+use super::{AnyWorld, DiskModel};
 use crate::error::{CheckError, Rule};
 use crate::reductions::permutation::Permutation;
 use crate::world::action::Cut;
@@ -93,9 +93,10 @@ impl AnyWorld {
         if faults.crashes > 0 {
             self.require_nodes("the nodes that crash are", faults.can_crash)?;
         }
-        require(faults.disk == Disk::Honest || faults.crashes > 0, || {
-            "disks lose writes, but only in a crash: add `.crashes(..)`".into()
-        })?;
+        require(
+            faults.disk == DiskModel::Honest || faults.crashes > 0,
+            || "disks lose writes, but only in a crash: add `.crashes(..)`".into(),
+        )?;
         if !faults.byzantine.is_empty() {
             self.require_nodes("the Byzantine nodes are", faults.byzantine)?;
         }

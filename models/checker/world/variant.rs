@@ -2,7 +2,7 @@
 //!
 //! A [`Modification`] changes what goes into the correct machine, or what comes out of it. The variant
 //! has the same types of calls, messages, timers, events and states as the correct machine, so that
-//! the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are mutations
+//! the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are modifications
 //! that ignore a timer which would take the node out of a world's bounds.
 
 use std::cell::Cell;
@@ -27,7 +27,7 @@ pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
         correct(durable, out)
     }
 
-    /// Changes an input before the correct machine gets it. Returns `None` if the mutation has
+    /// Changes an input before the correct machine gets it. Returns `None` if the modification has
     /// handled the input itself, or ignores it.
     fn modify_input(
         &self,
@@ -59,14 +59,14 @@ pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
         true
     }
 
-    /// The delay of a timer: see [`Machine::delay`]. If a machine has several mutations, the
+    /// The delay of a timer: see [`Machine::delay`]. If a machine has several modifications, the
     /// outermost one that changes the delay decides.
     fn delay(&self, correct: &M, timer: &M::Timer) -> Range<Duration> {
         correct.delay(timer)
     }
 
     /// Overrides the local invariant, `Machine::holds`. The default is `None`, whose meaning
-    /// depends on the kind of mutation. For a bound, the invariant of the correct machine applies.
+    /// depends on the kind of modification. For a bound, the invariant of the correct machine applies.
     /// For a bug, the invariant is switched off, so that the world's own properties must catch the
     /// bug.
     fn holds(&self, correct: &M, state: &State<M>) -> Option<bool> {
@@ -144,7 +144,7 @@ impl<M: Machine> Variant<M> {
         &self.correct
     }
 
-    /// The mutations in force, the outermost last. Within [`as_correct`], bugs are left out.
+    /// The modifications in force, the outermost last. Within [`as_correct`], bugs are left out.
     fn active(&self) -> Vec<&dyn Modification<M>> {
         let is_correct = CORRECT.get();
         let layers = self.layers.iter().filter_map(|layer| match layer {

@@ -253,7 +253,7 @@ fn weakened() -> Vec<Check> {
             world("lying-disk", 2, &Variant::correct)
                 .describe("the server's disk loses an acknowledged write")
                 .crashes(NodeSet::first(1), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
     ]
 }

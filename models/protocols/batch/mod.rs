@@ -342,7 +342,7 @@ fn weakened() -> Vec<Check> {
             world("lying-disk", 1, 9, ONE, &Variant::correct)
                 .describe("the server's disk loses an answered item, and the server waits for it")
                 .crashes(NodeSet::first(1), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
         Check::violates(READ, 9, || {
             with_reads(world("lying-disk-read", 2, 9, TWO, &Variant::correct), &[0])
@@ -350,7 +350,7 @@ fn weakened() -> Vec<Check> {
                     "the server's disk loses an item that was read, and another takes its place",
                 )
                 .crashes(NodeSet::first(1), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
     ]
 }

@@ -404,6 +404,6 @@ fn weakened() -> Vec<Check> {
                 "the store's disk loses an acknowledged write, and another value gets its version",
             )
             .crashes(NodeSet::first(1), 1)
-            .disk(Disk::Lying)
+            .disk(DiskModel::Lying)
     })]
 }

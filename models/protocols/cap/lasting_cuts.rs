@@ -27,7 +27,7 @@ fn nothing_is_pending(state: &State<'_>) -> bool {
 }
 
 fn epochs(state: &State<'_>) -> Vec<Epoch> {
-    state.disks().map(|(_, disk)| disk.epoch).collect()
+    state.durable_states().map(|(_, disk)| disk.epoch).collect()
 }
 
 /// The nodes at which the new put is tried, one after another: all nodes up to the first one that
@@ -80,8 +80,8 @@ fn rivals(make: Make<'_, Cap>) -> Model {
 
 /// True if no node has an earlier version than a node from which it can receive.
 fn has_spread(state: &State<'_>, cut: &Cut) -> bool {
-    state.disks().all(|(from, sender)| {
-        state.disks().all(|(to, receiver)| {
+    state.durable_states().all(|(from, sender)| {
+        state.durable_states().all(|(to, receiver)| {
             cut.blocks(from, to) || sender.version(KEY).tag <= receiver.version(KEY).tag
         })
     })

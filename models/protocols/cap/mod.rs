@@ -616,13 +616,13 @@ fn lying_disks() -> Vec<Check> {
                 &Variant::correct,
             );
             faulty(of_cp(world), CRASH)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
                 .named("lying-disk")
                 .describe("CP: a disk loses acknowledged writes")
         }),
         Check::violates(ONE_VALUE, 5, move || {
             faulty(of_ap(ap(&[&[Put("A"), Put("B")]], Detail::Order)), CRASH)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
                 .named("lying-disk-in-ap")
                 .describe("AP: a disk loses acknowledged writes, so that a tag is used twice")
         }),

@@ -74,7 +74,7 @@ pub(super) fn of_ap(world: Model) -> Model {
             recovery.without_history().despite(all.len() - 2, all)
         })
         .sometimes("two writes have one time", |state| {
-            let stamps: Vec<Stamp> = (state.disks())
+            let stamps: Vec<Stamp> = (state.durable_states())
                 .filter_map(|(_, disk)| disk.version(KEY).tag.stamp)
                 .collect();
             let ties = |one: &Stamp| {
@@ -84,7 +84,7 @@ pub(super) fn of_ap(world: Model) -> Model {
             stamps.iter().any(ties)
         })
         .sometimes("a write reaches another node", |state| {
-            state.disks().any(|(id, disk)| {
+            state.durable_states().any(|(id, disk)| {
                 let stamp = disk.version(KEY).tag.stamp;
                 stamp.is_some_and(|stamp| stamp.node != id)
             })
@@ -101,7 +101,7 @@ pub(crate) fn all_are_equal(state: &State<'_>) -> bool {
 fn a_majority_has_the_latest(state: &State<'_>) -> bool {
     let latest = state.ghost.latest();
     let holders = state
-        .disks()
+        .durable_states()
         .filter(|(_, disk)| latest <= disk.version(KEY).tag);
     latest.stamp.is_none() || NodeSet::first(state.nodes().len()).majority() <= holders.count()
 }

@@ -484,7 +484,7 @@ fn session_bugs() -> Vec<Check> {
                 .named("waits-for-ever")
                 .describe("a call waits without a timeout for an update that a disk has lost")
                 .crashes(TWO.all(), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
         Check::violates(CALLS_RETURN, 2, move || {
             buggy(Bug::EqualIsConcurrent, &[&[Put("x", "A"), Get("x")]])
@@ -557,7 +557,7 @@ fn weakened() -> Vec<Check> {
             )
             .describe("a disk forgets an update that was sent, and its name is used again")
             .crashes(TWO.all(), 1)
-            .disk(Disk::Lying)
+            .disk(DiskModel::Lying)
         }),
     ]
 }
@@ -587,7 +587,7 @@ fn obligations() -> Vec<Obligation> {
         }),
         Obligation::obsolete("obsolete with a lying disk", || {
             let world = correct("", TWO, &[&[Put("x", "A")]]).crashes(TWO.all(), 1);
-            world.disk(Disk::Lying)
+            world.disk(DiskModel::Lying)
         })
         .refuted(),
         Obligation::symmetric("symmetric nodes", || {

@@ -54,7 +54,9 @@ pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model 
             stores(snapshot).any(|store| !store.held.is_empty())
         })
         .sometimes("a log forgets an update", |snapshot| {
-            snapshot.disks().any(|(_, disk)| !disk.stable.is_empty())
+            snapshot
+                .durable_states()
+                .any(|(_, disk)| !disk.stable.is_empty())
         })
 }
 
@@ -130,7 +132,9 @@ pub(super) fn under_cuts(world: Model) -> Model {
         clocks.windows(2).all(|pair| pair[0] == pair[1])
     };
     let is_freed = |snapshot: &Snapshot<'_, Member, History>, _: &Cut| {
-        snapshot.disks().all(|(_, disk)| disk.log.is_empty())
+        snapshot
+            .durable_states()
+            .all(|(_, disk)| disk.log.is_empty())
             && stores(snapshot).all(|store| store.held.is_empty())
     };
     let put = causal::Call::Put {

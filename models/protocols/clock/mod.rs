@@ -117,7 +117,7 @@ fn hybrid<R: Rules<Clock = Hybrid>>(name: &str, bounds: Bounds, rules: R) -> Pro
         })
         .always_observed(COUNTED, |seen| !seen.ghost.violations.of(COUNTED))
         .sometimes("a clock is ahead of its physical one", |snapshot| {
-            let mut disks = snapshot.disks();
+            let mut disks = snapshot.durable_states();
             disks.any(|(_, durable)| durable.clock.latest().physical > durable.now)
         })
 }
@@ -168,7 +168,7 @@ fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
         })
         .sometimes_observed("a message is refused", |seen| seen.ghost.has_refused)
         .sometimes("a clock is as far ahead as is allowed", |snapshot| {
-            let mut disks = snapshot.disks();
+            let mut disks = snapshot.durable_states();
             disks.any(|(_, durable)| durable.clock.latest().physical == durable.now + DRIFT_MAX)
         })
 }
@@ -248,11 +248,11 @@ fn replicas<V: Versioning>(
             disks.all(nothing_is_kept::<V>)
         })
         .sometimes("siblings coexist", |snapshot| {
-            let mut disks = snapshot.disks();
+            let mut disks = snapshot.durable_states();
             disks.any(|(_, durable)| V::values(&durable.versions).len() > 1)
         })
         .sometimes("a write overwrites two at once", |snapshot| {
-            let mut disks = snapshot.disks();
+            let mut disks = snapshot.durable_states();
             disks.any(|(_, durable)| durable.known.has_write_over_two())
         })
 }

@@ -705,7 +705,7 @@ fn weakened() -> Vec<Check> {
             weak("lying-disk", ONE_COORDINATOR, &[&[Write("A")]])
                 .describe("a disk loses what it acknowledged")
                 .crashes(ONE_COORDINATOR.nodes(), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
         Check::violates(NEWER_WINS, 10, move || {
             weak(

@@ -80,7 +80,7 @@ pub(super) fn is_visible(snapshot: &View<'_>, cluster: Cluster) -> bool {
         disk.table.cell(KEY).stamp().max(swept) >= Some(acknowledged)
     };
     let counted = cluster.read.counted(replicas, cluster.nearby(NodeId(0)));
-    let holders = (snapshot.disks())
+    let holders = (snapshot.durable_states())
         .filter(|(node, disk)| counted.contains(*node) && has_it(disk))
         .count();
     counted.len() - holders < cluster.read.needed(counted.len())
@@ -125,7 +125,7 @@ pub(super) fn only_replicas_have_it(
 
 /// The disks of the replicas.
 fn replicas<'a>(snapshot: &View<'a>, cluster: Cluster) -> impl Iterator<Item = &'a Durable> {
-    let disks = snapshot.disks();
+    let disks = snapshot.durable_states();
     disks.filter_map(move |(node, disk)| cluster.replicas().contains(node).then_some(disk))
 }
 
@@ -138,7 +138,7 @@ pub(super) fn have_converged(snapshot: &View<'_>, cluster: Cluster) -> bool {
 
 /// True if all replicas have the newest write that was ever given a stamp.
 pub(super) fn have_newest(snapshot: &View<'_>, cluster: Cluster) -> bool {
-    let newest = snapshot.disks().map(|(_, disk)| disk.time).max();
+    let newest = snapshot.durable_states().map(|(_, disk)| disk.time).max();
     replicas(snapshot, cluster).all(|disk| {
         let stamp = disk.table.cell(KEY).stamp();
         Some(stamp.map(|stamp| stamp.time).unwrap_or_default()) == newest
@@ -166,6 +166,8 @@ pub(super) fn nothing_comes_back(nodes: &[&NodeState<Variant<Database>>]) -> boo
 
 /// True if some replica has collected tombstones.
 pub(super) fn has_collected<G: Ghost<Variant<Database>>>(snapshot: &View<'_, G>) -> bool {
-    let mut fences = snapshot.disks().flat_map(|(_, disk)| disk.fences.values());
+    let mut fences = snapshot
+        .durable_states()
+        .flat_map(|(_, disk)| disk.fences.values());
     fences.any(|fence| fence.swept.is_some())
 }

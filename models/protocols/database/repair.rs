@@ -69,7 +69,7 @@ fn repairing(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Databa
             move |snapshot| {
                 let has_it = |(_, disk): &(NodeId, &Durable)| !disk.table.cells.is_empty();
                 snapshot.ghost.acknowledged().is_some()
-                    && snapshot.disks().filter(has_it).count() == 1
+                    && snapshot.durable_states().filter(has_it).count() == 1
             },
         )
 }
@@ -159,7 +159,8 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
         &Variant::correct,
     )
     .recovers(CONCURRENT_STAY, ROUNDS, move |snapshot| {
-        nobody_waits(snapshot.clients) && snapshot.disks().all(|(_, disk)| shows_both(disk))
+        nobody_waits(snapshot.clients)
+            && snapshot.durable_states().all(|(_, disk)| shows_both(disk))
     })
     .fires_only_in_recovery(|_| true)
     .sometimes(
@@ -167,7 +168,7 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
         move |snapshot| {
             let all_returned = snapshot.clients.iter().all(|client| client.next == 1);
             let has_one = |disk: &Durable| disk.table.cell(KEY).values().len() == 1;
-            all_returned && snapshot.disks().any(|(_, disk)| has_one(disk))
+            all_returned && snapshot.durable_states().any(|(_, disk)| has_one(disk))
         },
     )
 }

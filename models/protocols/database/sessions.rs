@@ -111,7 +111,7 @@ enum Carried {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-struct Memory {
+struct SessionsVolatile {
     database: Volatile,
     /// The calls whose token has not arrived yet.
     waiting: Vec<Call>,
@@ -125,13 +125,13 @@ impl Machine for WithTokens {
     type Timer = Timer;
     type Event = Event;
     type Durable = Durable;
-    type Volatile = Memory;
+    type Volatile = SessionsVolatile;
 
-    fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Memory {
+    fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> SessionsVolatile {
         let mut outputs = Outbox::default();
-        let mut memory = Memory {
+        let mut memory = SessionsVolatile {
             database: self.database.boot(durable, &mut outputs),
-            ..Memory::default()
+            ..SessionsVolatile::default()
         };
         self.forward(&mut memory.tokens, outputs, out);
         memory

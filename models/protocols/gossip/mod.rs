@@ -18,7 +18,7 @@ use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{Disk, World};
+use quorate_checker::world::{DiskModel, World};
 
 mod bugs;
 mod history;
@@ -629,7 +629,7 @@ fn weakened() -> Vec<Check> {
         Check::violates(NOT_BACK, 4, || {
             world(TWO, &[&[Put("A"), Get]], &Variant::correct)
                 .crashes(TWO_NODES, 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
                 .named("lying-disk")
                 .describe("a disk loses acknowledged writes")
         }),

@@ -94,7 +94,9 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
         })
         .sometimes_without_messages(SPREADS, |state| {
             state.ghost.writes.iter().any(|write| {
-                let mut others = state.disks().filter(|(id, _)| *id != write.dot.node);
+                let mut others = state
+                    .durable_states()
+                    .filter(|(id, _)| *id != write.dot.node);
                 others.any(|(_, disk)| disk.cell(KEY).versions().contains(write))
             })
         });
@@ -112,12 +114,14 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
             let is_clean = |disk: &Durable| {
                 disk.cells.is_empty() && deletes.iter().all(|dot| disk.seen.covers(*dot))
             };
-            !deletes.is_empty() && state.disks().any(|(_, disk)| is_clean(disk))
+            !deletes.is_empty() && state.durable_states().any(|(_, disk)| is_clean(disk))
         });
     }
     if conflicts == Conflicts::Siblings {
         world = world.sometimes_without_messages(COEXIST, |state| {
-            state.disks().any(|(_, disk)| values(disk).len() > 1)
+            state
+                .durable_states()
+                .any(|(_, disk)| values(disk).len() > 1)
         });
     }
     world
@@ -215,7 +219,7 @@ pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Du
 }
 
 fn all_disks(state: &Disks<'_>, is: impl Fn(&Durable) -> bool) -> bool {
-    state.disks().all(|(_, disk)| is(disk))
+    state.durable_states().all(|(_, disk)| is(disk))
 }
 
 /// The values that a node returns, sorted.
@@ -246,7 +250,10 @@ fn returns_all(state: &State<'_>) -> bool {
 /// True if all disks are equal, without tombstones. Where the last writer wins, the `past` of a
 /// version is local bookkeeping and is not compared.
 fn is_equal_and_clean(state: &State<'_>, conflicts: Conflicts) -> bool {
-    let mut disks: Vec<Durable> = state.disks().map(|(_, disk)| disk.clone()).collect();
+    let mut disks: Vec<Durable> = state
+        .durable_states()
+        .map(|(_, disk)| disk.clone())
+        .collect();
     if conflicts == Conflicts::LastWriterWins {
         for disk in &mut disks {
             edit(disk, |it| it.past = Vector::new());

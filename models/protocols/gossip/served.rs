@@ -167,7 +167,7 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
         .always_without_messages(STABLE, move |state| {
             state.running().all(|(id, node)| {
                 let sweep = &node.volatile.sweep;
-                state.disks().all(|(member, disk)| {
+                state.durable_states().all(|(member, disk)| {
                     let closed = sweep.side(towards(&first, id, member)).closed;
                     let mut dots = state.ghost.writes.iter().map(|write| write.dot);
                     sweep.stable.max(closed) <= latest(&disk.seen)

@@ -37,7 +37,7 @@ struct SetClock(u64);
 struct Probe;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-struct Memory {
+struct Volatile {
     clock: u64,
     uptime: u64,
     comparison: Comparison,
@@ -46,7 +46,7 @@ struct Memory {
 }
 
 impl Member {
-    fn judge(&self, memory: &mut Memory) {
+    fn judge(&self, memory: &mut Volatile) {
         let verdict = (memory.comparison).check(memory.clock, memory.uptime, self.witnesses);
         memory.serves = verdict.is_ok();
     }
@@ -58,13 +58,13 @@ impl Machine for Member {
     type Timer = Probe;
     type Event = Never;
     type Durable = ();
-    type Volatile = Memory;
+    type Volatile = Volatile;
 
-    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Memory {
+    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Volatile {
         if self.me == JUDGE {
             out.set_timer(Probe);
         }
-        Memory {
+        Volatile {
             clock: REAL_TIME,
             uptime: 0,
             comparison: Comparison::new(TOLERANCE),

@@ -315,7 +315,7 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
                 let committed = node.durable.log.position(node.volatile.raft.commit);
                 let has =
                     |disk: &raft::Durable<_>| committed.is_some_and(|it| disk.log.contains(it));
-                all.majority() <= it.disks().filter(|(_, disk)| has(disk)).count()
+                all.majority() <= it.durable_states().filter(|(_, disk)| has(disk)).count()
             })
         })
         .never("fire Raft Heartbeat")
@@ -328,7 +328,10 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
 fn leader_crash() -> Model<Server> {
     let world = raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false).crashes(0..1, 1);
     world.sometimes("a follower has an entry that its leader lost", |it| {
-        let last: Vec<_> = it.disks().map(|(_, disk)| disk.log.last()).collect();
+        let last: Vec<_> = it
+            .durable_states()
+            .map(|(_, disk)| disk.log.last())
+            .collect();
         let is_follower =
             |node: &State<Variant<Server>>| !matches!(node.volatile.raft.role, Role::Leader(_));
         last[0] < last[1]

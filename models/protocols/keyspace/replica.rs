@@ -77,7 +77,7 @@ pub(super) enum Command {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Memory {
+pub(super) struct Volatile {
     pub(super) store: Store<Keyspace>,
     strings: KeyValues,
     /// The number of commands that count towards [`Replica::commands_max`].
@@ -108,7 +108,7 @@ impl Executed {
 }
 
 impl Replica {
-    fn take(&self, memory: &mut Memory, command: Command, out: &mut Outbox<Self>) {
+    fn take(&self, memory: &mut Volatile, command: Command, out: &mut Outbox<Self>) {
         let operation = match &command {
             Command::Transactions { now, transactions } => {
                 Operation::Batch(Batch::new(*now, transactions.clone()))
@@ -174,10 +174,10 @@ impl Machine for Replica {
     type Timer = Never;
     type Event = Executed;
     type Durable = ();
-    type Volatile = Memory;
+    type Volatile = Volatile;
 
-    fn boot(&self, (): &mut (), _: &mut Outbox<Self>) -> Memory {
-        Memory::default()
+    fn boot(&self, (): &mut (), _: &mut Outbox<Self>) -> Volatile {
+        Volatile::default()
     }
 
     /// Passes the command through JSON, as the members of a Maelstrom cluster do, and executes it.
@@ -342,7 +342,7 @@ impl Twin {
             && restored == *keyspace
     }
 
-    fn has_contents_of(&self, memory: &Memory) -> bool {
+    fn has_contents_of(&self, memory: &Volatile) -> bool {
         let records = &memory.store.sessions;
         let is_recorded = |(client, session): (&u64, &Session)| {
             records.get(client).is_some_and(|record| {

@@ -97,7 +97,9 @@ pub(super) fn snapshots() -> Model<Server> {
         .crashes(all, 1)
         .begins_after(&PREFIX[..1])
         .sometimes_without_messages("a snapshot holds a deadline", |it| {
-            let mut keyspaces = it.disks().map(|(_, disk)| &disk.snapshot.store.values);
+            let mut keyspaces = it
+                .durable_states()
+                .map(|(_, disk)| &disk.snapshot.store.values);
             keyspaces.any(|keyspace| keyspace.deadline(&"x".into()).is_some())
         })
 }

@@ -243,7 +243,7 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
         .sometimes(
             "a holder has crashed, and its successor has not called",
             move |snapshot| {
-                let holder_is_down = snapshot.disks().any(|(_, disk)| {
+                let holder_is_down = snapshot.durable_states().any(|(_, disk)| {
                     let grant = disk.authority.grant.as_ref();
                     let holder = grant.and_then(|grant| snapshot.node(grant.to));
                     holder.is_some_and(|holder| holder.up().is_none())
@@ -469,14 +469,14 @@ fn weakened() -> Vec<Check> {
                 .describe("the authority's disk loses what it acknowledged")
                 .without_crashes()
                 .crashes(lying(AUTHORITY), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
         Check::violates(NEVER_FALL, 14, move || {
             correct("lying-resource", WRITE_CRASH)
                 .describe("the resource's disk loses what it acknowledged")
                 .without_crashes()
                 .crashes(lying(RESOURCE), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
     ]
 }

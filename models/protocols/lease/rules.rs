@@ -503,7 +503,9 @@ pub(super) fn worlds() -> Vec<Check> {
             renewing("steps-of-one", &Variant::correct)
                 .crashes(NodeId(0), 1)
                 .sometimes_without_messages("a restart begins a new incarnation", |state| {
-                    state.disks().any(|(_, disk)| disk.incarnation == 2)
+                    state
+                        .durable_states()
+                        .any(|(_, disk)| disk.incarnation == 2)
                 })
                 .never("fire Retry")
                 .describe(

@@ -241,7 +241,9 @@ fn able_workers(cut: &Cut, lease: &lease::Lease) -> NodeSet {
 
 /// The token of the last lease.
 fn last_token(state: &Snapshot<'_, Variant<Membership>, History>) -> Option<lease::Epoch> {
-    let tokens = state.disks().map(|(_, disk)| disk.lease.authority.epoch);
+    let tokens = state
+        .durable_states()
+        .map(|(_, disk)| disk.lease.authority.epoch);
     tokens.max()
 }
 

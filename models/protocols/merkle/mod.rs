@@ -105,7 +105,7 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
             |recovery| recovery.without_history().despite(1, nodes_of(clients)),
         )
         .sometimes("a client waits for a proof", |snapshot| {
-            let mut disks = snapshot.disks();
+            let mut disks = snapshot.durable_states();
             disks.any(|(_, disk)| matches!(disk.trust, Trust::Unproven(_)))
         })
 }

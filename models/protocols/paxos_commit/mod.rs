@@ -419,7 +419,7 @@ fn weakened() -> Vec<Check> {
                 correct,
             )
             .describe("a disk loses an acknowledged write")
-            .disk(Disk::Lying)
+            .disk(DiskModel::Lying)
         }),
         Check::violates(AC5, 3, move || {
             stopping("majority-stays-down", PAIR.with_crashes(2), 2, correct)
@@ -493,7 +493,7 @@ fn obligations() -> Vec<Obligation> {
             let world = reduced(world, QUARTET);
             refines(&world, |state| {
                 world.view(state, |snapshot| {
-                    let participants = snapshot.disks().take(QUARTET.participants);
+                    let participants = snapshot.durable_states().take(QUARTET.participants);
                     participants
                         .map(|(_, disk)| Stage::of(&disk.branches))
                         .collect()

@@ -105,7 +105,7 @@ pub(super) fn clients(
             move |state| {
                 nobody_waits(state.clients)
                     && state
-                        .disks()
+                        .durable_states()
                         .all(|(_, disk)| disk.view <= cluster.last_view)
             },
             Recovery::without_history,

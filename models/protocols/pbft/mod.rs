@@ -324,7 +324,7 @@ impl Cluster {
             |recovery| {
                 let recovery = match scope {
                     Scope::Whole => recovery.without_messages(),
-                    Scope::Safety => recovery.from_disks(),
+                    Scope::Safety => recovery.from_durable_states(),
                 };
                 recovery
                     .without_history()

@@ -545,7 +545,7 @@ fn false_views(name: &str, bug: Option<Bug>) -> Model {
         ],
     )
     .sometimes_without_messages("all correct replicas enter the third view", |now| {
-        now.disks()
+        now.durable_states()
             .all(|(_, it)| it.view == View(2) && it.status == ViewStatus::Active)
     })
     .describe(
@@ -614,7 +614,7 @@ fn false_state(name: &str, bug: Option<Bug>) -> Model {
         &["deliver Answer", "deliver Checkpoint", "fire Suspect"],
     )
     .sometimes_without_messages("three pages are transferred, the first one full", |now| {
-        now.disks().all(|(_, disk)| {
+        now.durable_states().all(|(_, disk)| {
             let snapshot = disk.snapshots.get(&Sequence(4));
             snapshot.is_some_and(|snapshot| {
                 let first = snapshot.page(0, PAGE_BYTES_MAX);
@@ -718,7 +718,7 @@ fn stale_state(name: &str) -> Model {
         ],
     )
     .sometimes_without_messages("a view starts after what a replica has executed", |now| {
-        now.disks()
+        now.durable_states()
             .any(|(_, disk)| disk.service.executed < disk.low())
     })
     .describe(
@@ -812,7 +812,8 @@ fn relayed_votes(name: &str) -> Model {
         ],
     )
     .sometimes_without_messages("the replica that lagged reaches the checkpoint", |now| {
-        now.disks().all(|(_, disk)| disk.low() == Sequence(2))
+        now.durable_states()
+            .all(|(_, disk)| disk.low() == Sequence(2))
     })
     .describe(
         "served settings; a backup relays a batch, its votes and its checkpoints to a replica \

@@ -105,7 +105,7 @@ fn under_load(name: &str, kept_max: u32) -> Model {
         })
         .sometimes("the log waits for a follower", |snapshot| {
             snapshot
-                .disks()
+                .durable_states()
                 .any(|(_, disk)| disk.log.base() < disk.snapshot.position)
         })
         .sometimes("a chunk arrives early", |snapshot| {

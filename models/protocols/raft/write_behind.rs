@@ -94,7 +94,7 @@ impl Debug for MemberTimer {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Memory {
+pub(super) struct WriteBehindVolatile {
     volatile: Volatile,
     /// The state that the member believes to be on disk.
     durable: Durable,
@@ -107,7 +107,7 @@ impl WriteBehind {
         out: &mut Outbox<Self>,
         handle: impl FnOnce(&Member, &mut State<Member>, &mut Outbox<Member>),
     ) {
-        let Memory { volatile, durable } = state.volatile.clone();
+        let WriteBehindVolatile { volatile, durable } = state.volatile.clone();
         let mut inner = State { durable, volatile };
         let mut outbox = Outbox::default();
         handle(&self.member, &mut inner, &mut outbox);
@@ -122,7 +122,7 @@ impl WriteBehind {
         } else {
             out.set_timer(MemberTimer::Flush);
         }
-        state.volatile = Memory { volatile, durable };
+        state.volatile = WriteBehindVolatile { volatile, durable };
     }
 
     /// Forwards the member's outputs. Returns true if any of them must wait for the disk.
@@ -152,14 +152,14 @@ impl Machine for WriteBehind {
     type Timer = MemberTimer;
     type Event = Event;
     type Durable = Durable;
-    type Volatile = Memory;
+    type Volatile = WriteBehindVolatile;
 
-    fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Memory {
+    fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> WriteBehindVolatile {
         let mut outbox = Outbox::default();
         let volatile = self.member.boot(durable, &mut outbox);
         self.pass(&mut outbox, out);
         let durable = durable.clone();
-        Memory { volatile, durable }
+        WriteBehindVolatile { volatile, durable }
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
@@ -197,7 +197,7 @@ impl Machine for WriteBehind {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        let Memory { volatile, durable } = state.volatile.clone();
+        let WriteBehindVolatile { volatile, durable } = state.volatile.clone();
         self.member.holds(&State { durable, volatile })
     }
 }
@@ -208,7 +208,7 @@ fn survives(nodes: &[&NodeState<WriteBehind>], first: NodeSet) -> bool {
     let disks: Vec<_> = nodes.iter().map(|node| node.durable()).collect();
     let mut running = nodes.iter().filter_map(|node| node.up());
     running.all(|state| {
-        let Memory { volatile, durable } = &state.volatile;
+        let WriteBehindVolatile { volatile, durable } = &state.volatile;
         is_on_quorum(&disks, first, durable, volatile.commit)
     })
 }

@@ -365,7 +365,7 @@ fn stage_on(disk: &Durable) -> Stage {
 type State<'a, G> = Snapshot<'a, Variant<Rebalance>, History<G>>;
 
 fn stages<G: Ghost<Variant<Database>>>(snapshot: &State<'_, G>) -> impl Iterator<Item = Stage> {
-    snapshot.disks().map(|(_, disk)| stage_on(disk))
+    snapshot.durable_states().map(|(_, disk)| stage_on(disk))
 }
 
 /// True if no call or ballot is in progress, and all nodes that take part are in the same stage.
@@ -397,7 +397,7 @@ fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
     snapshot: &State<'_, G>,
     scenario: Scenario,
 ) -> bool {
-    snapshot.disks().all(|(node, disk)| {
+    snapshot.durable_states().all(|(node, disk)| {
         let replicas =
             (disk.view.as_ref()).map_or_else(|| scenario.replicas(FIRST), |view| view.readers(KEY));
         replicas.contains(node) || disk.database.table.cells.is_empty()

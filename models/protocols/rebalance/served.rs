@@ -293,7 +293,9 @@ fn some_disk<G: Ghost<Variant<Database>>>(
     name: &'static str,
     is_so: fn(&Durable) -> bool,
 ) -> Model<G> {
-    world.sometimes_without_messages(name, move |state| state.disks().any(|(_, it)| is_so(it)))
+    world.sometimes_without_messages(name, move |state| {
+        state.durable_states().any(|(_, it)| is_so(it))
+    })
 }
 
 fn collecting<G: Ghost<Variant<Database>>>(world: Model<G>) -> Model<G> {

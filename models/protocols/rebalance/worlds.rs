@@ -106,15 +106,18 @@ fn repairing(
         })
         .sometimes("the write is at one replica alone", move |snapshot| {
             let has_it = |(_, disk): &(NodeId, &Durable)| !disk.database.table.cells.is_empty();
-            snapshot.disks().filter(has_it).count() == 1
+            snapshot.durable_states().filter(has_it).count() == 1
         })
 }
 
 /// True if all replicas in the last ring have the newest write that was ever given a stamp.
 fn have_newest(snapshot: &State<'_, History>, scenario: Scenario) -> bool {
-    let newest = snapshot.disks().map(|(_, disk)| disk.database.time).max();
+    let newest = snapshot
+        .durable_states()
+        .map(|(_, disk)| disk.database.time)
+        .max();
     let replicas = scenario.replicas(scenario.last());
-    let mut disks = snapshot.disks();
+    let mut disks = snapshot.durable_states();
     disks.all(|(node, disk)| {
         let stamp = disk.database.table.cell(KEY).stamp();
         let time = stamp.map(|stamp| stamp.time).unwrap_or_default();
@@ -288,7 +291,7 @@ fn steps() -> Vec<Check> {
         }),
         Check::violates(REGULAR, 9, move || {
             world("lying-disk", crash.at(0), &Variant::correct)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
                 .describe("a disk loses what it acknowledged")
         }),
         Check::violates(ENDS, 4, || {

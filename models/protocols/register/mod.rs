@@ -450,7 +450,7 @@ fn weakened() -> Vec<Check> {
             )
             .describe("a disk loses writes that it acknowledged")
             .crashes(everyone(THREE), 1)
-            .disk(Disk::Lying)
+            .disk(DiskModel::Lying)
         }),
     ]
 }

@@ -74,7 +74,7 @@ pub(super) enum Timer<T> {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Disk<D> {
+pub(super) struct HostDurable<D> {
     /// The number of the journal of n0 that this node admits, or that n0 has. The first is 1.
     pub(super) journal: u8,
     /// The latest journal whose round of copies has reached this node. The node has ended all
@@ -83,10 +83,10 @@ pub(super) struct Disk<D> {
     pub(super) store: D,
 }
 
-impl<D: Value> Data for Disk<D> {}
+impl<D: Value> Data for HostDurable<D> {}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Memory<V, T: Ord> {
+pub(super) struct HostVolatile<V, T: Ord> {
     /// The store's volatile state, or `None` while the disk is lost.
     pub(super) store: Option<V>,
     timers: BTreeSet<T>,
@@ -98,11 +98,11 @@ impl<M: Replica> Machine for Host<M> {
     type Message = Message<M::Message, M::Durable>;
     type Timer = Timer<M::Timer>;
     type Event = (CallId, Reply);
-    type Durable = Disk<M::Durable>;
-    type Volatile = Memory<M::Volatile, M::Timer>;
+    type Durable = HostDurable<M::Durable>;
+    type Volatile = HostVolatile<M::Volatile, M::Timer>;
 
     fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Self::Volatile {
-        let volatile = Memory {
+        let volatile = HostVolatile {
             store: None,
             timers: BTreeSet::new(),
             calls: BTreeSet::new(),
@@ -229,7 +229,7 @@ impl<M: Replica> Host<M> {
     /// True if a receiver with this disk drops the message, and always will.
     pub(super) fn ignores(
         bug: Option<Bug>,
-        disk: &Disk<M::Durable>,
+        disk: &HostDurable<M::Durable>,
         (from, to): (NodeId, NodeId),
         message: &<Self as Machine>::Message,
     ) -> bool {

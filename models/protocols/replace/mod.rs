@@ -247,7 +247,7 @@ fn convergent<M: Convergent>(
 ) -> Model<M> {
     let has_converged = |state: &Snapshot<'_, Host<M>, History>| {
         let mut values: Vec<_> = state
-            .disks()
+            .durable_states()
             .map(|(_, disk)| M::values(&disk.store))
             .collect();
         // A fourth node has no values, but may have hints.
@@ -582,7 +582,7 @@ pub fn protocol() -> Suite {
                 join(plan)
                     .sometimes_without_messages("the new member has the key", |state| {
                         state
-                            .disks()
+                            .durable_states()
                             .skip(3)
                             .any(|(_, disk)| !disk.store.database.table.cells.is_empty())
                     })

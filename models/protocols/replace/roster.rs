@@ -51,7 +51,7 @@ pub(super) enum Message {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Memory {
+pub(super) struct Volatile {
     /// At n0, the mark of its journal. At n1, the mark that n1 knows for that journal.
     mark: Mark,
     is_swapped: bool,
@@ -75,14 +75,14 @@ impl Machine for Roster {
     type Timer = Never;
     type Event = Verdict;
     type Durable = ();
-    type Volatile = Memory;
+    type Volatile = Volatile;
 
-    fn boot(&self, (): &mut (), _: &mut Outbox<Self>) -> Memory {
-        Memory::default()
+    fn boot(&self, (): &mut (), _: &mut Outbox<Self>) -> Volatile {
+        Volatile::default()
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        let Memory {
+        let Volatile {
             mark,
             is_swapped,
             sessions,
@@ -108,7 +108,7 @@ impl Machine for Roster {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        let Memory {
+        let Volatile {
             mark,
             is_swapped,
             sessions,

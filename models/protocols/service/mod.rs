@@ -550,7 +550,7 @@ fn weakened() -> Vec<Check> {
             world("lying-disk", SESSIONS, TWO, &Variant::correct)
                 .describe("the server's disk loses an acknowledged write")
                 .crashes(NodeSet::first(1), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
         Check::violates(FILLS, 0, || {
             let setup = Setup {

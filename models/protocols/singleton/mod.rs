@@ -260,7 +260,10 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
         }
     };
     let last_token = |state: &Snapshot<'_, Variant<Singleton>, History>| {
-        state.disks().map(|(_, disk)| disk.authority.epoch).max()
+        state
+            .durable_states()
+            .map(|(_, disk)| disk.authority.epoch)
+            .max()
     };
     let call_id = 100;
     let outcome = Outcome::Written;
@@ -442,7 +445,7 @@ fn bugs() -> Vec<Check> {
         Check::violates(ONE_WRITER, 18, || {
             world("lying-disk", TWICE, &Variant::correct)
                 .crashes(NodeSet::from_iter([AUTHORITY]), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
                 .describe("the authority's disk loses what it acknowledged")
         }),
     ]

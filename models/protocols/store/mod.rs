@@ -601,7 +601,7 @@ fn bugs_of_members() -> Vec<Check> {
             world(CRASH, &[&[Put("A")]], &Variant::correct)
                 .named("lying-disk")
                 .describe("a disk loses acknowledged writes")
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
     ]
 }

@@ -85,12 +85,12 @@ fn decisions_survive<M: Member>(state: &Seen<'_, M>, majority: usize) -> bool {
                 *term <= record.term && (is_it || *version < record.version)
             })
         };
-        majority <= state.disks().filter(|(_, disk)| has(disk)).count()
+        majority <= state.durable_states().filter(|(_, disk)| has(disk)).count()
     })
 }
 
 fn only_decisions_are_committed<M: Member>(state: &Seen<'_, M>) -> bool {
-    state.disks().all(|(_, disk)| {
+    state.durable_states().all(|(_, disk)| {
         disk.records.iter().all(|(key, record)| {
             let decided = state.ghost.decided.get(&(key.clone(), record.version));
             let is_decided = decided.is_some_and(|(_, value)| *value == record.value);
@@ -116,7 +116,7 @@ pub(super) fn finishes<M: Member>(state: &Seen<'_, M>) -> bool {
 
 /// True if a disk has a record of a version that was decided with another value.
 fn has_aborted<M: Member>(state: &Seen<'_, M>) -> bool {
-    state.disks().any(|(_, disk)| {
+    state.durable_states().any(|(_, disk)| {
         disk.records.iter().any(|(key, record)| {
             let decided = state.ghost.decided.get(&(key.clone(), record.version));
             decided.is_some_and(|(_, value)| *value != record.value)

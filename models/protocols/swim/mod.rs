@@ -6,7 +6,7 @@
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{Disk, World};
+use quorate_checker::world::{DiskModel, World};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::swim::{Call, Swim};
 
@@ -473,7 +473,7 @@ fn bugs() -> Vec<Check> {
                     "a refutation is one more than the own incarnation, which a lying disk has \
                      lost",
                 )
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
         Check::violates(FRESH, 2, || {
             buggy(
@@ -529,7 +529,7 @@ fn bugs() -> Vec<Check> {
         Check::violates(FRESH, 2, || {
             world("lying-disk", TWO_CRASH, &Variant::correct)
                 .describe("a disk loses what it acknowledged")
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
     ]
 }

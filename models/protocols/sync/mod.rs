@@ -383,7 +383,7 @@ fn storage_bugs() -> Vec<Check> {
             world("lying-disk", TWO, &[&[Put("a", "x")]], &Variant::correct)
                 .describe("a disk forgets a write that it acknowledged")
                 .crashes(NodeSet::first(2), 1)
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
     ]
 }

@@ -549,7 +549,7 @@ fn weakened() -> Vec<Check> {
         Check::violates(AC1, 9, || {
             world("lying-disk", TWO, &[&[Transact("A")]], 1, &Variant::correct)
                 .describe("a disk loses an acknowledged vote")
-                .disk(Disk::Lying)
+                .disk(DiskModel::Lying)
         }),
     ]
 }
@@ -580,7 +580,7 @@ fn obligations() -> Vec<Obligation> {
             );
             refines(&world, |state| {
                 world.view(state, |snapshot| {
-                    let disks = snapshot.disks();
+                    let disks = snapshot.durable_states();
                     disks.map(|(_, disk)| Stage::of(&disk.branches)).collect()
                 })
             })

@@ -81,7 +81,9 @@ fn under_cuts(name: &str, mut scenario: Scenario) -> Model {
                 recovery
                     .without_history()
                     .then_keeps(REST, move |now| {
-                        let disks = now.disks().filter(|(node, _)| able.contains(*node));
+                        let disks = now
+                            .durable_states()
+                            .filter(|(node, _)| able.contains(*node));
                         disks.map(|(_, disk)| disk.view).collect::<Vec<_>>()
                     })
                     .then_reaches(able, probe.clone(), move |nodes| {

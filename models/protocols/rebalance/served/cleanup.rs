@@ -92,7 +92,9 @@ pub(super) fn orphan(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
         .crashes(nodes(&[0]), 1)
         .sometimes_without_messages("a proposal has lost its coordinator", |state| {
             state.running().all(|(node, _)| node != NodeId(0))
-                && state.disks().all(|(_, disk)| has_open_proposal(disk))
+                && state
+                    .durable_states()
+                    .all(|(_, disk)| has_open_proposal(disk))
         })
         .describe("three members; one crashes at any point of an increment, and another deletes")
 }

@@ -92,7 +92,11 @@ pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model<Ledge
             Cut::partial(MEMBERS),
             |snapshot, cut| {
                 let able = cut.with_majority(MEMBERS);
-                let disks = || snapshot.disks().filter(|(node, _)| able.contains(*node));
+                let disks = || {
+                    snapshot
+                        .durable_states()
+                        .filter(|(node, _)| able.contains(*node))
+                };
                 disks().all(|(_, disk)| {
                     disks().all(|(_, other)| other.database.table == disk.database.table)
                         && !has_open_proposal(disk)

@@ -29,7 +29,7 @@ type ActorState = RegisterActorState<ServerState, u64>;
 
 /// [`ActorState`] with the order and the encoding that a machine needs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-enum Memory {
+enum Volatile {
     Client {
         awaiting: Option<u64>,
         op_count: u64,
@@ -37,7 +37,7 @@ enum Memory {
     Server(ServerState),
 }
 
-impl From<ActorState> for Memory {
+impl From<ActorState> for Volatile {
     fn from(state: ActorState) -> Self {
         match state {
             ActorState::Client { awaiting, op_count } => Self::Client { awaiting, op_count },
@@ -46,11 +46,11 @@ impl From<ActorState> for Memory {
     }
 }
 
-impl From<Memory> for ActorState {
-    fn from(memory: Memory) -> Self {
+impl From<Volatile> for ActorState {
+    fn from(memory: Volatile) -> Self {
         match memory {
-            Memory::Client { awaiting, op_count } => Self::Client { awaiting, op_count },
-            Memory::Server(state) => Self::Server(state),
+            Volatile::Client { awaiting, op_count } => Self::Client { awaiting, op_count },
+            Volatile::Server(state) => Self::Server(state),
         }
     }
 }
@@ -83,9 +83,9 @@ impl Machine for ActorMachine {
     type Timer = Never;
     type Event = Message;
     type Durable = ();
-    type Volatile = Memory;
+    type Volatile = Volatile;
 
-    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Memory {
+    fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Volatile {
         let mut commands = Out::new();
         let state = self.actor.on_start(self.id, &None, &mut commands);
         self.send(commands, out);
