@@ -61,7 +61,8 @@ impl Content {
             Change::Grow { name, from, to } => {
                 if let Some(file) = self.durable.get_mut(&name) {
                     file.truncate(from);
-                    file.resize(to, 0);
+                    // Unlike `resize`, this is fast in a build with little optimisation, too.
+                    file.append(&mut vec![0; to - file.len()]);
                 }
             }
             Change::Create { name, content } => {

@@ -307,12 +307,13 @@ pub(super) fn record_bytes(length: usize) -> usize {
 /// The length of a file up to its last byte that is not zero.
 fn written(file: &mut Window<impl Read + Seek>) -> io::Result<usize> {
     // Whole sectors are tested at once, because most of a segment may be zeros.
-    let is_written = |sector: &[u8]| sector.iter().fold(0, |any, byte| any | byte) != 0;
+    let is_written = |sector: &[u8]| sector != &[0; SECTOR_BYTES][..sector.len()];
     for block in blocks(0..file.length()).rev() {
         let bytes = file.read(block.start, block.len())?;
         if let Some(number) = bytes.chunks(SECTOR_BYTES).rposition(is_written) {
             let start = number * SECTOR_BYTES;
-            let last = bytes[start..].iter().rposition(|byte| *byte != 0);
+            let sector = &bytes[start..bytes.len().min(start + SECTOR_BYTES)];
+            let last = sector.iter().rposition(|byte| *byte != 0);
             return Ok(block.start + start + last.map_or(0, |last| last + 1));
         }
     }

@@ -44,7 +44,12 @@ impl<R: Read + Seek> Window<R> {
         let count = count.min(left);
         if offset < self.start || self.start + self.block.len() < offset + count {
             self.start = offset;
-            self.block.resize(left.min(BLOCK_BYTES), 0);
+            let length = left.min(BLOCK_BYTES);
+            if self.block.len() < length {
+                // Unlike `resize`, this is fast in a build with little optimisation, too.
+                self.block = vec![0; length];
+            }
+            self.block.truncate(length);
             self.file.seek(SeekFrom::Start(offset as u64))?;
             self.file.read_exact(&mut self.block)?;
         }
