@@ -22,7 +22,7 @@ pub enum RenderError {
     /// A file is not valid JSON, TOML or Rust.
     #[error("cannot parse {path}: {error}")]
     Parse {
-        /// The file.
+        /// The file whose content the parser rejected.
         path: PathBuf,
         /// The error of the parser.
         error: Box<dyn Error + Send + Sync>,
@@ -30,7 +30,7 @@ pub enum RenderError {
     /// A file of the site cannot be written.
     #[error("cannot write {path}: {error}")]
     Write {
-        /// The file.
+        /// The file that was to be written.
         path: PathBuf,
         /// The error of the operating system.
         error: io::Error,

@@ -236,7 +236,8 @@ impl File {
             .find(|it| it.name == name)
     }
 
-    /// The names of seeded bugs: variants of [`ENUMS`], and unit structs that implement `Modification`.
+    /// The names of seeded bugs: variants of [`ENUMS`], and unit structs that implement
+    /// `Modification`.
     fn bugs(&self) -> impl Iterator<Item = &str> {
         let outline = &self.outline;
         let variants = outline

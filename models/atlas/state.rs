@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::data::{escape, is_in_name, text};
 
-const PARTS: [&str; 4] = ["disk", "memory", "timers", "unflushed"];
+const PARTS: [&str; 4] = ["durable", "volatile", "timers", "unflushed"];
 /// The children of a value are shown on separate lines if together they have more characters than
 /// this.
 const LINE_MAX: usize = 80;

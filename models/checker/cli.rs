@@ -45,7 +45,7 @@ struct Arguments {
 enum Command {
     /// List the protocols, or the worlds and seeded bugs of one protocol.
     List {
-        /// The protocol.
+        /// The protocol whose worlds and seeded bugs to list [default: list the protocols]
         protocol: Option<String>,
         /// The output format.
         #[arg(long, value_enum, default_value_t = Format::Text)]
@@ -56,7 +56,7 @@ enum Command {
     /// Print a counterexample, which is a shortest one unless the output says otherwise. For a
     /// world whose properties hold, print a run in which all calls return.
     Trace {
-        /// The protocol.
+        /// The name of a protocol, as `list` prints it.
         protocol: String,
         /// The world or the seeded bug.
         world: String,
@@ -78,7 +78,7 @@ enum Command {
     Schema,
     /// Open stateright's Explorer, at the counterexample if there is one.
     Explore {
-        /// The protocol.
+        /// The name of a protocol, as `list` prints it.
         protocol: String,
         /// The world [default: the first]
         #[arg(long, conflicts_with = "bug")]
@@ -92,7 +92,7 @@ enum Command {
     },
     /// Walk at random through a world that is too large to exhaust. Finds bugs, and proves nothing.
     RandomWalk {
-        /// The protocol.
+        /// The name of a protocol, as `list` prints it.
         protocol: String,
         /// The world [default: the first]
         #[arg(long, conflicts_with = "bug")]

@@ -65,7 +65,7 @@ pub enum SearchError {
     /// The checkpoint folder cannot be created, or another search has locked it.
     #[error("cannot keep checkpoints in {}: {reason}; choose another folder", folder.display())]
     CheckpointFolder {
-        /// The checkpoint folder.
+        /// The folder that was given for the checkpoints.
         folder: PathBuf,
         /// The error of the file system.
         reason: String,
@@ -78,7 +78,7 @@ pub enum SearchError {
         describe_writers(hosts)
     )]
     CheckpointHosts {
-        /// The checkpoint folder.
+        /// The folder that holds the checkpoint.
         folder: PathBuf,
         /// The addresses in the checkpoint. Empty if a single process wrote it.
         hosts: Vec<String>,
@@ -90,7 +90,7 @@ pub enum SearchError {
         if *is_distributed { ", and those of the other processes," } else { "" }
     )]
     CheckpointRead {
-        /// The checkpoint folder.
+        /// The folder from which the search was to resume.
         folder: PathBuf,
         /// The defect of the checkpoint, or the error of the file system.
         reason: String,
@@ -103,7 +103,7 @@ pub enum SearchError {
         folder.display()
     )]
     CheckpointWrite {
-        /// The checkpoint folder.
+        /// The folder into which the search was saving its progress.
         folder: PathBuf,
         /// The error of the file system.
         reason: String,
@@ -201,7 +201,7 @@ pub enum Rule {
     Deterministic,
     /// Every value is unchanged after it is encoded and decoded, as for a datagram or the journal.
     Encodable,
-    /// Applying the changes of a step to the old disk gives the new disk.
+    /// Applying the changes of a step to the old durable state gives the new one.
     Journaled,
     /// `Eq`, `Ord` and `Hash` tell apart any two values that differ.
     Distinguishable,
@@ -232,7 +232,8 @@ impl Rule {
             }
             Self::Journaled => {
                 "A deployed node restarts from its journal. Correct `Durable::changes_since` or \
-                 `Durable::apply`, so that the changes, applied to the old disk, give the new disk."
+                 `Durable::apply`, so that the changes, applied to the old durable state, give \
+                 the new one."
             }
             Self::Distinguishable => {
                 "The search would take two different states for one. Derive `PartialEq`, `Eq`, \

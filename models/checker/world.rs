@@ -325,6 +325,13 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Declares a premise of the verdict that the checker cannot see, such as an abstraction inside
     /// the machine. The report lists the premise beside the world's reductions and assumptions.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.rests_on("signatures cannot be forged")
+    /// # }
+    /// ```
     #[must_use]
     pub fn rests_on(self, premise: &str) -> Self {
         self.with(|world| world.premises.push(premise.into()))
@@ -351,6 +358,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// As [`World::client`], but the client calls only the nodes in `contacts`, regardless of
     /// [`World::contacts`].
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Call { Put(u8), Get } }
+    /// # fn example<P: Protocol<Call = Call>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // One client writes at n0, while another reads at n1 or n2.
+    /// world
+    ///     .client_at(NodeId(0), [Call::Put(1)])
+    ///     .client_at(1..3, [Call::Get, Call::Get])
+    /// # }
+    /// ```
     #[must_use]
     pub fn client_at(
         self,
@@ -448,6 +466,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Sets whether disks may lose acknowledged writes in a crash. Default: [`DiskModel::Honest`].
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # use quorate_checker::world::DiskModel;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // A disk loses writes only in a crash, so the world needs a budget of crashes too.
+    /// world.crashes(0..3, 1).disk(DiskModel::Lying)
+    /// # }
+    /// ```
     #[must_use]
     pub fn disk(self, disk: DiskModel) -> Self {
         self.with(|world| world.faults.disk = disk)
@@ -476,6 +503,29 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Makes `nodes` Byzantine. They run no machine, and may send whatever `forger` offers.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// use quorate_checker::state::Envelope;
+    /// use quorate_checker::world::Byzantine;
+    ///
+    /// // This forger may pass any message that it has received on to n0, in its own name.
+    /// struct Replayer;
+    ///
+    /// impl<M: Machine> Byzantine<M> for Replayer {
+    ///     fn forge(
+    ///         &self,
+    ///         _me: NodeId,
+    ///         seen: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
+    ///     ) -> Vec<(NodeId, M::Message)> {
+    ///         seen.map(|sent| (NodeId(0), sent.message.clone())).collect()
+    ///     }
+    /// }
+    ///
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.byzantine(NodeId(3).into(), Replayer)
+    /// # }
+    /// ```
     #[must_use]
     pub fn byzantine(self, nodes: NodeSet, forger: impl Byzantine<M> + 'static) -> Self {
         let forge = move |me, seen: &[&AnyEnvelope]| {
@@ -599,6 +649,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Steps that would violate the assumption are not taken, except in a recovery. The verdict can
     /// still be EXHAUSTED, so the assumption is part of the result, and traces print it. Assume
     /// only what is needed: without the assumption, some property should be violated.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    /// # struct Clocks { drift: u8 }
+    /// # fn example<M: Machine>(world: World<M, Clocks>) -> World<M, Clocks>
+    /// # where Clocks: Ghost<M> {
+    /// // The ghost counts by how many ticks the fastest clock is ahead of the slowest.
+    /// world.assuming("clocks drift apart by at most one tick", |ghost| ghost.drift <= 1)
+    /// # }
+    /// ```
     #[must_use]
     pub fn assuming(
         self,
@@ -615,6 +676,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// This removes schedules from the search. Use it only for timers at which a node resends a
     /// message, or asks for one to be resent. The network can repeat any message anyway, so no
     /// state of the nodes is lost.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Timer { Election, Resend } }
+    /// # fn example<P: Protocol<Timer = Timer>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // Elections start at any time, but nodes resend their messages only in recoveries.
+    /// world.fires_only_in_recovery(|timer| *timer == Timer::Resend)
+    /// # }
+    /// ```
     #[must_use]
     pub fn fires_only_in_recovery(
         self,
@@ -672,6 +742,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// This reduction assumes that the network and the Byzantine nodes forget nothing;
     /// [`crate::fusion::obligations`] checks it. stateright's checkers ignore the reduction, and
     /// traces show every step.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // `only_observed` keeps linearizability, and removes "every call returns", which is a
+    /// // progress property. Check progress in a smaller world without fusion.
+    /// world.only_observed().fuse_invisible_steps()
+    /// # }
+    /// ```
     #[must_use]
     pub fn fuse_invisible_steps(self) -> Self {
         self.with(|world| world.steps = Steps::Fused)
@@ -714,7 +793,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.always("agreement", |state| {
-    ///     let decisions: BTreeSet<u8> = state.durable_states().filter_map(|(_, disk)| *disk).collect();
+    ///     let decisions: BTreeSet<u8> =
+    ///         state.durable_states().filter_map(|(_, disk)| *disk).collect();
     ///     decisions.len() <= 1
     /// })
     /// # }
@@ -730,6 +810,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// As [`World::always`], for a condition that reads only the ghost, the clients and the
     /// remaining faults. This is cheaper to check.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Reply = u64>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.always_observed("no id is issued twice", |observed| {
+    ///     let operations = observed.ghost.operations();
+    ///     let mut issued = BTreeSet::new();
+    ///     operations.iter().filter_map(|one| one.reply).all(|id| issued.insert(*id))
+    /// })
+    /// # }
+    /// ```
     #[must_use]
     pub fn always_observed(
         self,
@@ -740,6 +831,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// As [`World::always`], for a condition that reads only the nodes. This is cheaper to check.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Volatile = bool>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The volatile state says whether the node holds the lock.
+    /// world.always_of_nodes("mutual exclusion", |nodes| {
+    ///     let running = nodes.iter().filter_map(|node| node.up());
+    ///     running.filter(|state| state.volatile).count() <= 1
+    /// })
+    /// # }
+    /// ```
     #[must_use]
     pub fn always_of_nodes(
         self,
@@ -753,6 +855,23 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// such as "a version names one value". `on_disk` and `in_message` extract the key-value pairs.
     /// The property is evaluated once for each distinct set of pairs, whereas [`World::always`]
     /// would be evaluated for each state.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Message { Store { version: u64, value: u8 }, Stored } }
+    /// # fn example<P>(world: WorldOf<P>) -> WorldOf<P>
+    /// # where P: Protocol<Durable = BTreeMap<u64, u8>, Message = Message> {
+    /// // The durable state maps each version to its value.
+    /// world.always_one_value(
+    ///     "a version names one value",
+    ///     |disk| disk.iter().map(|(version, value)| (*version, *value)).collect(),
+    ///     |message| match message {
+    ///         Message::Store { version, value } => vec![(*version, *value)],
+    ///         Message::Stored => Vec::new(),
+    ///     },
+    /// )
+    /// # }
+    /// ```
     #[must_use]
     pub fn always_one_value<K: Value, V: Value>(
         self,
@@ -792,7 +911,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// world.sometimes("a node decides", |state| state.durable_states().any(|(_, disk)| disk.is_some()))
+    /// world.sometimes("a node decides", |state| {
+    ///     state.durable_states().any(|(_, disk)| disk.is_some())
+    /// })
     /// # }
     /// ```
     #[must_use]
@@ -907,6 +1028,23 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// For each cut, the schedule is run from every distinct combination of node states, so use
     /// this only in small worlds. [`World::serves_despite`] is a shorthand for protocols of calls
     /// and replies.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// let members = NodeSet::first(3);
+    /// world.tolerates_cuts(
+    ///     "the well-connected nodes decide",
+    ///     Duration::from_secs(5),
+    ///     Cut::partial(members),
+    ///     move |state, cut| {
+    ///         let connected = cut.well_connected(members);
+    ///         state.running().all(|(id, node)| !connected.contains(id) || node.durable.is_some())
+    ///     },
+    ///     |recovery, _cut| recovery.without_history(),
+    /// )
+    /// # }
+    /// ```
     #[must_use]
     pub fn tolerates_cuts(
         self,
@@ -936,6 +1074,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// must be checked without the bounds that make a world finite, such as a highest term. Use
     /// this method if such a bound is a setting of the machines, which the checker cannot lift by
     /// itself.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<M: Machine, G: Ghost<M>>(machine: fn(NodeId, u64) -> M, ghost: G)
+    /// # -> World<M, G> {
+    /// // The search stops at term 2, but a recovery may need further elections.
+    /// let members = NodeSet::first(3);
+    /// let machines = |term_max| members.iter().map(|id| machine(id, term_max)).collect();
+    /// World::new("two-terms", machines(2), ghost).recovery_machines(machines(u64::MAX))
+    /// # }
+    /// ```
     #[must_use]
     pub fn recovery_machines(self, machines: Vec<M>) -> Self {
         self.with(|world| world.recovery_machines = Some(erase(machines)))
@@ -943,6 +1092,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// As [`World::recovers`], for a goal that reads only the clients. This is much cheaper to
     /// check, since the recovery depends neither on the ghost nor on the remaining faults.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.recovers_for_clients("client 0 is answered", Duration::from_secs(1), |clients| {
+    ///     clients[0].waiting.is_none()
+    /// })
+    /// # }
+    /// ```
     #[must_use]
     pub fn recovers_for_clients(
         self,
@@ -962,6 +1120,16 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Adds a liveness property: on every weakly fair run, `goal` is reached, and is reached again
     /// whenever it stops being true. See [`Kind::Eventually`]. Timers that [fire only in
     /// recoveries](World::fires_only_in_recovery) never fire in such a run.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // Unlike `recovers`, this covers every fair schedule, and sets no bound on the time.
+    /// world.eventually("all nodes decide", |state| {
+    ///     state.durable_states().all(|(_, disk)| disk.is_some())
+    /// })
+    /// # }
+    /// ```
     #[must_use]
     pub fn eventually(
         self,
@@ -1041,6 +1209,62 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     ///
     /// [`World::drop_obsolete`] hides a bug that reacts to obsolete messages. Use
     /// [`AnyWorld::with_obsolete`] to keep those messages.
+    ///
+    /// ```
+    /// # use quorate_checker::engine::{Options, Verdict, ignore_progress, search};
+    /// # use quorate_checker::prelude::*;
+    /// use quorate_checker::variant::Modification;
+    /// use quorate_machine::Output;
+    /// # state! {
+    /// #     struct Counter;
+    /// #     struct Increment;
+    /// # }
+    /// # impl Protocol for Counter {
+    /// #     type Call = Increment;
+    /// #     type Reply = u8;
+    /// #     type Message = ();
+    /// #     type Timer = ();
+    /// #     type Durable = ();
+    /// #     type Volatile = u8;
+    /// #     fn on_call(&self, node: &mut Node<Self>, id: CallId, _: Increment) {
+    /// #         node.volatile += 1;
+    /// #         node.reply(id, node.volatile);
+    /// #     }
+    /// #     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+    /// # }
+    /// # let counter = || {
+    /// #     World::of("counter", 1, Counter)
+    /// #         .client([Increment, Increment])
+    /// #         .linearizable(|count: &mut u8, _| {
+    /// #             *count += 1;
+    /// #             *count
+    /// #         })
+    /// # };
+    /// # let verdict = |world: WorldOf<Counter>| {
+    /// #     search(&world, Options::default(), &mut ignore_progress).verdict
+    /// # };
+    ///
+    /// #[derive(Clone, Debug)]
+    /// struct ForgetsUpdates;
+    ///
+    /// impl<M: Machine> Modification<M> for ForgetsUpdates {
+    ///     fn modify_output(
+    ///         &self,
+    ///         _correct: &M,
+    ///         before: &State<M>,
+    ///         state: &mut State<M>,
+    ///         outputs: Vec<Output<M>>,
+    ///     ) -> Vec<Output<M>> {
+    ///         state.volatile = before.volatile.clone();
+    ///         outputs
+    ///     }
+    /// }
+    ///
+    /// // A client increments a counter twice. With the bug, both calls return 1.
+    /// assert_eq!(verdict(counter()), Verdict::Exhausted);
+    /// let buggy = counter().with_bug(ForgetsUpdates);
+    /// assert_eq!(verdict(buggy), Verdict::Refuted { property: LINEARIZABLE });
+    /// ```
     #[must_use]
     pub fn with_bug(self, bug: impl Modification<M> + Clone) -> Self {
         self.vary(|machine| machine.with_bug(bug.clone()))
@@ -1397,7 +1621,6 @@ impl AnyWorld {
         &self.faults.cuts
     }
 
-    /// The machine of a node.
     pub(crate) fn machine(&self, node: NodeId) -> Option<&dyn AnyMachine> {
         let place = usize::try_from(node.0).ok()?;
         self.machines.get(place).map(|machine| &**machine)
@@ -1416,7 +1639,7 @@ impl AnyWorld {
             .map(|machine| machine.encoded_machine())
     }
 
-    /// The properties.
+    /// The properties to check, in the order in which a search reports its findings.
     pub fn properties(&self) -> &[Property] {
         &self.properties
     }

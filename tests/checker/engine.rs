@@ -121,6 +121,7 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
         depth,
         cut_off,
         waiting,
+        unknown_receivers,
         elapsed: _,
         sizes: _,
         coverage,
@@ -132,12 +133,9 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
     // Kinds of actions that changed nothing may or may not be known at a verdict.
     let fired = coverage.iter().filter(|fired| 0 < fired.times);
     let coverage: Vec<_> = fired.collect();
-    format!(
-        "{:?}",
-        (
-            unique, generated, depth, cut_off, waiting, coverage, findings, verdict, trace
-        )
-    )
+    let counts = (unique, generated, depth, cut_off, waiting);
+    let results = (coverage, unknown_receivers, findings, verdict, trace);
+    format!("{counts:?} {results:?}")
 }
 
 fn violated_world() -> AnyWorld {

@@ -129,9 +129,9 @@ sample!(Flattened, _number => Self::default());
 sample!(Sparse, number => Self { value: (number > 0).then_some(number) });
 
 #[test]
-fn a_disk_field_that_serde_skips_is_named() {
+fn a_durable_field_that_serde_skips_is_named() {
     let phrases = [
-        "the disk",
+        "the durable state",
         "n0 is called with 1",
         "the field `vote` differs",
     ];
@@ -139,7 +139,7 @@ fn a_disk_field_that_serde_skips_is_named() {
 }
 
 #[test]
-fn a_flattened_disk_field_cannot_be_encoded() {
+fn a_flattened_durable_field_cannot_be_encoded() {
     let phrases = ["n0 starts", "Flattened { inner:", "cannot be encoded"];
     assert_breaks(copier::<Flattened, u8, u8>(), Rule::Encodable, &phrases);
 }
@@ -153,7 +153,7 @@ fn a_message_that_omits_a_field_cannot_be_decoded() {
     assert_breaks(copier::<u8, Sparse, u8>(), Rule::Encodable, &phrases);
 }
 
-/// A disk whose journal has one of three faults, by `FAULT`.
+/// A durable state whose journal has one of three faults, by `FAULT`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Journaled<const FAULT: u8> {
     term: u8,
@@ -192,13 +192,13 @@ impl<const FAULT: u8> Durable for Journaled<FAULT> {
 }
 
 #[test]
-fn a_journal_that_does_not_restore_the_disk_is_noticed() {
+fn a_journal_that_does_not_restore_the_durable_state_is_noticed() {
     assert_breaks(
         copier::<Journaled<OMITS_THE_VOTE>, u8, u8>(),
         Rule::Journaled,
         &["n0 is called with 1", "the field `vote` differs"],
     );
-    // The disk after this step is one that an earlier step had written correctly.
+    // The durable state after this step is one that an earlier step had written correctly.
     assert_breaks(
         copier::<Journaled<NEVER_GOES_BACK>, u8, u8>(),
         Rule::Journaled,
@@ -579,7 +579,8 @@ fn a_panic_outside_a_handler_is_an_error_with_its_place() {
     }
 }
 
-/// A machine that sets its memory at a call, and whose two invariants say what the fields say.
+/// A machine that sets its volatile state at a call, and whose two invariants say what the fields
+/// say.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Invariants {
     holds: bool,

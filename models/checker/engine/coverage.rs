@@ -45,13 +45,6 @@ fn by_kind(times: BTreeMap<String, u64>) -> Vec<TransitionCount> {
 }
 
 impl Space<'_> {
-    /// The receivers of messages that are not nodes of the world, with repetitions.
-    pub(super) fn unknown_receivers(&self) -> impl Iterator<Item = u64> {
-        (0..short(self.envelopes.len()))
-            .map(|envelope| self.interner.envelope_content(envelope).to.0)
-            .filter(|receiver| self.node_count as u64 <= *receiver)
-    }
-
     /// The transitions by kind of event, with zeros for events that could happen and never changed
     /// the state.
     pub(super) fn coverage(&self) -> Vec<TransitionCount> {

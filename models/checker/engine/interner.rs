@@ -9,6 +9,7 @@
 //! `recovers` property.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 
 use quorate_machine::{NodeId, NodeSet};
 
@@ -76,6 +77,8 @@ pub(super) struct Interner<'w> {
     pub(super) inspector: Option<Inspector<'w>>,
     nodes: Interned<Placed>,
     envelopes: Interned<Sent>,
+    /// The receivers of messages that got no number, because the world has no such node.
+    pub(super) unknown_receivers: BTreeSet<u64>,
     /// The messages, sorted by content. `ranks` maps each message to its index in this list.
     ranked: Vec<u32>,
     ranks: Vec<u32>,
@@ -99,6 +102,7 @@ impl<'w> Interner<'w> {
             inspector: None,
             nodes: Interned::default(),
             envelopes: Interned::default(),
+            unknown_receivers: BTreeSet::new(),
             ranked: Vec::new(),
             ranks: Vec::new(),
             environments: Interned::default(),
@@ -146,7 +150,10 @@ impl<'w> Interner<'w> {
         let node_count = self.world.len();
         let place = |id: NodeId| usize::try_from(id.0).ok().filter(|at| *at < node_count);
         let from = place(content.from)?;
-        let to = place(content.to)?;
+        let Some(to) = place(content.to) else {
+            self.unknown_receivers.insert(content.to.0);
+            return None;
+        };
         let sent = Sent { content, from, to };
         let envelope = self.envelopes.add(fingerprint, sent);
         self.ranks.push(NONE);
@@ -428,7 +435,6 @@ impl<'w> Interner<'w> {
         self.observations.get(observation).failure.is_some()
     }
 
-    /// The environment after an observation.
     pub(super) fn after_observation(&mut self, environment: u32, observation: u32) -> u32 {
         let mut next = self.environment_content(environment).clone();
         let observation = self.observations.get(observation);
@@ -770,7 +776,6 @@ pub(super) enum NodeStatus {
     Byzantine,
 }
 
-/// A timer that is set.
 #[derive(Clone, Copy)]
 pub(super) struct SetTimer {
     pub(super) number: u32,

@@ -368,7 +368,6 @@ impl Space<'_> {
         }
     }
 
-    /// The environment after a move.
     #[inline]
     pub(super) fn environment_after(&mut self, mut environment: u32, made: &Move) -> u32 {
         if made.action != NONE {

@@ -87,7 +87,7 @@ pub enum Obstacle {
     Property(&'static str),
     /// The boundary has read the messages of a state.
     Boundary,
-    /// The links are ordered.
+    /// The network delivers in order, so a message on a link holds up later ones.
     OrderedLinks,
     /// The network delivers at most once, and the world declares no capacity for its links.
     NoLinkCapacity,
@@ -220,7 +220,7 @@ pub struct Outcome {
     pub bytes: usize,
     /// Findings for each property, in the world's order.
     pub findings: Vec<Finding>,
-    /// The verdict.
+    /// Whether a property was refuted and, if none was, whether all states were explored.
     pub verdict: Verdict,
     /// A path to a violation, if there is one and the search for the path was not stopped.
     pub trace: Option<Vec<Action>>,

@@ -270,7 +270,7 @@ pub(super) struct Forgeries {
 pub struct Sizes {
     /// Nodes, with their timers and disks.
     pub nodes: usize,
-    /// Messages.
+    /// Messages in flight, each with its sender, its receiver and its position on the link.
     pub messages: usize,
     /// Environments: the clients, history variables and fault budget of a state.
     pub environments: usize,
@@ -452,7 +452,6 @@ impl<'w> Space<'w> {
             .collect()
     }
 
-    /// The fingerprint of a state.
     #[inline]
     pub(super) fn fingerprint(&self, vector: &StateVector) -> Fingerprint {
         let VectorParts {
@@ -788,7 +787,6 @@ impl<'w> Space<'w> {
         self.clients.put(fingerprint(&next), next)
     }
 
-    /// The clients after an observation.
     pub(super) fn clients_after_observation(&mut self, clients: u32, observation: u32) -> u32 {
         if let Some(known) = self.client_observations.get(clients, observation) {
             return known;
@@ -802,7 +800,6 @@ impl<'w> Space<'w> {
 
     // Environments.
 
-    /// The environment after an observation.
     #[inline]
     pub(super) fn after_observation(&mut self, environment: u32, observation: u32) -> u32 {
         if observation == NONE {

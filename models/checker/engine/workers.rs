@@ -544,7 +544,7 @@ impl Worker<'_, '_> {
         if is_full {
             own.coverage = coverage::join(own.coverage, self.search.space.coverage());
             own.unknown_receivers
-                .extend(self.search.space.unknown_receivers());
+                .extend(&self.search.space.interner.unknown_receivers);
             // A finished search that is resumed has its counts, and no antichains.
             if let Some(shared) = self.team.antichains.as_ref().filter(|it| it.cores() > 0) {
                 own.sizes.message_sets = shared.sets();

@@ -22,7 +22,7 @@ pub enum Move<M: Machine> {
 /// - Equal states and inputs give equal results, and nothing panics.
 /// - [`Machine::holds`] is true of every state, and [`Machine::still_holds`] after every step.
 /// - Every value is unchanged after it is encoded and decoded.
-/// - Applying the changes of a step to the old disk gives the new disk.
+/// - Applying the changes of a step to the old durable state gives the new one.
 ///
 /// # Panics
 ///
@@ -85,7 +85,7 @@ fn take<M: Machine>(
     });
     assert_eq!(
         *journal, state.durable,
-        "the changes, applied, give the disk"
+        "the changes, applied, give the durable state"
     );
     assert_eq!(
         clean,

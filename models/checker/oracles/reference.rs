@@ -41,7 +41,7 @@ impl Reference {
         }
     }
 
-    /// The world.
+    /// The world that was given to [`Reference::new`].
     pub fn world(&self) -> &AnyWorld {
         &self.world
     }

@@ -66,7 +66,6 @@ pub(crate) struct Named {
     kind: PropertyKind,
 }
 
-/// The kind of a property.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]

@@ -175,7 +175,7 @@ pub enum ExportError {
     /// A file could not be written.
     #[error("cannot write {}: {error}", file.display())]
     Write {
-        /// The path of the file.
+        /// The file that the export was creating.
         file: PathBuf,
         /// The error of the file system.
         error: io::Error,

@@ -84,17 +84,13 @@ fn walk(world: &AnyWorld, seed: u64) -> Option<Sizes> {
 fn sizes(state: &WorldState) -> Sizes {
     let mut sizes = Sizes::new();
     for line in format!("{:?}", state.clone().without_messages()).lines() {
-        // A line looks like `n0 disk    Stored { term: 1 }`. Only the first line of each node
+        // A line looks like `n0 durable   Stored { term: 1 }`. Only the first line of each node
         // begins with an id.
         let rest = line
             .split_once(' ')
             .map_or("", |(_, rest)| rest.trim_start());
-        // The report names the parts as the user's handlers do: `node.durable`, `node.volatile`.
-        match rest.split_once(' ') {
-            Some(("disk", text)) => measure("durable", text, &mut sizes),
-            Some(("memory", text)) => measure("volatile", text, &mut sizes),
-            Some(("timers", text)) => measure("timers", text, &mut sizes),
-            _ => {}
+        if let Some((part @ ("durable" | "volatile" | "timers"), text)) = rest.split_once(' ') {
+            measure(part, text, &mut sizes);
         }
     }
     for sent in state.network.iter() {

@@ -19,16 +19,16 @@ use crate::world::{AnyWorld, DiskModel};
 pub enum Instruction {
     /// A process starts from its disk.
     Boot {
-        /// The node.
+        /// The index of the node whose process starts.
         node: usize,
         /// The number of most recent writes that the disk has lost.
         lost: usize,
     },
     /// A process is given an input.
     Input {
-        /// The node.
+        /// The index of the node whose process handles the input.
         node: usize,
-        /// The input.
+        /// A call, a timer, or a message that the node sent to itself.
         input: LocalInput,
     },
     /// A message of another node arrives.
@@ -37,7 +37,7 @@ pub enum Instruction {
         from: usize,
         /// The receiver.
         to: usize,
-        /// The message.
+        /// The encoded message, without its sender and receiver.
         message: Bytes,
     },
     /// A process is killed.
@@ -65,12 +65,12 @@ pub struct Line {
     pub step: Option<usize>,
     /// The step as a sentence.
     pub sentence: String,
-    /// The instruction.
+    /// The action that the controller of the replay takes in this step.
     pub instruction: Instruction,
     /// The expected outcome, and the messages sent to other nodes, each with its receiver. `None`
     /// if the step runs no handler, or if the machine fails.
     pub expected: Option<(Outcome, Vec<(usize, Bytes)>)>,
-    /// True if the step changes the disk.
+    /// True if the step changes the durable state.
     pub writes: bool,
 }
 
@@ -131,9 +131,9 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
             Action::Cut(_) | Action::Heal | Action::Reset { .. } => Instruction::Nothing,
         };
         let writes = effect.as_ref().is_some_and(|(node, effect)| {
-            let disk = |encoded: Option<[Bytes; 2]>| encoded.map(|[disk, _]| disk);
-            let before = last.node(*node).and_then(|node| disk(node.encode()));
-            disk(effect.after.encode()) != before
+            let durable = |encoded: Option<[Bytes; 2]>| encoded.map(|[durable, _]| durable);
+            let before = last.node(*node).and_then(|node| durable(node.encode()));
+            durable(effect.after.encode()) != before
         });
         lines.push(Line {
             step,

@@ -7,10 +7,10 @@
 //!
 //! | tested | for |
 //! |---|---|
-//! | the value survives its encoding | every distinct message, timer, event and disk; sampled memories |
+//! | the value survives its encoding | every distinct message, timer, event and durable state; sampled volatile states |
 //! | values with one hash are equal | the results of every step |
 //! | equal values have one encoding | sampled and rechecked steps |
-//! | the changes, replayed, give the new disk | every distinct step, and every disk from an empty one |
+//! | the changes, replayed, give the new durable state | every distinct step, and every durable state from an empty disk |
 //! | computing the step again gives the same result | sampled steps, [`REPEATS`] times each; rechecked steps, once |
 //! | swapping symmetric nodes swaps the result | sampled steps |
 //!
@@ -19,8 +19,6 @@
 //! With the full budget of [`SAMPLES`], every step that is not sampled is rechecked; with a tenth
 //! of that budget, every tenth step is. The steps that `recovers` properties simulate are not
 //! inspected.
-//!
-//! A node's *disk* is its durable state, and its *memory* is its volatile state.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -72,8 +70,8 @@ impl Sampler {
 /// The first node state that was seen with a given hash.
 struct Known {
     node: AnyNode,
-    /// The content hash of its disk.
-    disk: u64,
+    /// The content hash of its durable state.
+    durable: u64,
 }
 
 /// The distinct values of one type that steps have produced.
@@ -89,13 +87,13 @@ pub(crate) struct Inspector<'w> {
     steps: Sampler,
     forgeries: Sampler,
     folds: Sampler,
-    memories: Sampler,
+    volatile_states: Sampler,
     /// Every pair of nodes that the world declares interchangeable.
     swaps: Vec<[NodeId; 2]>,
     nodes: HashMap<u64, Known, FixedState>,
-    /// The hashes of the disks whose encoding has been tested.
-    disks: HashSet<u64, FixedState>,
-    /// The hashes of the disk before and after each step whose journal was replayed.
+    /// The hashes of the durable states whose encoding has been tested.
+    durable_states: HashSet<u64, FixedState>,
+    /// The hashes of the durable state before and after each step whose journal was replayed.
     writes: HashSet<(u64, u64), FixedState>,
     messages: Values,
     timers: Values,
@@ -175,10 +173,10 @@ impl<'w> Inspector<'w> {
             steps: sampler,
             forgeries: sampler,
             folds: sampler,
-            memories: sampler,
+            volatile_states: sampler,
             swaps,
             nodes: HashMap::default(),
-            disks: HashSet::default(),
+            durable_states: HashSet::default(),
             writes: HashSet::default(),
             messages: Values::default(),
             timers: Values::default(),
@@ -282,8 +280,8 @@ impl<'w> Inspector<'w> {
     /// Inspects the node after a step, and the journal of the step. Returns the first copy of this
     /// node state that the search produced.
     fn inspect_node(&mut self, at: At<'_>, after: &AnyNode) -> AnyNode {
-        let (node, disk) = match self.nodes.get(&after.fingerprint()) {
-            Some(known) if known.node == *after => (known.node.clone(), known.disk),
+        let (node, durable) = match self.nodes.get(&after.fingerprint()) {
+            Some(known) if known.node == *after => (known.node.clone(), known.durable),
             Some(known) => at.fail_to_distinguish("`Hash`", &known.node.parts(), &after.parts()),
             None => (after.clone(), self.add_node(at, after)),
         };
@@ -293,38 +291,39 @@ impl<'w> Inspector<'w> {
         };
         // `self.nodes` has no entry for a node that is down. Steps from such a node are few, so the
         // journal of each is replayed.
-        let old_disk = self.nodes.get(&at.before.fingerprint()).map(|it| it.disk);
-        if old_disk.is_none_or(|old_disk| self.writes.insert((old_disk, disk))) {
+        let known_before = self.nodes.get(&at.before.fingerprint());
+        let old_durable = known_before.map(|known| known.durable);
+        if old_durable.is_none_or(|old_durable| self.writes.insert((old_durable, durable))) {
             inspect_journal(at, &mut || after.replay_journal(Some((at.before, lost))));
         }
         node
     }
 
-    /// Inspects the disk and the memory of a node state that has not occurred before, and remembers
-    /// the state. Returns the hash of its disk.
+    /// Inspects the durable and the volatile part of a node state that has not occurred before, and
+    /// remembers the state. Returns the hash of its durable part.
     fn add_node(&mut self, at: At<'_>, node: &AnyNode) -> u64 {
-        let disk = node.disk_fingerprint();
-        if self.disks.insert(disk) {
+        let durable = node.durable_fingerprint();
+        if self.durable_states.insert(durable) {
             if let Err(evidence) = node.round_trip_durable() {
-                at.fail_to_encode("the disk", &evidence);
+                at.fail_to_encode("the durable state", &evidence);
             }
             // The runtime compacts a journal into the changes since the empty disk, so replaying
             // those must work too.
             inspect_journal(at, &mut || node.replay_journal(None));
         }
-        // A deployed node never decodes its memory. Only the symmetry reduction and the replay of
-        // traces do, so testing a sample is enough.
-        if self.memories.takes_next()
+        // A deployed node never decodes its volatile state. Only the symmetry reduction and the
+        // replay of traces do, so testing a sample is enough.
+        if self.volatile_states.takes_next()
             && let Err(evidence) = node.round_trip_volatile()
         {
-            at.fail_to_encode("the memory", &evidence);
+            at.fail_to_encode("the volatile state", &evidence);
         }
         let known = Known {
             node: node.clone(),
-            disk,
+            durable,
         };
         self.nodes.insert(node.fingerprint(), known);
-        disk
+        durable
     }
 
     fn repeat(&self, at: At<'_>, effect: &Effect, times: usize, detail: Detail) {
@@ -346,9 +345,11 @@ impl<'w> Inspector<'w> {
         if effect.failure.is_none()
             && machine.is_some_and(|machine| !machine.still_holds(at.before, &effect.after))
         {
-            let [disk, memory] = effect.after.parts();
-            let evidence =
-                format!("`holds` is true of the disk {disk:?} and the memory {memory:?}");
+            let [durable, volatile] = effect.after.parts();
+            let evidence = format!(
+                "`holds` is true of the durable state {durable:?} and the volatile state \
+                 {volatile:?}"
+            );
             at.fail(
                 Rule::IncrementalInvariant,
                 "`still_holds` is false",
@@ -450,12 +451,12 @@ fn inspect_journal(at: At<'_>, replay: &mut dyn FnMut() -> Result<(), JournalFau
     let evidence = match quietly(replay) {
         Ok(Ok(())) => return,
         Ok(Err(JournalFault::Encoding(evidence))) => {
-            at.fail_to_encode("a change of the disk", &evidence)
+            at.fail_to_encode("a change of the durable state", &evidence)
         }
         Ok(Err(JournalFault::Replay(evidence))) => evidence,
         Err(panic) => format!("replaying the changes panics: {panic}"),
     };
-    let fault = "the journal does not restore the disk";
+    let fault = "the journal does not restore the durable state";
     at.fail(Rule::Journaled, fault, &evidence)
 }
 
@@ -465,9 +466,12 @@ fn contrast(id: NodeId, [first, second]: [&str; 2], one: &Effect, other: &Effect
         if outputs(id, one) != outputs(id, other) {
             return outputs(id, effect);
         }
-        let [disk, memory] = effect.after.parts();
+        let [durable, volatile] = effect.after.parts();
         let timers = effect.after.timers();
-        format!("{id} ends with the disk {disk:?}, the memory {memory:?} and the timers {timers:?}")
+        format!(
+            "{id} ends with the durable state {durable:?}, the volatile state {volatile:?} and the \
+             timers {timers:?}"
+        )
     };
     format!("{first} {}, {second} {}", describe(one), describe(other))
 }

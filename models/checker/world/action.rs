@@ -22,16 +22,16 @@ pub enum Action {
     Deliver(Shared<AnyEnvelope>),
     /// A timer fires.
     Fire {
-        /// The node.
+        /// The node that set the timer.
         node: NodeId,
-        /// The timer.
+        /// A value of the machine's `Timer` type.
         timer: AnyValue,
     },
     /// A node crashes.
     Crash(NodeId),
     /// A node restarts from its disk.
     Restart {
-        /// The node.
+        /// The node that had crashed.
         node: NodeId,
         /// The number of acknowledged writes that the disk has lost.
         lost: usize,

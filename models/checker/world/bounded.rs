@@ -82,6 +82,26 @@ impl<M: Machine, B: Bound<M>> Modification<M> for Bounded<B> {
 
 impl<M: Machine> Variant<M> {
     /// Restricts the timers and the messages of this machine by `bound`.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// use quorate_checker::bounded::Bound;
+    /// use quorate_checker::variant::Variant;
+    ///
+    /// #[derive(Debug)]
+    /// struct HighestTerm(u64);
+    ///
+    /// // The durable state is the term, which each election timeout raises.
+    /// impl<M: Machine<Durable = u64>> Bound<M> for HighestTerm {
+    ///     fn is_beyond(&self, state: &State<M>, _timer: &M::Timer) -> bool {
+    ///         state.durable >= self.0
+    ///     }
+    /// }
+    ///
+    /// # fn example<M: Machine<Durable = u64>>(machine: M) -> Variant<M> {
+    /// Variant::correct(machine).within(HighestTerm(3))
+    /// # }
+    /// ```
     #[must_use]
     pub fn within(self, bound: impl Bound<M>) -> Self {
         self.bounded(Bounded(bound))

@@ -202,6 +202,14 @@ impl<P: Protocol> WorldOf<P> {
 
     /// Sets how soon after the last fault all clients must have finished, as a time or as a number
     /// of timers that fire. Default: a minute.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // Two seconds leave time for one election and one round of replication.
+    /// world.returns_within(Duration::from_secs(2))
+    /// # }
+    /// ```
     #[must_use]
     pub fn returns_within(self, bound: impl Into<Within>) -> Self {
         self.except(RETURNS)
@@ -210,6 +218,14 @@ impl<P: Protocol> WorldOf<P> {
 
     /// Requires that calls return within a minute even while any `count` of `nodes` are permanently
     /// down. If all nodes that a client may call are down, the client makes no further calls.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // Calls return even if any one of the three nodes never restarts.
+    /// world.tolerates(0..3, 1)
+    /// # }
+    /// ```
     #[must_use]
     pub fn tolerates(self, nodes: impl Into<NodeSet>, count: usize) -> Self {
         let nodes = nodes.into();
@@ -238,6 +254,16 @@ impl<P: Protocol> WorldOf<P> {
     /// refusal nor an unknown outcome counts as a reply.
     ///
     /// To require other goals, such as a leader that stays the same, use [`World::tolerates_cuts`].
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Call { Put(u8), Get } }
+    /// # fn example<P: Protocol<Call = Call>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The nodes get two seconds to elect a leader under the cut. Then a write must get a reply.
+    /// let cuts = Cut::partial(NodeSet::first(3));
+    /// world.serves_despite(cuts, Duration::from_secs(2), Call::Put(1))
+    /// # }
+    /// ```
     #[must_use]
     pub fn serves_despite(self, cuts: Vec<Cut>, to_settle: Duration, call: P::Call) -> Self {
         let all = NodeSet::first(self.len());
@@ -272,6 +298,20 @@ impl<P: Protocol> WorldOf<P> {
     ///
     /// Derive `Eq` and `Hash` for the object. If they ignore a field, a correct history may be
     /// refuted.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Call { Put(u8), Get } }
+    /// # fn example<P: Protocol<Call = Call, Reply = u8>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The object is a register that starts at 0. Each call returns the register's new value.
+    /// world.linearizable(|register: &mut u8, call| {
+    ///     if let Call::Put(value) = call {
+    ///         *register = value;
+    ///     }
+    ///     *register
+    /// })
+    /// # }
+    /// ```
     #[must_use]
     pub fn linearizable<S: Value + Default>(
         self,

@@ -44,7 +44,7 @@ use serde::{Deserialize, Serialize};
 pub enum Operation<K, V> {
     /// Writes a value.
     Put {
-        /// The key.
+        /// The key that is written.
         key: K,
         /// The value, which no other put writes to this key.
         value: V,
@@ -53,7 +53,7 @@ pub enum Operation<K, V> {
     },
     /// Reads a value.
     Get {
-        /// The key.
+        /// The key that is read.
         key: K,
         /// The result, if the key had a value.
         value: Option<V>,
@@ -89,9 +89,9 @@ pub enum Pattern {
     CyclicCauses(Place),
     /// *`WriteCOInitRead`*: a get returned nothing, though a put is among its causes.
     PutBeforeNothing {
-        /// The put.
+        /// A put to the key of the get, which causally precedes the get.
         put: Place,
-        /// The get.
+        /// The get that found no value.
         get: Place,
     },
     /// *`WriteCORead`*: a get returned a stale value. Another put causally follows the put that was
@@ -101,7 +101,7 @@ pub enum Pattern {
         seen: Place,
         /// The put that overwrites it.
         newer: Place,
-        /// The get.
+        /// The get that returned the value of `seen`.
         get: Place,
     },
     /// *`CyclicCF`*: no single order of concurrent puts explains all gets, since this operation

@@ -46,7 +46,7 @@ pub struct Stepped {
 pub enum EncodedOutput {
     /// A message to a node.
     Send(NodeId, Bytes),
-    /// An event.
+    /// An event for the node's application, such as the answer to a call.
     Event(Bytes),
 }
 

@@ -38,16 +38,16 @@ fn changed(value: &dyn Debug, back: &dyn Debug) -> String {
     format!("{value:?} is decoded as {back:?}{field}")
 }
 
-/// The way in which the journal fails to restore a disk.
+/// The way in which the journal fails to restore a durable state.
 pub(crate) enum JournalFault {
     /// A change does not survive its encoding.
     Encoding(String),
-    /// Replaying the changes produces a different disk.
+    /// Replaying the changes produces a different durable state.
     Replay(String),
 }
 
-/// Tests that the journal can restore the disk `new`. Encodes and decodes the changes from `old` to
-/// `new`, applies them to `old` as a restart does, and compares the result with `new`.
+/// Tests that the journal can restore the durable state `new`. Encodes and decodes the changes from
+/// `old` to `new`, applies them to `old` as a restart does, and compares the result with `new`.
 pub(crate) fn replay_journal<D: Durable>(old: &D, new: &D) -> Result<(), JournalFault> {
     let mut replayed = old.clone();
     for change in &new.changes_since(old) {

@@ -18,7 +18,7 @@ pub struct AnyEnvelope {
     /// The number of messages that must arrive first: those ahead on an ordered link, or earlier
     /// copies on a network that delivers at most once. Always 0 on the default network.
     pub position: u32,
-    /// The message.
+    /// A value of the machine's `Message` type.
     pub message: AnyValue,
 }
 
@@ -40,7 +40,7 @@ pub struct Envelope<'a, T> {
     pub to: NodeId,
     /// The sender.
     pub from: NodeId,
-    /// The message.
+    /// The content, as the receiver's handler gets it.
     pub message: &'a T,
 }
 
@@ -78,7 +78,6 @@ impl AnyEnvelope {
     }
 }
 
-/// An input of one node.
 pub(crate) enum NodeInput<'a> {
     /// The node boots from its disk, which has lost its last `lost` writes.
     Boot { lost: usize },

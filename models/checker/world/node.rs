@@ -29,15 +29,15 @@ pub enum NodeState<M: Machine> {
         state: State<M>,
         /// The timers that are set, sorted.
         timers: Vec<M::Timer>,
-        /// Earlier contents of the disk, oldest first. A disk that loses writes may revert to any
-        /// of them in a crash. Empty if disks are honest.
+        /// Earlier durable states, oldest first. A disk that loses writes may revert to any of them
+        /// in a crash. Empty if disks are honest.
         unflushed: Vec<M::Durable>,
     },
     /// The node has crashed.
     Down {
         /// The durable state, which survives the crash.
         durable: M::Durable,
-        /// Earlier contents of the disk, oldest first, from which the node may restart instead.
+        /// Earlier durable states, oldest first, from which the node may restart instead.
         unflushed: Vec<M::Durable>,
     },
     /// The node is controlled by the adversary.
@@ -62,8 +62,8 @@ impl<M: Machine> NodeState<M> {
         }
     }
 
-    /// The content of the disk if it has lost its last `lost` writes.
-    fn disk_without(&self, lost: usize) -> Option<&M::Durable> {
+    /// The durable state if the disk has lost its last `lost` writes.
+    fn durable_without(&self, lost: usize) -> Option<&M::Durable> {
         match self {
             Self::Up { unflushed, .. } | Self::Down { unflushed, .. } if lost > 0 => {
                 unflushed.get(unflushed.len().checked_sub(lost)?)
@@ -105,7 +105,7 @@ trait ErasedNode: Any + Send + Sync {
     fn print(&self) -> Printed;
     fn encode(&self) -> Option<[Vec<u8>; 2]>;
     fn parts(&self) -> [&dyn Debug; 2];
-    fn disk_fingerprint(&self) -> u64;
+    fn durable_fingerprint(&self) -> u64;
     fn equal_parts(&self, other: &AnyNode) -> [bool; 2];
     fn encodings(&self) -> [Encoding; 2];
     fn round_trip_durable(&self) -> Result<(), String>;
@@ -181,7 +181,7 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
         }
     }
 
-    fn disk_fingerprint(&self) -> u64 {
+    fn durable_fingerprint(&self) -> u64 {
         fingerprint(&self.value.durable())
     }
 
@@ -196,15 +196,15 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
     }
 
     fn encodings(&self) -> [Encoding; 2] {
-        let memory = self.value.up().map(|state| &state.volatile);
+        let volatile = self.value.up().map(|state| &state.volatile);
         [
             self.value.durable().map_or(Ok(Vec::new()), encoding),
-            memory.map_or(Ok(Vec::new()), encoding),
+            volatile.map_or(Ok(Vec::new()), encoding),
         ]
     }
 
     fn round_trip_durable(&self) -> Result<(), String> {
-        (self.value.durable()).map_or(Ok(()), |disk| round_trip(disk).map(drop))
+        (self.value.durable()).map_or(Ok(()), |durable| round_trip(durable).map(drop))
     }
 
     fn round_trip_volatile(&self) -> Result<(), String> {
@@ -212,7 +212,7 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
     }
 
     fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault> {
-        let old = since.and_then(|(node, lost)| node.typed::<M>().disk_without(lost));
+        let old = since.and_then(|(node, lost)| node.typed::<M>().durable_without(lost));
         match (old, self.value.durable()) {
             (Some(old), Some(new)) => replay_journal(old, new),
             (None, Some(new)) => replay_journal(&M::Durable::default(), new),
@@ -226,29 +226,29 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub(crate) struct Printed {
     /// Whether the node is up, down or Byzantine. A Byzantine node has no state, and a node that is
-    /// down has only its disk.
+    /// down has only its durable state.
     #[cfg_attr(feature = "cli", schemars(extend("enum" = ["up", "down", "byzantine"])))]
     status: &'static str,
     /// The durable state.
-    disk: Option<String>,
-    /// Earlier contents of the disk, to which a disk that loses writes may fall back.
+    durable: Option<String>,
+    /// Earlier durable states, to which a disk that loses writes may fall back.
     unflushed: Option<String>,
     /// The volatile state.
-    memory: Option<String>,
+    volatile: Option<String>,
     /// The timers that are set.
     timers: Option<String>,
 }
 
 impl Printed {
-    /// Prints `parts` into the fields `disk`, `unflushed`, `memory` and `timers`, in that order.
-    /// Fields for which there is no part are `None`.
+    /// Prints `parts` into the fields `durable`, `unflushed`, `volatile` and `timers`, in that
+    /// order. Fields for which there is no part are `None`.
     fn new(status: &'static str, parts: &[&dyn Debug]) -> Self {
         let mut parts = parts.iter().map(|part| format!("{part:?}"));
         Self {
             status,
-            disk: parts.next(),
+            durable: parts.next(),
             unflushed: parts.next().filter(|list| list != "[]"),
-            memory: parts.next(),
+            volatile: parts.next(),
             timers: parts.next(),
         }
     }
@@ -295,19 +295,22 @@ impl AnyNode {
         self.0.crashed()
     }
 
-    /// Prints the node's disk, memory and timers, each on a line of its own.
+    /// Prints the node's durable state, volatile state and timers, each on a line of its own.
     pub(crate) fn write(&self, id: NodeId, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let node = self.print();
-        let Some(disk) = node.disk else {
+        let Some(durable) = node.durable else {
             return writeln!(f, "{id} is Byzantine");
         };
-        writeln!(f, "{id} disk    {disk}")?;
-        match node.memory.zip(node.timers) {
-            Some((memory, timers)) => writeln!(f, "   memory  {memory}\n   timers  {timers}")?,
+        writeln!(f, "{id} durable   {durable}")?;
+        match node.volatile.zip(node.timers) {
+            Some((volatile, timers)) => {
+                writeln!(f, "   volatile  {volatile}")?;
+                writeln!(f, "   timers    {timers}")?;
+            }
             None => writeln!(f, "   down")?,
         }
-        (node.unflushed).map_or(Ok(()), |disks| {
-            writeln!(f, "   a crash may bring back {disks}")
+        (node.unflushed).map_or(Ok(()), |earlier| {
+            writeln!(f, "   a crash may bring back {earlier}")
         })
     }
 
@@ -315,37 +318,37 @@ impl AnyNode {
         self.0.print()
     }
 
-    /// The encodings of the disk and of the whole state. The second is empty if the node is down.
-    /// Returns `None` for a Byzantine node.
+    /// The encodings of the durable state and of the whole state. The second is empty if the node
+    /// is down. Returns `None` for a Byzantine node.
     pub(crate) fn encode(&self) -> Option<[Vec<u8>; 2]> {
         self.0.encode()
     }
 }
 
 /// Methods for the [inspector](crate::rules::inspector). A part that the node lacks, such as the
-/// memory of a crashed node, counts as empty.
+/// volatile state of a crashed node, counts as empty.
 impl AnyNode {
     pub(crate) fn is_same_allocation(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// The disk and the memory, for printing.
+    /// The durable and the volatile state, for printing.
     pub(crate) fn parts(&self) -> [&dyn Debug; 2] {
         self.0.parts()
     }
 
-    /// The content hash of the disk.
-    pub(crate) fn disk_fingerprint(&self) -> u64 {
-        self.0.disk_fingerprint()
+    /// The content hash of the durable state.
+    pub(crate) fn durable_fingerprint(&self) -> u64 {
+        self.0.durable_fingerprint()
     }
 
-    /// Compares two nodes by `Eq`. Returns whether their disks are equal, and whether their
-    /// memories are.
+    /// Compares two nodes by `Eq`. Returns whether their durable states are equal, and whether
+    /// their volatile states are.
     pub(crate) fn equal_parts(&self, other: &Self) -> [bool; 2] {
         self.0.equal_parts(other)
     }
 
-    /// The encodings of the disk and of the memory.
+    /// The encodings of the durable and of the volatile state.
     pub(crate) fn encodings(&self) -> [Encoding; 2] {
         self.0.encodings()
     }
@@ -358,9 +361,9 @@ impl AnyNode {
         self.0.round_trip_volatile()
     }
 
-    /// Tests that replaying the journal reproduces this node's disk. `since` gives the node before
-    /// the step and the number of writes that its disk lost. With `None`, the replay starts from an
-    /// empty disk.
+    /// Tests that replaying the journal reproduces this node's durable state. `since` gives the
+    /// node before the step and the number of writes that its disk lost. With `None`, the replay
+    /// starts from an empty disk.
     pub(crate) fn replay_journal(&self, since: Option<(&Self, usize)>) -> Result<(), JournalFault> {
         self.0.replay_journal(since)
     }
@@ -534,10 +537,10 @@ fn compute<M: Machine>(
     input: &NodeInput<'_>,
     detail: Detail,
 ) -> Option<Effect> {
-    // Collect the disk before the step, its earlier contents, and the timers that stay set.
+    // Collect the durable state before the step, the earlier ones, and the timers that stay set.
     let (durable, mut unflushed, timers, begin) = match (before.typed(), input) {
         (node @ NodeState::Down { .. }, NodeInput::Boot { lost }) => {
-            let durable = node.disk_without(*lost)?;
+            let durable = node.durable_without(*lost)?;
             (durable, Vec::new(), Vec::new(), Begin::Boot)
         }
         (
@@ -680,7 +683,7 @@ impl Effect {
 ///
 /// This is [`quorate_machine::step`] without computing the changes for the journal, which the
 /// search does not need: a write in a world never fails. The inspector tests those changes
-/// separately, once for each distinct pair of old and new disk.
+/// separately, once for each distinct pair of old and new durable state.
 fn attempt<M: Machine>(
     machine: &M,
     durable: &M::Durable,

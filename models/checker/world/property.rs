@@ -205,7 +205,7 @@ impl Condition {
 pub struct Property {
     /// The name, which is unique within a world. The protocol's documentation uses the same name.
     pub name: &'static str,
-    /// The kind.
+    /// Whether this is a property of safety, of reachability or of liveness.
     pub kind: Kind,
     /// The condition, or for [`Kind::Recovers`] and [`Kind::Eventually`] the goal.
     pub(crate) condition: Condition,
@@ -350,6 +350,19 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// nodes crash in the state from which the recovery starts, regardless of the budget of
     /// crashes, and all messages in flight are lost. On ordered links, only the messages from and
     /// to the failed nodes are lost.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // n0 coordinates and must stay up. Any two of the other four nodes may fail.
+    /// world.recovers_with(
+    ///     "the running nodes decide",
+    ///     Duration::from_secs(5),
+    ///     |state| state.running().all(|(_, node)| node.durable.is_some()),
+    ///     |recovery| recovery.despite(2, NodeSet::from(1..5)),
+    /// )
+    /// # }
+    /// ```
     pub fn despite(mut self, count: usize, nodes: NodeSet) -> Self {
         self.plan.failures.extend(subsets(count, nodes));
         self
@@ -361,6 +374,24 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     ///
     /// The period does not count towards the bound of the recovery. It is finite, so choose one
     /// that is several times the longest timeout of the protocol.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P>(world: WorldOf<P>) -> WorldOf<P>
+    /// # where P: Protocol<Durable = u64, Volatile = bool> {
+    /// // The durable state is the term, and the volatile state says whether the node leads.
+    /// world.recovers_with(
+    ///     "a stable leader is elected",
+    ///     Duration::from_secs(5),
+    ///     |state| state.running().any(|(_, node)| node.volatile),
+    ///     |recovery| {
+    ///         recovery.then_keeps(Duration::from_secs(2), |state| {
+    ///             state.durable_states().map(|(_, term)| *term).max()
+    ///         })
+    ///     },
+    /// )
+    /// # }
+    /// ```
     pub fn then_keeps<V: Hash>(
         mut self,
         period: impl Into<Within>,
@@ -379,6 +410,29 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// The call is made at one running node of `contacts` after another, until a node emits an
     /// event for which `serves` is true. The recovery's bound starts afresh for this call. The
     /// ghost records neither the call nor its events.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Call { Put(u8), Get } }
+    /// use quorate_checker::state::nobody_waits;
+    /// use quorate_machine::protocol::{Answer, Numbered};
+    ///
+    /// # fn example<P: Protocol<Call = Call>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // Scripted calls are numbered from 1, so this id differs from all of theirs.
+    /// const NEW_CALL: CallId = 1_000;
+    /// world.recovers_with(
+    ///     "a new read is served",
+    ///     Duration::from_secs(5),
+    ///     |state| nobody_waits(state.clients),
+    ///     |recovery| {
+    ///         let read = Numbered(NEW_CALL, Call::Get);
+    ///         recovery.then_serves(NodeSet::first(3), read, |Numbered(id, answer)| {
+    ///             *id == NEW_CALL && matches!(answer, Answer::Reply(_))
+    ///         })
+    ///     },
+    /// )
+    /// # }
+    /// ```
     pub fn then_serves(
         self,
         contacts: NodeSet,
@@ -395,6 +449,27 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
 
     /// As [`Recovery::then_serves`], but the call is made at every running node of `contacts`, and
     /// succeeds when `goal` is true of the nodes.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Call { Put(u8), Get } }
+    /// use quorate_checker::state::nobody_waits;
+    /// use quorate_machine::protocol::Numbered;
+    ///
+    /// # fn example<P: Protocol<Call = Call, Durable = u8>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.recovers_with(
+    ///     "a new write reaches every disk",
+    ///     Duration::from_secs(5),
+    ///     |state| nobody_waits(state.clients),
+    ///     |recovery| {
+    ///         let write = Numbered(1_000, Call::Put(7));
+    ///         recovery.then_reaches(NodeId(0).into(), write, |nodes| {
+    ///             nodes.iter().all(|node| node.durable() == Some(&7))
+    ///         })
+    ///     },
+    /// )
+    /// # }
+    /// ```
     pub fn then_reaches(
         self,
         contacts: NodeSet,
@@ -433,6 +508,20 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
 
     /// Requires a recovery only from states in which `condition` is true. The world also gets a
     /// `sometimes` property that such a state exists.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.recovers_with(
+    ///     "once one node has decided, all nodes decide",
+    ///     Duration::from_secs(5),
+    ///     |state| state.durable_states().all(|(_, disk)| disk.is_some()),
+    ///     |recovery| {
+    ///         recovery.when(|state| state.durable_states().any(|(_, disk)| disk.is_some()))
+    ///     },
+    /// )
+    /// # }
+    /// ```
     pub fn when(
         mut self,
         condition: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
@@ -443,6 +532,19 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
 
     /// Declares that the goal does not read the ghost. The ghost is then not updated during the
     /// recovery, which is much cheaper.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The goal reads only the disks, and not `state.ghost`.
+    /// world.recovers_with(
+    ///     "all nodes decide",
+    ///     Duration::from_secs(5),
+    ///     |state| state.durable_states().all(|(_, disk)| disk.is_some()),
+    ///     |recovery| recovery.without_history(),
+    /// )
+    /// # }
+    /// ```
     pub fn without_history(mut self) -> Self {
         self.plan.has_history = false;
         self
@@ -468,6 +570,19 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// Crashes and restarts every node first, so that the recovery depends only on the disks. This
     /// suits a world whose machines, to keep the search small, omit volatile state and timers that
     /// only progress needs.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Volatile = bool>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The volatile state says whether the node leads.
+    /// world.recovers_with(
+    ///     "a leader is elected after all nodes restart",
+    ///     Duration::from_secs(5),
+    ///     |state| state.running().any(|(_, node)| node.volatile),
+    ///     |recovery| recovery.from_durable_states().without_calls(),
+    /// )
+    /// # }
+    /// ```
     pub fn from_durable_states(mut self) -> Self {
         self.plan.restarts = true;
         self.without_messages()

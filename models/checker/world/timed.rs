@@ -51,7 +51,7 @@ pub trait Timing<M: Machine>: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'st
 /// the world, whose ghost (history variable) can measure the drift from the [`TimedEvent`]s.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Timed<M, C> {
-    /// The machine.
+    /// The wrapped machine, which sets its timers as usual and does not see the ticks.
     pub machine: M,
     /// The timing of the machine's timers.
     pub timing: C,

@@ -1,9 +1,9 @@
 //! Variants of a machine: with a seeded bug, which some property must catch, or with bounds.
 //!
-//! A [`Modification`] changes what goes into the correct machine, or what comes out of it. The variant
-//! has the same types of calls, messages, timers, events and states as the correct machine, so that
-//! the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are modifications
-//! that ignore a timer which would take the node out of a world's bounds.
+//! A [`Modification`] changes what goes into the correct machine, or what comes out of it. The
+//! variant has the same types of calls, messages, timers, events and states as the correct machine,
+//! so that the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are
+//! modifications that ignore a timer which would take the node out of a world's bounds.
 
 use std::cell::Cell;
 use std::fmt;
@@ -53,8 +53,8 @@ pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
         outputs
     }
 
-    /// Whether [`Modification::modify_output`] may change anything. Returning false skips that hook,
-    /// and saves a copy of the state in every step.
+    /// Whether [`Modification::modify_output`] may change anything. Returning false skips that
+    /// hook, and saves a copy of the state in every step.
     fn modifies_outputs(&self) -> bool {
         true
     }
@@ -66,9 +66,9 @@ pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
     }
 
     /// Overrides the local invariant, `Machine::holds`. The default is `None`, whose meaning
-    /// depends on the kind of modification. For a bound, the invariant of the correct machine applies.
-    /// For a bug, the invariant is switched off, so that the world's own properties must catch the
-    /// bug.
+    /// depends on the kind of modification. For a bound, the invariant of the correct machine
+    /// applies. For a bug, the invariant is switched off, so that the world's own properties must
+    /// catch the bug.
     fn holds(&self, correct: &M, state: &State<M>) -> Option<bool> {
         let _ = (correct, state);
         None
