@@ -146,7 +146,7 @@ enum Commands {
     /// Starts the members, kills and partitions them, and checks the protocol's guarantees.
     #[command(after_help = DEMO_EXAMPLE)]
     Demo {
-        /// The demonstration
+        /// The scenario to run
         #[arg(value_name = "NAME", value_enum, default_value_t = Demonstration::Raft)]
         show: Demonstration,
     },
@@ -207,7 +207,7 @@ enum Operation {
     /// Print the value of a key
     #[command(after_help = "Example:\n  quorate client get colour --config n0.toml")]
     Get {
-        /// The key
+        /// The key to read; the command fails if the key has no value
         key: String,
         /// If the current value is not available, print an older one and say so; for database and
         /// cache
@@ -217,22 +217,22 @@ enum Operation {
     /// Write a key
     #[command(after_help = "Example:\n  quorate client put colour green --config n0.toml")]
     Put {
-        /// The key
+        /// The key to create or overwrite
         key: String,
-        /// The value
+        /// The text to store under the key
         #[arg(allow_negative_numbers = true)]
         value: String,
     },
     /// Delete a key; the protocol register does not support this
     #[command(after_help = "Example:\n  quorate client delete colour --config n0.toml")]
     Delete {
-        /// The key
+        /// The key whose value is removed
         key: String,
     },
     /// Write a key if it has the expected value; the protocol register does not support this
     #[command(after_help = "Example:\n  quorate client cas colour green blue --config n0.toml")]
     Cas {
-        /// The key
+        /// The key whose value is compared and, if it matches, replaced
         key: String,
         /// The expected value
         #[arg(allow_negative_numbers = true)]
@@ -244,7 +244,7 @@ enum Operation {
     /// Add to the number in a key, and print the sum; with raft, pbft, store, cap-cp and database
     #[command(after_help = "Example:\n  quorate client incr visits --config n0.toml")]
     Incr {
-        /// The key
+        /// The key that holds the number; a key without a value counts as 0
         key: String,
         /// The number to add
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
@@ -253,7 +253,7 @@ enum Operation {
     /// Add, promote or remove a member while the cluster runs; with raft and database
     #[command(after_help = "Example:\n  quorate client members add 3 --config n0.toml")]
     Members {
-        /// The change
+        /// The kind of change
         change: Change,
         /// The node's id
         id: u64,

@@ -4,7 +4,7 @@ use quorate::prelude::*;
 
 state! {
     #[derive(Default)] struct Bank { accounts: Map<u64, u64> }
-    enum Command { Deposit(u64, u64), Transfer(u64, u64, u64), Balance(u64) }
+    enum Command { Deposit(u64, u64), Transfer { from: u64, to: u64, sum: u64 }, Balance(u64) }
 }
 
 impl StateMachine for Bank {
@@ -16,8 +16,8 @@ impl StateMachine for Bank {
         let (account, new) = match command {
             Command::Balance(account) => return Ok(balance(account)),
             Command::Deposit(to, sum) => (to, balance(to).checked_add(sum).ok_or("too much")?),
-            Command::Transfer(from, to, _) if from == to => return Err("same account".into()),
-            Command::Transfer(from, to, sum) => {
+            Command::Transfer { from, to, .. } if from == to => return Err("same account".into()),
+            Command::Transfer { from, to, sum } => {
                 let rest = balance(from).checked_sub(sum).ok_or("insufficient funds")?;
                 self.apply(Command::Deposit(to, sum))?;
                 (from, rest)
@@ -34,8 +34,13 @@ impl StateMachine for Bank {
 
 fn main() -> ExitCode {
     let world = |name, terms| {
+        let transfer = Command::Transfer {
+            from: 1,
+            to: 2,
+            sum: 3,
+        };
         replicated::<Bank>(name, terms)
-            .client([Command::Deposit(1, 5), Command::Transfer(1, 2, 3)])
+            .client([Command::Deposit(1, 5), transfer])
             .crashes(0..3, 1)
     };
     world("bank", 1)

@@ -266,7 +266,7 @@ impl<'de, C: serde::Deserialize<'de>, R: serde::Deserialize<'de>> serde::Deseria
 pub struct Operation<'a, C, R> {
     /// The id by which reports name the operation.
     pub id: OperationId,
-    /// The call.
+    /// The operation that the client called, in the terms of the specification.
     pub call: &'a C,
     /// The reply, if it returned.
     pub reply: Option<&'a R>,

@@ -240,7 +240,7 @@ pub struct Message<B> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// A request for a pre-vote.
+    /// Asks whether the receiver would vote for the sender, before the sender raises its term.
     PreVoteRequest,
     /// A pre-vote that is granted.
     PreVote,

@@ -138,9 +138,9 @@ pub enum StartError {
     /// A member's address has port 0 or an unspecified IP address, or is also another member's.
     #[error("{node} cannot have the address {address}: give each member its own host and port")]
     Address {
-        /// The member.
+        /// The member whose address must be changed.
         node: NodeId,
-        /// The address.
+        /// The unusable address, as the options give it.
         address: SocketAddr,
     },
     /// A member has no public key.
@@ -152,7 +152,7 @@ pub enum StartError {
     /// The address cannot be bound.
     #[error("cannot listen on {address} ({error}): give a free address of this machine")]
     Listen {
-        /// The address.
+        /// The local address at which this node was to receive datagrams.
         address: SocketAddr,
         /// The error of the operating system.
         error: io::Error,

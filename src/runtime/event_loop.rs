@@ -58,7 +58,7 @@ pub enum Stop {
 pub struct Io<F, S> {
     /// The socket, and the addresses of the members.
     pub transport: Transport<S>,
-    /// The disk.
+    /// Writes the changes of each batch to the disk, and makes them durable.
     pub flush: F,
     /// The recorder of all inputs and outputs, if the node is recorded.
     pub recorder: Option<Recorder>,
@@ -212,12 +212,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         self.runner.state()
     }
 
-    /// The node's id.
+    /// The id of the member that this event loop runs.
     pub fn node_id(&self) -> NodeId {
         self.runner.id()
     }
 
-    /// The machine.
+    /// The protocol's handlers and settings, without the state that they change.
     pub fn machine(&self) -> &M {
         self.runner.machine()
     }

@@ -16,7 +16,7 @@ pub struct Identity {
     /// The revision of the message format alone. Nodes of different revisions ignore each other's
     /// datagrams, but can read the same journals.
     pub revision: u32,
-    /// The node's id.
+    /// This node, as its datagrams name their sender and its journal names its owner.
     pub node: NodeId,
 }
 

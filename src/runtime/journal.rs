@@ -199,7 +199,7 @@ pub struct WrittenSnapshot {
 pub struct JournalError {
     /// The directory, or the file in it.
     pub path: PathBuf,
-    /// The problem.
+    /// The reason why `path` cannot be used.
     pub problem: Problem,
 }
 

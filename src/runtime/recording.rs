@@ -68,18 +68,18 @@ pub enum Entry<M: Machine, C = (), A = ()> {
     Request {
         /// The time of the request, in microseconds since the boot.
         at_us: u64,
-        /// The id of its call.
+        /// Pairs the request with the [`Entry::Reply`] of the same id.
         call_id: CallId,
-        /// The command.
+        /// The command that the client sent.
         command: C,
     },
     /// The answer to a client. Without one, the outcome of the command is unknown.
     Reply {
         /// The time of the answer, in microseconds since the boot.
         at_us: u64,
-        /// The id of its call.
+        /// The id of the [`Entry::Request`] that is answered.
         call_id: CallId,
-        /// The answer.
+        /// The result of the command, as it was given to the client.
         answer: A,
     },
 }

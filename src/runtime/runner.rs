@@ -39,7 +39,7 @@ pub enum Effect<M: Machine> {
     Send {
         /// The receiver.
         to: NodeId,
-        /// The message.
+        /// The content, which the caller has yet to encode and send.
         message: M::Message,
     },
     /// An event for observers, such as a reply to a client.
@@ -110,12 +110,12 @@ impl<M: Machine> Runner<M> {
         sealed
     }
 
-    /// The node's id.
+    /// The id of the node that the machine runs as. Messages to this id never leave the runner.
     pub fn id(&self) -> NodeId {
         self.me
     }
 
-    /// The machine.
+    /// The protocol's handlers and settings. The state that they change is in [`Self::state`].
     pub fn machine(&self) -> &M {
         &self.machine
     }

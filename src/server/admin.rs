@@ -48,11 +48,11 @@ const UNAVAILABLE: &str = "503 Service Unavailable";
 /// The resource that an HTTP request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// `/metrics`.
+    /// `/metrics`: the metrics page.
     Metrics,
-    /// `/healthz`.
+    /// `/healthz`: whether the event loop still runs batches.
     Health,
-    /// `/readyz`.
+    /// `/readyz`: whether this member expects to serve a command, or names a leader.
     Readiness,
     /// Any other request, with the status line and the body of the error response.
     Refused(&'static str, &'static str),

@@ -98,7 +98,7 @@ pub enum Command {
     Init {
         /// A new directory for the files
         directory: PathBuf,
-        /// The protocol
+        /// The protocol that all members run, such as raft, pbft or register
         #[arg(
             long,
             value_name = "NAME",
@@ -294,7 +294,7 @@ impl ClusterArguments {
 pub struct MemberArguments {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// The member's id
+    /// Which of the cluster's members this process is
     #[arg(long, value_name = "NUMBER")]
     id: Option<u64>,
     /// Directory of the member's journal
@@ -357,7 +357,7 @@ pub struct Serve {
     until_input_ends: bool,
 }
 
-/// The arguments of `status`.
+/// The cluster whose members `status` asks, and how long it waits for each.
 #[derive(Debug, Args)]
 pub struct StatusArguments {
     #[command(flatten)]
@@ -552,8 +552,8 @@ fn format_status(info: &str) -> String {
     for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
         let field = format!("{name} {value}");
         match &mut lines[..] {
-            [first, ..] if name == "ready" && value == "yes" => *first = "ready".to_owned(),
-            [first, ..] if name == "ready" => *first = format!("not ready: {value}"),
+            [first, ..] if name == "ready" && value == "yes" => *first += "ready",
+            [first, ..] if name == "ready" => *first += &format!("not ready: {value}"),
             [_, .., last] if last.len() + ", ".len() + field.len() <= COLUMNS => {
                 *last += &format!(", {field}");
             }

@@ -179,7 +179,7 @@ pub struct Member {
 pub struct Cluster {
     /// The cluster id: a number that is unique among your clusters.
     pub id: u64,
-    /// The protocol.
+    /// The protocol that every member runs.
     pub protocol: ServedProtocol,
     /// The members' addresses for datagrams, including spares.
     pub members: BTreeMap<NodeId, SocketAddr>,
@@ -215,7 +215,7 @@ pub struct Cluster {
 /// The validated configuration of this member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalMember {
-    /// The member's id.
+    /// The id under which the cluster lists this member.
     pub node: NodeId,
     /// The address to receive datagrams on.
     pub listen: SocketAddr,
@@ -299,11 +299,11 @@ pub enum ConfigurationError {
     /// The file is not valid.
     #[error("{}, line {line}: {why}", path.display())]
     Malformed {
-        /// The file.
+        /// The settings file that could not be parsed.
         path: PathBuf,
         /// The line, from 1.
         line: usize,
-        /// The error.
+        /// The message of the TOML parser, on one line.
         why: String,
     },
     /// A required setting is missing.
@@ -334,7 +334,7 @@ pub enum ConfigurationError {
     BadAddress {
         /// The setting or member.
         whose: String,
-        /// The address.
+        /// The rejected text, as the settings give it.
         address: String,
     },
     /// A member's id is too large.
@@ -344,8 +344,15 @@ pub enum ConfigurationError {
     #[error("two members have the id {0}: give each its own")]
     DuplicateId(u64),
     /// Two members have the same address.
-    #[error("{0} and {1} both have the address {2}: give each its own")]
-    DuplicateAddress(NodeId, NodeId, SocketAddr),
+    #[error("{first} and {second} both have the address {address}: give each its own")]
+    DuplicateAddress {
+        /// The member that was already known to have the address.
+        first: NodeId,
+        /// The member whose address was being checked.
+        second: NodeId,
+        /// The shared address, after any host name has been resolved.
+        address: SocketAddr,
+    },
     /// The id is not among the members.
     #[error("the id {0} is not among the members: list it, or set `id` to one of them")]
     NotAMember(u64),
@@ -357,7 +364,7 @@ pub enum ConfigurationError {
         protocol.members().start()
     )]
     TooManySpares {
-        /// The protocol.
+        /// The configured protocol, which sets the minimum number of members that are not spares.
         protocol: ServedProtocol,
         /// The number of members that are not spares.
         count: usize,
@@ -409,7 +416,7 @@ pub enum ConfigurationError {
         protocol.members().end()
     )]
     MemberCount {
-        /// The protocol.
+        /// The configured protocol, which sets the allowed range of `count`.
         protocol: ServedProtocol,
         /// The number of members.
         count: usize,
@@ -444,9 +451,9 @@ pub enum ConfigurationError {
         path.display()
     )]
     WrongKey {
-        /// The node.
+        /// The member for which `public_keys` lists another key, or none.
         node: NodeId,
-        /// The file.
+        /// The file from which the secret key was read.
         path: PathBuf,
         /// The public key of the secret in the file.
         public: Box<PublicKey>,
@@ -808,7 +815,11 @@ fn distinct(
 ) -> Result<(), ConfigurationError> {
     let mut others = addresses.iter().filter(|(other, _)| **other != node);
     match others.find(|(_, at)| **at == address && address != UNRESOLVED) {
-        Some((other, _)) => Err(ConfigurationError::DuplicateAddress(*other, node, address)),
+        Some((other, _)) => Err(ConfigurationError::DuplicateAddress {
+            first: *other,
+            second: node,
+            address,
+        }),
         None => Ok(()),
     }
 }

@@ -21,7 +21,7 @@ impl<M: Machine, D> Inline<M, D> {
         }
     }
 
-    /// The disk.
+    /// The disk that was given to [`Inline::new`], so that a test can inspect what was committed.
     pub fn disk(&self) -> &D {
         &self.disk
     }

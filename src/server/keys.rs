@@ -173,7 +173,8 @@ impl KeyRing {
         }))
     }
 
-    /// The counters.
+    /// The numbers of signatures that this key ring has made and checked so far, and the time that
+    /// it has spent.
     pub fn stats(&self) -> KeyStats {
         let counts = &self.0.counts;
         let read = |count: &AtomicU64| count.load(Ordering::Relaxed);

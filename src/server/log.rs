@@ -21,13 +21,13 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// The options of the log.
+/// The command-line options that select what is logged on standard error, and in which format.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct LogOptions {
     /// The level of the log on standard error
     #[arg(long = "log", value_name = "LEVEL", value_enum, default_value_t = Level::Info)]
     log_level: Level,
-    /// The format of the log
+    /// The format of each line of the log
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     log_format: Format,
 }

@@ -115,14 +115,12 @@ enum Workload {
     PnCounter,
     /// A counter with increments only.
     GCounter,
-    /// Unique ids.
     UniqueIds,
     /// Echoed requests.
     Echo,
 }
 
 impl Workload {
-    /// All workloads.
     const ALL: [Self; 9] = [
         Self::LinKv,
         Self::TxnListAppend,

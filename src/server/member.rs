@@ -90,7 +90,7 @@ impl fmt::Display for Exclusion {
 /// Random numbers that a member boots with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seeds {
-    /// Seed of the timer delays.
+    /// Seeds the generator that draws each timer's delay from the range that the machine gives.
     pub timer_delays: u64,
     /// The base of the client ids that this boot assigns. It must differ for every boot of every
     /// member.
@@ -355,7 +355,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         is_held || !self.event_loop.has_room()
     }
 
-    /// The event loop.
+    /// The event loop that runs this member's machine, and owns its transport and its disk.
     pub fn event_loop(&self) -> &EventLoop<M, F, S> {
         &self.event_loop
     }

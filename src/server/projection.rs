@@ -46,17 +46,25 @@ fn command((key, action): &Step) -> Option<Command> {
     let key = text(key);
     Some(match action {
         Action::Get => Command::Get { key },
-        Action::Set(new, Condition::Absent, _) => Command::CompareAndSwap {
+        Action::Set {
+            value: new,
+            condition: Condition::Absent,
+            ..
+        } => Command::CompareAndSwap {
             key,
             expected: None,
             new: text(new),
         },
-        Action::Set(new, Condition::Equals(old), _) => Command::CompareAndSwap {
+        Action::Set {
+            value: new,
+            condition: Condition::Equals(old),
+            ..
+        } => Command::CompareAndSwap {
             key,
             expected: Some(text(old)),
             new: text(new),
         },
-        Action::Set(value, ..) => Command::Set {
+        Action::Set { value, .. } => Command::Set {
             key,
             value: text(value),
         },
@@ -88,7 +96,7 @@ pub(crate) fn requests(call_id: CallId, asked: &Command) -> Vec<(CallId, Command
     let mut requests = Vec::new();
     for NumberedStep { id, step, .. } in steps(call_id, batch) {
         requests.extend(command(step).map(|command| (id, command)));
-        if let (key, Action::Set(.., expiry) | Action::Expire(_, expiry)) = step
+        if let (key, Action::Set { expiry, .. } | Action::Expire(_, expiry)) = step
             && !matches!(expiry, Expiry::Never | Expiry::Keep)
         {
             requests.push((id.wrapping_add(1 << 41), Command::Delete { key: text(key) }));

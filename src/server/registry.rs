@@ -21,7 +21,7 @@ static REGISTERED: Mutex<Vec<Registration>> = Mutex::new(Vec::new());
 pub enum ServedProtocol {
     /// The quorum register (ABD).
     Register,
-    /// Raft.
+    /// A key-value store that is replicated through a Raft log.
     Raft,
     /// Practical Byzantine fault tolerance.
     Pbft,

@@ -33,7 +33,8 @@ pub struct Request {
     pub reply_to: SyncSender<Reply>,
 }
 
-/// The kinds of requests.
+/// A request from a connection to the member: a client's command, a change of its session, or an
+/// operator's query or procedure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     /// A client's command.
@@ -100,9 +101,7 @@ pub struct RequestTable<M: Served> {
 /// An answer that is ready to be sent.
 #[derive(Debug)]
 pub(crate) struct PendingReply {
-    /// The id of its call.
     pub call_id: CallId,
-    /// The answer.
     pub answer: Answer,
     /// The command, if it was a batch.
     pub(crate) batch: Option<Batch>,

@@ -310,19 +310,19 @@ fn stored_watches(keyspace: &Keyspace) -> Stored {
 pub enum Command {
     /// Reads a key.
     Get {
-        /// The key.
+        /// The key whose value is returned.
         key: String,
     },
     /// Writes a key.
     Set {
-        /// The key.
+        /// The key to create or overwrite.
         key: String,
-        /// The value.
+        /// The value that replaces the previous one, if there was one.
         value: String,
     },
     /// Writes a key if it has the expected value. `None` expects that the key has no value.
     CompareAndSwap {
-        /// The key.
+        /// The key whose current value is compared with `expected`.
         key: String,
         /// The expected value.
         expected: Option<String>,
@@ -331,12 +331,12 @@ pub enum Command {
     },
     /// Deletes a key.
     Delete {
-        /// The key.
+        /// The key whose value is removed.
         key: String,
     },
     /// Adds to the integer that a key holds.
     Add {
-        /// The key.
+        /// The key that holds the integer. A key without a value counts as 0.
         key: String,
         /// The amount to add.
         by: i64,
@@ -349,7 +349,7 @@ pub enum Command {
     Append {
         /// The log's name.
         key: String,
-        /// The item.
+        /// The item to add at the end of the log.
         value: String,
     },
     /// Reads items of a log.
@@ -412,7 +412,7 @@ pub enum Answer {
     Value(Option<String>),
     /// The key's value, if it has one, and its maximum age.
     Aged {
-        /// The value.
+        /// `None` if the key had no value.
         value: Option<String>,
         /// The value was current less than this many milliseconds ago; 0 if it was current when the
         /// read began.

@@ -153,7 +153,6 @@ fn machine(me: NodeId) -> Swim {
     }
 }
 
-/// Runs a trial.
 fn run_trial(loss: u64, trial: u64, results: &mut Results) -> io::Result<()> {
     let over = Arc::new(AtomicBool::new(false));
     let sockets: Vec<UdpSocket> = (0..MEMBERS).map(|_| bind()).collect::<io::Result<_>>()?;

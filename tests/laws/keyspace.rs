@@ -40,7 +40,11 @@ fn no_command_sees_the_expired_keys_that_wait_for_their_removal() {
         keyspace,
         0,
         0..4 * EXPIRED_MAX,
-        Action::Set("v".into(), Condition::Always, Expiry::In(5)),
+        Action::Set {
+            value: "v".into(),
+            condition: Condition::Always,
+            expiry: Expiry::In(5),
+        },
     );
     run(keyspace, 5, [0], Action::Watch);
     assert_eq!(
@@ -122,7 +126,11 @@ fn a_pattern_gets_a_bounded_number_of_steps() {
 }
 
 fn put(value: &str) -> Action {
-    Action::Set(value.into(), Condition::Always, Expiry::Never)
+    Action::Set {
+        value: value.into(),
+        condition: Condition::Always,
+        expiry: Expiry::Never,
+    }
 }
 
 #[test]
@@ -202,7 +210,11 @@ fn deadlines_pass_the_quota_but_not_the_ceiling() {
         keyspace,
         0,
         ["a", "b"],
-        Action::Set("v".into(), Condition::Always, Expiry::Never),
+        Action::Set {
+            value: "v".into(),
+            condition: Condition::Always,
+            expiry: Expiry::Never,
+        },
     );
     run(keyspace, 0, [""], Action::SetQuota(1));
     let bytes = |has_deadline| Usage::of_key(&"a".into(), b"v", has_deadline);

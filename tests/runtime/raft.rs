@@ -31,11 +31,13 @@ fn the_status_command_reports_each_member() {
     let mut command = quorate("status --config");
     let Finished { status, output, .. } = run(command.arg(&members.settings[0]));
     assert_eq!(status, 3, "one is down");
-    let lines: Vec<&str> = output.lines().collect();
+    // The fields of a member follow its first line on indented lines.
+    let joined = output.replace("\n    ", ", ");
+    let lines: Vec<&str> = joined.lines().collect();
     let begins = |id: usize, text: &str| lines[id].starts_with(&format!("n{id}: {text}"));
-    assert!(begins(leader, "role leader, "), "{output}");
+    assert!(begins(leader, "ready, role leader, "), "{output}");
     assert!(lines[leader].contains("commit 1"), "{output}");
-    assert!(begins(follower, "role follower, "), "{output}");
+    assert!(lines[follower].contains(", role follower, "), "{output}");
     let address = members.addresses()[down];
     assert!(
         begins(down, &format!("cannot reach {address}: ")),

@@ -28,9 +28,9 @@ pub enum Model {
     Register,
     /// A store of strings.
     KeyValue,
-    /// A set.
+    /// A set whose elements are added, removed, or read all at once.
     Set,
-    /// A counter.
+    /// An integer that clients read and add to.
     Counter,
     /// A FIFO queue.
     Queue,

@@ -159,7 +159,7 @@ pub enum LineError {
     /// A process calls again before its previous call has an outcome.
     #[error("expected the outcome of {open} before process {process} calls again")]
     CalledTwice {
-        /// The process.
+        /// The process that made both calls, as the file names it.
         process: Value,
         /// The call that has no outcome yet.
         open: Place,
@@ -170,7 +170,7 @@ pub enum LineError {
     /// A completion names another function than its call.
     #[error("expected the function of {call}, found {}", brief(.found))]
     OtherFunction {
-        /// The call.
+        /// The position in the file of the call that the completion belongs to.
         call: Place,
         /// The function of the completion.
         found: Value,
@@ -178,7 +178,7 @@ pub enum LineError {
     /// A completion names another key than its call.
     #[error("expected the key of {call}, found {}", brief(.found))]
     OtherKey {
-        /// The call.
+        /// The position in the file of the call that the completion belongs to.
         call: Place,
         /// The key of the completion.
         found: Value,
@@ -279,7 +279,7 @@ pub enum ModelError {
         many"
     )]
     SecondWrite {
-        /// The key.
+        /// The key that is written for the second time.
         key: Value,
         /// The first write of the key.
         earlier: Place,

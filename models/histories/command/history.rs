@@ -22,7 +22,7 @@ pub enum Outcome {
     Unknown,
 }
 
-/// An operation.
+/// One operation of a history: a call, together with its outcome.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
     /// The caller.
@@ -92,7 +92,7 @@ impl Display for Record {
 /// The content of a file.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The operations.
+    /// The operations of all clients, including those that failed or have no known outcome.
     pub records: Vec<Record>,
     /// The injected faults: time and description.
     pub faults: Vec<(usize, String)>,

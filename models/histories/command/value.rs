@@ -25,7 +25,7 @@ pub enum Value {
     Nil,
     /// `true` or `false`.
     Bool(bool),
-    /// An integer.
+    /// An integer that fits in 64 bits with a sign. Other numbers are [`Value::Other`].
     Integer(i64),
     /// A string.
     Text(ArcStr),

@@ -37,7 +37,7 @@ fn end<V: Clone + Ord + Hash>(sequence: &Treap<(usize, V)>) -> usize {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Set<V>(pub PhantomData<V>);
 
-/// A call of a [`Set`].
+/// An operation on a [`Set`] with elements of type `V`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SetCall<V> {
     /// Adds an element, unless it is there.
@@ -188,7 +188,7 @@ impl<V: Clone + Ord + Hash> Specification for Set<V> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queue<V>(pub PhantomData<V>);
 
-/// A call of a [`Queue`].
+/// An operation on a [`Queue`] with elements of type `V`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum QueueCall<V> {
     /// Adds an element at the back.
@@ -355,7 +355,7 @@ impl<V: Clone + Ord + Hash> Specification for Queue<V> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Log<V>(pub PhantomData<V>);
 
-/// A call of a [`Log`].
+/// An operation on a [`Log`] with entries of type `V`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LogCall<V> {
     /// Adds an entry at the end.
@@ -364,7 +364,7 @@ pub enum LogCall<V> {
     ReadFrom(usize),
 }
 
-/// A reply of a [`Log`].
+/// The result of a [`LogCall`]: an offset for an append, and entries for a read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LogReply<V> {
     /// The entry was appended, at this offset if the log tells it.

@@ -25,7 +25,7 @@ pub(super) fn may_reach(from: i128, kinds: u8, to: i128) -> bool {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counter(pub i64);
 
-/// A call of a [`Counter`].
+/// An addition to a [`Counter`], or a read of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CounterCall {
     /// Adds a number, which may be negative.

@@ -26,7 +26,7 @@ pub struct DrainStep {
 /// A call of a [`DrainedQueue`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct DrainedCall<V> {
-    /// The call of the queue.
+    /// The enqueue or dequeue. Each step of a drain is a dequeue.
     pub call: QueueCall<V>,
     /// The position of the call in its drain, or none for a call that stands alone.
     pub step: Option<DrainStep>,

@@ -17,7 +17,7 @@ pub enum LockCall {
     Release(usize),
 }
 
-/// A reply of a [`Lock`].
+/// The result of an attempt to acquire or release a [`Lock`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LockReply {
     /// The lock was released, or acquired without a token.

@@ -11,7 +11,7 @@ use crate::specification::{Effect, Specification};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Register<V>(pub V);
 
-/// A call of a [`Register`].
+/// A read or a write of a [`Register`] that holds a value of type `V`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum RegisterCall<V> {
@@ -21,7 +21,7 @@ pub enum RegisterCall<V> {
     Put(V),
 }
 
-/// A reply of a [`Register`].
+/// The result of a [`RegisterCall`]. Only that of a get carries a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum RegisterReply<V> {
@@ -164,7 +164,7 @@ impl<K: Ord, V> Default for KeyValue<K, V> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct KeyValueCall<K, V> {
-    /// The key.
+    /// Selects the register. A call on one key does not affect any other key.
     pub key: K,
     /// The call of its register.
     pub call: CasCall<Option<V>>,

@@ -38,7 +38,7 @@ pub enum StoreCall {
     CompareAndSwap(Value, Value),
 }
 
-/// A reply of a [`Store`].
+/// The result of a [`StoreCall`] on one key of a [`Store`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum StoreReply {
     /// The change took effect. An increment may give this reply instead of its result.

@@ -118,7 +118,8 @@ impl Shape {
     }
 }
 
-/// The kind of an anomaly.
+/// The rule that an anomaly breaks. G1a, G1b and P4 are the names of phenomena in the literature on
+/// isolation levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AnomalyKind {
     /// A read has a value that nobody wrote, or lacks the initial one.

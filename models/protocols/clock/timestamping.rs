@@ -41,7 +41,6 @@ pub(super) trait Rules:
     }
 }
 
-/// The rules of [`Lamport`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct LamportRules;
 
@@ -58,7 +57,6 @@ impl Rules for LamportRules {
     }
 }
 
-/// The rules of [`Vector`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct VectorRules;
 
@@ -81,7 +79,6 @@ impl Rules for VectorRules {
     }
 }
 
-/// The rules of [`Hybrid`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct HybridRules {
     /// The maximum amount by which a message's timestamp may be ahead of the receiver's physical

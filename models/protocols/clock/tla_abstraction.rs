@@ -12,7 +12,6 @@ use quorate_protocols::values::clock::{Hybrid, HybridTime};
 
 use crate::prelude::*;
 
-/// The receive rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum ReceiveRule {
     /// The rule of [`Hybrid`], and of the paper.

@@ -65,7 +65,6 @@ pub(super) struct Envelope {
     ticks: u64,
 }
 
-/// An event of the cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum ClusterEvent {
     /// The clock ticked.

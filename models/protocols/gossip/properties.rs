@@ -119,9 +119,8 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
     }
     if conflicts == Conflicts::Siblings {
         world = world.sometimes_without_messages(COEXIST, |state| {
-            state
-                .durable_states()
-                .any(|(_, disk)| values(disk).len() > 1)
+            let mut disks = state.durable_states();
+            disks.any(|(_, disk)| values(disk).len() > 1)
         });
     }
     world

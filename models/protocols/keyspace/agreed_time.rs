@@ -45,7 +45,11 @@ impl Modification<Replica> for Host {
         durable: &mut pbft::Durable,
         out: &mut Outbox<Replica>,
     ) -> pbft::Volatile {
-        let set = Action::Set("1".into(), Condition::Always, Expiry::At(DEADLINE));
+        let set = Action::Set {
+            value: "1".into(),
+            condition: Condition::Always,
+            expiry: Expiry::At(DEADLINE),
+        };
         durable.service.values.execute(&at(REAL_TIME, "x", set));
         correct(durable, out)
     }

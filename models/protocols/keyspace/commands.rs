@@ -34,7 +34,11 @@ pub(super) fn on(key: impl AsRef<[u8]>, action: Action) -> Step {
 }
 
 pub(super) fn set(value: impl AsRef<[u8]>, expiry: Expiry) -> Action {
-    Action::Set(Bytes::from(&value), Condition::Always, expiry)
+    Action::Set {
+        value: Bytes::from(&value),
+        condition: Condition::Always,
+        expiry,
+    }
 }
 
 pub(super) fn scan(count: u64, pattern: impl AsRef<[u8]>) -> Action {
@@ -99,7 +103,11 @@ fn conditions() -> Model {
     ];
     for condition in conditions {
         for expiry in expiries {
-            actions.push(Action::Set("1".into(), condition.clone(), expiry));
+            actions.push(Action::Set {
+                value: "1".into(),
+                condition: condition.clone(),
+                expiry,
+            });
             actions.push(Action::Expire(condition.clone(), expiry));
         }
         actions.push(Action::Delete(condition));
@@ -397,7 +405,11 @@ fn pattern_costs() -> Model {
 }
 
 fn retries() -> Model {
-    let set_if = |condition| Action::Set("1".into(), condition, Expiry::Never);
+    let set_if = |condition| Action::Set {
+        value: "1".into(),
+        condition,
+        expiry: Expiry::Never,
+    };
     let actions = [
         Action::Get,
         Action::Increment(1),

@@ -105,7 +105,11 @@ fn calls(
             TransferIfUnchanged => vec![("x", Action::Unchanged(1)), from, to],
             SetWithDeadline => vec![(
                 "x",
-                Action::Set("1".into(), Condition::Always, Expiry::In(TIME_TO_LIVE)),
+                Action::Set {
+                    value: "1".into(),
+                    condition: Condition::Always,
+                    expiry: Expiry::In(TIME_TO_LIVE),
+                },
             )],
             GetBoth => vec![("x", Action::Get), ("y", Action::Get)],
             GetAt(_) | LoggedGetAt(_) => vec![("x", Action::Get)],

@@ -32,7 +32,11 @@ fn with_client(world: Model<Server>, node: u64, script: Vec<Operation>) -> Model
 /// holder alone. By the second client's clock, the first client's lock has expired.
 pub(super) fn lock() -> Model<Server> {
     let acquire = |holder: &str| {
-        let action = Action::Set(holder.into(), Condition::Absent, Expiry::In(5));
+        let action = Action::Set {
+            value: holder.into(),
+            condition: Condition::Absent,
+            expiry: Expiry::In(5),
+        };
         [on("lock", action)]
     };
     let release = [on("lock", Action::Delete(Condition::Equals("a".into())))];

@@ -49,7 +49,7 @@ pub(super) struct Unfreed {
 /// True if the action may change a key, its deadline or its stamp.
 pub(super) fn is_write(action: &Action) -> bool {
     match action {
-        Action::Set(..)
+        Action::Set { .. }
         | Action::Delete(_)
         | Action::Expire(..)
         | Action::Increment(_)
@@ -144,7 +144,7 @@ impl Keys {
             let stores = steps.iter().any(|(_, action)| {
                 matches!(
                     action,
-                    Action::Set(..) | Action::Increment(_) | Action::Append(_)
+                    Action::Set { .. } | Action::Increment(_) | Action::Append(_)
                 )
             });
             if verdict.is_ok() && stores && transaction.keys.has_outgrown(self) {
@@ -292,10 +292,17 @@ impl Transaction<'_> {
             }
             (Action::Deadline, Some(_)) => deadline.map_or(number(-1), number),
             (Action::Count, _) => number(self.keys.values.len()),
-            (Action::Set(new, ..), _) if self.limits.value_bytes_max < new.len() => {
+            (Action::Set { value: new, .. }, _) if self.limits.value_bytes_max < new.len() => {
                 Outcome::TooLong
             }
-            (Action::Set(new, condition, expiry), _) => self.set(key, new, condition, *expiry),
+            (
+                Action::Set {
+                    value: new,
+                    condition,
+                    expiry,
+                },
+                _,
+            ) => self.set(key, new, condition, *expiry),
             (Action::Delete(_) | Action::Expire(..), None) => Outcome::Flag(false),
             (Action::Expire(condition, expiry), Some(value)) => {
                 self.set(key, &value, condition, *expiry)
@@ -516,7 +523,11 @@ impl Sessions {
 /// Normalizes a command, so that a retry compares equal to its original: a write becomes a batch,
 /// and the time of a batch is set to 0.
 fn as_batch(operation: &Operation) -> Operation {
-    let set = |value: &String, condition| Action::Set(value.into(), condition, Expiry::Never);
+    let set = |value: &String, condition| Action::Set {
+        value: value.into(),
+        condition,
+        expiry: Expiry::Never,
+    };
     let alone = |key: &String, action| [[(Bytes::from(key), action)].into()].into();
     let transactions = match operation {
         Operation::Get { .. } => return operation.clone(),

@@ -108,7 +108,6 @@ pub struct Place {
     pub reads: Level,
     /// The number of nodes that a put reaches.
     pub writes: Level,
-    /// The fault.
     pub fault: Fault,
 }
 

@@ -12,7 +12,6 @@ use super::bugs::Relation;
 use super::symbolic_hash::{SymbolicHash, Term};
 use crate::prelude::*;
 
-/// The node of the log.
 pub(super) const LOG: NodeId = NodeId(0);
 
 /// A node of a world: the log, or a client that follows it.

@@ -6,7 +6,7 @@ use quorate_protocols::values::merkle::{Hasher, Head, Inclusion};
 
 use crate::prelude::*;
 
-/// A digest.
+/// A symbolic digest: the term that was hashed.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Term {
     /// The digest of the empty list.

@@ -343,7 +343,6 @@ fn since(sequence: u64, mut call: Call) -> Call {
     call
 }
 
-/// A retry of the call.
 fn retry(call: &Call) -> Call {
     Call {
         call_id: call.call_id + RETRY,

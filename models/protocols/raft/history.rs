@@ -24,7 +24,6 @@ pub(super) const STATE_MACHINE_SAFETY: &str = "State Machine Safety";
 /// A leader decides to commit only by counting the copies of an entry of its own term.
 pub(super) const OWN_TERM: &str = "only entries of its own term are counted";
 
-/// The leader of a term.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct TermLeader {
     pub(super) term: Term,

@@ -37,7 +37,6 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// All rules.
     pub const ALL: [Self; 6] = [
         Self::FencedWrites,
         Self::FencedReads,
@@ -332,15 +331,19 @@ impl Bug {
         pending: &Pending,
     ) -> Option<(NodeId, database::Message)> {
         let written = database::Message::Written { operation };
-        let (key, done, answer, is_skipped) = match &pending.task {
-            Task::Write { writes, stored } => {
-                let is_skipped = self.is_without(Rule::CountedPending);
-                (&writes.first()?.0, *stored, written, is_skipped)
-            }
-            Task::Repair { key, holders, .. } => {
-                let is_skipped = self.is_without(Rule::RepairedPending);
-                (key, *holders, written, is_skipped)
-            }
+        let wait = match &pending.task {
+            Task::Write { writes, stored } => Wait {
+                key: &writes.first()?.0,
+                done: *stored,
+                answer: written,
+                is_skipped: self.is_without(Rule::CountedPending),
+            },
+            Task::Repair { key, holders, .. } => Wait {
+                key,
+                done: *holders,
+                answer: written,
+                is_skipped: self.is_without(Rule::RepairedPending),
+            },
             Task::Transact(transaction) => {
                 let ballot = transaction.ballot;
                 let (done, answer) = match &transaction.phase {
@@ -362,15 +365,31 @@ impl Bug {
                         (*stored, database::Message::Committed { operation, ballot })
                     }
                 };
-                let is_skipped = self == Self::OldMajorityAlone;
-                (&transaction.key, done, answer, is_skipped)
+                Wait {
+                    key: &transaction.key,
+                    done,
+                    answer,
+                    is_skipped: self == Self::OldMajorityAlone,
+                }
             }
             Task::Read { .. } => return None,
         };
-        let is_enough = (pending.level).is_met(done, view.readers(key), NodeSet::EMPTY);
-        let other = view.writers(key).all().difference(done).iter().next()?;
-        (is_skipped && is_enough).then_some((other, answer))
+        let is_enough = (pending.level).is_met(wait.done, view.readers(wait.key), NodeSet::EMPTY);
+        let missing = view.writers(wait.key).all().difference(wait.done);
+        let other = missing.iter().next()?;
+        (wait.is_skipped && is_enough).then_some((other, wait.answer))
     }
+}
+
+/// The answers that a pending operation has received, and the answer that it still lacks.
+struct Wait<'a> {
+    key: &'a database::Key,
+    /// The replicas that have answered.
+    done: NodeSet,
+    /// The answer that a missing replica would send.
+    answer: database::Message,
+    /// True if the seeded bug does not wait for the pending replicas.
+    is_skipped: bool,
 }
 
 /// Relabels the database message in an output with the stage `theirs`, so that a node at that stage

@@ -56,15 +56,40 @@ pub enum Value {
 /// manager.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
-    /// From a leader. In this and the following variants, the first two fields are the instance and
-    /// the ballot.
-    Phase1a(NodeId, u64),
-    /// From an acceptor, with the last accepted value and its ballot.
-    Phase1b(NodeId, u64, Option<(u64, Value)>),
-    /// From a leader, or at ballot 0 from the resource manager.
-    Phase2a(NodeId, u64, Value),
+    /// From a leader.
+    Phase1a {
+        /// The resource manager whose vote is being chosen.
+        instance: NodeId,
+        /// The ballot that the acceptors are asked to promise, from 1.
+        ballot: u64,
+    },
     /// From an acceptor.
-    Phase2b(NodeId, u64, Value),
+    Phase1b {
+        /// The resource manager whose vote is being chosen.
+        instance: NodeId,
+        /// The ballot below which the acceptor promises to accept nothing more.
+        ballot: u64,
+        /// The ballot and the value of the last proposal that the acceptor accepted, if any.
+        accepted: Option<(u64, Value)>,
+    },
+    /// From a leader, or at ballot 0 from the resource manager.
+    Phase2a {
+        /// The resource manager whose vote is being chosen.
+        instance: NodeId,
+        /// The ballot of the proposal. An acceptor that has promised a higher one ignores it.
+        ballot: u64,
+        /// The vote that is proposed.
+        value: Value,
+    },
+    /// From an acceptor.
+    Phase2b {
+        /// The resource manager whose vote is being chosen.
+        instance: NodeId,
+        /// The ballot in which the acceptor accepted the proposal.
+        ballot: u64,
+        /// The accepted vote. It is chosen once a majority has accepted it in one ballot.
+        value: Value,
+    },
     /// From a leader.
     Commit,
     /// From a leader.
@@ -126,10 +151,10 @@ impl Machine for PaxosCommit {
             (Role::Resource, stage) => match message {
                 Message::Commit => decide(stage, Stage::Committed, out),
                 Message::Abort => decide(stage, Stage::Aborted, out),
-                Message::Phase1a(..)
-                | Message::Phase1b(..)
-                | Message::Phase2a(..)
-                | Message::Phase2b(..) => {}
+                Message::Phase1a { .. }
+                | Message::Phase1b { .. }
+                | Message::Phase2a { .. }
+                | Message::Phase2b { .. } => {}
             },
             (Role::Acceptor, Stage::Accepting(instances)) => {
                 self.on_phase(instances, message, out);
@@ -145,7 +170,11 @@ impl Machine for PaxosCommit {
         };
         decide(&mut state.volatile, stage, out);
         // A resource manager is the leader of ballot 0 of its instance.
-        let proposal = Message::Phase2a(self.me, 0, value);
+        let proposal = Message::Phase2a {
+            instance: self.me,
+            ballot: 0,
+            value,
+        };
         out.broadcast(self.cluster.acceptors, &proposal);
     }
 
@@ -168,7 +197,10 @@ impl PaxosCommit {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        let (Message::Phase1a(instance, ballot) | Message::Phase2a(instance, ballot, _)) = message
+        let (Message::Phase1a { instance, ballot }
+        | Message::Phase2a {
+            instance, ballot, ..
+        }) = message
         else {
             return;
         };
@@ -178,19 +210,29 @@ impl PaxosCommit {
         };
         let leader = self.cluster.leader;
         match message {
-            Message::Phase1a(..) if *promised < ballot => {
+            Message::Phase1a { .. } if *promised < ballot => {
                 *promised = ballot;
-                out.send(leader, Message::Phase1b(instance, ballot, *accepted));
+                let promise = Message::Phase1b {
+                    instance,
+                    ballot,
+                    accepted: *accepted,
+                };
+                out.send(leader, promise);
             }
-            Message::Phase2a(_, _, value) if *promised <= ballot => {
+            Message::Phase2a { value, .. } if *promised <= ballot => {
                 *promised = ballot;
                 *accepted = Some((ballot, value));
-                out.send(leader, Message::Phase2b(instance, ballot, value));
+                let acceptance = Message::Phase2b {
+                    instance,
+                    ballot,
+                    value,
+                };
+                out.send(leader, acceptance);
             }
-            Message::Phase1a(..)
-            | Message::Phase1b(..)
-            | Message::Phase2a(..)
-            | Message::Phase2b(..)
+            Message::Phase1a { .. }
+            | Message::Phase1b { .. }
+            | Message::Phase2a { .. }
+            | Message::Phase2b { .. }
             | Message::Commit
             | Message::Abort => {}
         }
@@ -206,13 +248,13 @@ impl PaxosCommit {
             ..
         } = self.cluster;
         match message {
-            Message::Phase1a(..) => out.broadcast(acceptors, &message),
-            Message::Phase2a(..) => {
+            Message::Phase1a { .. } => out.broadcast(acceptors, &message),
+            Message::Phase2a { .. } => {
                 out.broadcast(acceptors, &message);
                 out.send(leader, message);
             }
             Message::Commit | Message::Abort => out.broadcast(resources, &message),
-            Message::Phase1b(..) | Message::Phase2b(..) => {}
+            Message::Phase1b { .. } | Message::Phase2b { .. } => {}
         }
     }
 }
@@ -252,24 +294,34 @@ impl Leader {
         let mut messages = Vec::new();
         for ballot in 1..=self.0.ballots {
             for instance in self.0.resources {
-                messages.push(Message::Phase1a(instance, ballot));
+                messages.push(Message::Phase1a { instance, ballot });
                 let here = (instance, ballot);
                 // A leader makes one proposal in a ballot.
                 let has_proposed = seen.iter().any(|(_, message)| {
-                    matches!(message, Message::Phase2a(of, at, _) if (*of, *at) == here)
+                    matches!(message, Message::Phase2a { instance, ballot, .. }
+                        if (*instance, *ballot) == here)
                 });
                 if has_proposed {
                     continue;
                 }
                 let promises = seen.iter().filter_map(|(_, message)| {
-                    let Message::Phase1b(of, at, accepted) = message else {
+                    let Message::Phase1b {
+                        instance,
+                        ballot,
+                        accepted,
+                    } = message
+                    else {
                         return None;
                     };
-                    ((*of, *at) == here).then_some(*accepted)
+                    ((*instance, *ballot) == here).then_some(*accepted)
                 });
                 let promises: Vec<Option<(u64, Value)>> = promises.collect();
                 for value in allowed_values(&promises, self.0.acceptors.majority()) {
-                    messages.push(Message::Phase2a(instance, ballot, value));
+                    messages.push(Message::Phase2a {
+                        instance,
+                        ballot,
+                        value,
+                    });
                 }
             }
         }
@@ -279,7 +331,11 @@ impl Leader {
     /// True if some majority accepted the value in one ballot.
     fn is_chosen(&self, seen: &[(NodeId, &Message)], instance: NodeId, value: Value) -> bool {
         (0..=self.0.ballots).any(|ballot| {
-            let wanted = Message::Phase2b(instance, ballot, value);
+            let wanted = Message::Phase2b {
+                instance,
+                ballot,
+                value,
+            };
             let accepted = seen.iter().filter(|(_, message)| **message == wanted);
             accepted.count() >= self.0.acceptors.majority()
         })

@@ -45,9 +45,14 @@ pub(super) enum Call {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Message {
     Hello(u8),
-    /// The answer to a `Hello`: the session, the mark of the journal, and whether the journal was
-    /// swapped. Only the history variable uses the last field.
-    Report(u8, Mark, bool),
+    /// The answer to a `Hello`.
+    Report {
+        session: u8,
+        /// The mark of n0's journal when the `Hello` arrived.
+        mark: Mark,
+        /// True if the journal was swapped. Only the history variable uses this field.
+        is_swapped: bool,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -115,9 +120,18 @@ impl Machine for Roster {
         } = &mut state.volatile;
         let (session, mut reported, is_swapped) = match message {
             Message::Hello(session) => {
-                return out.send(from, Message::Report(session, *mark, *is_swapped));
+                let report = Message::Report {
+                    session,
+                    mark: *mark,
+                    is_swapped: *is_swapped,
+                };
+                return out.send(from, report);
             }
-            Message::Report(session, reported, is_swapped) => (session, reported, is_swapped),
+            Message::Report {
+                session,
+                mark,
+                is_swapped,
+            } => (session, mark, is_swapped),
         };
         let Some(mut commits_min) = sessions.remove(&session) else {
             return;

@@ -219,8 +219,8 @@ pub fn protocol() -> Suite {
     let bugs = [bugs_of_sides(), bugs_of_time(), bugs_of_status()];
     Suite {
         name: "split_brain",
-        summary: "split-brain prevention: each node decides alone which side of a partition goes \
-            on",
+        summary: "split-brain prevention: each node decides alone which side of a partition stays \
+            active",
         worlds: worlds(),
         bugs: bugs.into_iter().flatten().collect(),
         obligations: Vec::new(),

@@ -41,7 +41,7 @@ impl Bound<Server> for Bounds {
     }
 
     fn is_lost(&self, _: NodeId, message: &Message) -> bool {
-        self.me == 2 && !matches!(message, Message::Heartbeat { .. } | Message::Answer(..))
+        self.me == 2 && !matches!(message, Message::Heartbeat { .. } | Message::Answer { .. })
     }
 }
 
@@ -156,7 +156,7 @@ impl Modification<Server> for Bug {
                 Self::SlotsForgotten,
                 Input::Message {
                     from,
-                    message: Message::Forward(_, slot, serial, _),
+                    message: Message::Forward { slot, serial, .. },
                 },
             ) => {
                 if let Some(last) = volatile.slots.get_mut(&(*from, *slot))

@@ -60,8 +60,8 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &StoreNode)
         | Message::Report { .. }
         | Message::Prepared { .. }
         | Message::Commit { .. } => true,
-        Message::Forward(..)
-        | Message::Answer(..)
+        Message::Forward { .. }
+        | Message::Answer { .. }
         | Message::RequestPreVote { .. }
         | Message::PreVote { .. }
         | Message::HeartbeatReply { .. } => false,
@@ -101,8 +101,8 @@ pub(super) fn obsolete_at_receiver(
             let record = Record::prepared(*term, write.clone());
             has(to, key, &record.committed())
         }
-        Message::Forward(..)
-        | Message::Answer(..)
+        Message::Forward { .. }
+        | Message::Answer { .. }
         | Message::RequestPreVote { .. }
         | Message::PreVote { .. }
         | Message::HeartbeatReply { .. } => false,

@@ -163,7 +163,12 @@ pub(super) fn ignores_invalid_messages(node: &Trial<Server>) -> bool {
         return checks_senders;
     };
     let term = node.state.durable.term;
-    let forward = |term, slot| Message::Forward(term, slot, 1, get(CALL_ID, NEW));
+    let forward = |term, slot| Message::Forward {
+        term,
+        slot,
+        serial: 1,
+        call: get(CALL_ID, NEW),
+    };
     checks_senders
         && node.ignores(peer, forward(term, FREE_SLOT)) == as_leader(node).is_none()
         && node.ignores(peer, forward(term, SLOTS))
@@ -186,7 +191,12 @@ pub(super) fn ignores_invalid_messages(node: &Trial<Server>) -> bool {
 /// True if a slot accepts an answer only in the current term, and only with a new serial number.
 fn takes_only_new_answers(node: &Trial<Server>, peer: NodeId) -> bool {
     let term = node.state.durable.term;
-    let answer = |term, serial| Message::Answer(term, 0, serial, Event::Done { call_id: CALL_ID });
+    let answer = |term, serial| Message::Answer {
+        term,
+        slot: 0,
+        serial,
+        event: Event::Done { call_id: CALL_ID },
+    };
     let last = node.state.volatile.serials.get(&0).copied();
     let next = last.unwrap_or(0) + 1;
     last.is_none_or(|last| node.ignores(peer, answer(term, last)))
@@ -365,7 +375,8 @@ pub(super) fn tells_outcomes(node: &Trial<Server>) -> bool {
 }
 
 fn tells_outcome(node: &Trial<Server>, next_leader: NodeId, call: &Call) -> bool {
-    let is_its_forward = |sent: &(_, _)| matches!(&sent.1, Message::Forward(.., it) if it == call);
+    let is_its_forward =
+        |sent: &(_, _)| matches!(&sent.1, Message::Forward { call: it, .. } if it == call);
     let term = next_term(node);
     let mut called = node.clone();
     let was_forwarded = called.call(call.clone()).sent.iter().any(is_its_forward);
@@ -421,7 +432,12 @@ pub(super) fn catches_up(node: &Trial<Server>) -> bool {
         let decision = (peer, commit(record.term, key, record.write()));
         (0..=forgotten).all(|since| {
             let call = command(since, Operation::Delete { key: key.clone() });
-            let forward = Message::Forward(term, FREE_SLOT, 1, call);
+            let forward = Message::Forward {
+                term,
+                slot: FREE_SLOT,
+                serial: 1,
+                call,
+            };
             let is_due = since < forgotten && record.status == Status::Committed;
             node.clone().receive(peer, forward).sent.contains(&decision) == is_due
         })

@@ -23,7 +23,7 @@ use super::{Hello, Request, identity, receive, send};
 /// The arguments of a node's process.
 #[derive(Clone, Debug)]
 pub struct NodeArguments {
-    /// The node.
+    /// The index of the node that this process runs, among the nodes of the trace's world.
     pub node: usize,
     /// The address of the controller.
     pub controller: SocketAddr,

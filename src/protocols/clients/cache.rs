@@ -374,7 +374,14 @@ pub enum Change {
     /// A cache booted, and this is its new incarnation number.
     Booted(u64),
     /// The store has a new value.
-    Value(String, Version, String),
+    Value {
+        /// The key that was put.
+        key: String,
+        /// The version that the store gave the put. It is larger than the key's earlier versions.
+        version: Version,
+        /// The value that replaces the key's previous one, if there was any.
+        value: String,
+    },
     /// The last put of a cache.
     Latest(NodeId, RequestId),
 }
@@ -388,10 +395,11 @@ impl quorate_machine::Durable for Durable {
             changes.push(Change::Booted(self.incarnation));
         }
         let values = self.values.changed_since(&older.values);
-        changes
-            .extend(values.map(|(key, (version, value))| {
-                Change::Value(key.clone(), *version, value.clone())
-            }));
+        changes.extend(values.map(|(key, (version, value))| Change::Value {
+            key: key.clone(),
+            version: *version,
+            value: value.clone(),
+        }));
         let latest = self.latest.changed_since(&older.latest);
         changes.extend(latest.map(|(node, request)| Change::Latest(*node, *request)));
         changes
@@ -400,7 +408,11 @@ impl quorate_machine::Durable for Durable {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Booted(incarnation) => self.incarnation = incarnation,
-            Change::Value(key, version, value) => {
+            Change::Value {
+                key,
+                version,
+                value,
+            } => {
                 self.values.insert(key, (version, value));
             }
             Change::Latest(node, request) => {

@@ -120,7 +120,7 @@ timeouts! {
 
 /// The operations of a service, as a deterministic state machine.
 pub trait Work: Clone + Debug + Eq + Hash + Send + Sync + 'static {
-    /// An operation.
+    /// The operation that a request asks the service to execute.
     type Operation: Value;
     /// The result of an operation.
     type Result: Value;
@@ -179,7 +179,8 @@ pub struct Call<O = Add> {
 /// A request, to be executed once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Request<O = Add> {
-    /// The request's id.
+    /// Identifies the request. Every retry carries the same id, so the server can detect
+    /// duplicates.
     pub request_id: RequestId,
     /// The client has received the results of all its requests with serials below this number, so
     /// the server may discard them.
@@ -284,7 +285,7 @@ pub enum Event<O = Add, R = i64> {
     },
     /// The server executed a request.
     Executed {
-        /// The request's id.
+        /// The client that made the request, and the request's serial number.
         request_id: RequestId,
         /// The operation that the request asks for.
         operation: O,

@@ -398,7 +398,7 @@ pub enum Event {
     Executed {
         /// The sequence number.
         sequence: Sequence,
-        /// The batch.
+        /// All requests that were ordered at `sequence`, including those that had no effect.
         batch: Batch,
         /// The client and serial number of each request that took effect. The batch's other
         /// requests were duplicates or were refused.
@@ -406,17 +406,17 @@ pub enum Event {
     },
     /// A checkpoint became stable.
     Stabilised {
-        /// The checkpoint.
+        /// The sequence number and the state digest that a quorum has signed.
         checkpoint: Checkpoint,
     },
     /// This node installed the state at a checkpoint, in place of executing batches.
     Transferred {
-        /// The checkpoint.
+        /// The sequence number and the digest of the installed state.
         checkpoint: Checkpoint,
     },
     /// This node entered a new view.
     Entered {
-        /// The view.
+        /// The view in which this node is now active.
         view: View,
     },
     /// A call returned.
@@ -526,7 +526,7 @@ pub struct Votes {
 pub struct Waiting {
     /// The call to answer.
     pub call_id: CallId,
-    /// The signed request.
+    /// The request as this node signed it, kept so that it can be sent again.
     pub request: Signed<Request>,
     /// The answers of replicas that executed the request.
     pub answers: Map<NodeId, Reply>,

@@ -293,7 +293,7 @@ pub enum Event<A: Application = KeyValues> {
         term: Term,
         /// The index of the entry.
         index: Index,
-        /// The entry.
+        /// The applied command, with the term of the leader that created the entry.
         entry: Entry<A>,
     },
     /// This node installed a snapshot of the leader, in place of applying entries.

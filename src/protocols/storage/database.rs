@@ -423,7 +423,7 @@ pub struct Durable {
 
 /// One change of the durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum DiskChange {
+pub enum Change {
     /// New boot number.
     Incarnation(u64),
     /// New clock reading.
@@ -443,76 +443,76 @@ pub enum DiskChange {
 }
 
 impl quorate_machine::Durable for Durable {
-    type Change = DiskChange;
+    type Change = Change;
 
-    fn changes_since(&self, older: &Self) -> Vec<DiskChange> {
+    fn changes_since(&self, older: &Self) -> Vec<Change> {
         let mut changes = Vec::new();
         if self.incarnation != older.incarnation {
-            changes.push(DiskChange::Incarnation(self.incarnation));
+            changes.push(Change::Incarnation(self.incarnation));
         }
         if self.time != older.time {
-            changes.push(DiskChange::Time(self.time));
+            changes.push(Change::Time(self.time));
         }
         let cells = (&self.table.cells, &older.table.cells);
         for (key, cell) in cells.0.changed_since(cells.1) {
-            changes.push(DiskChange::Cell(key.clone(), cell.clone()));
+            changes.push(Change::Cell(key.clone(), cell.clone()));
         }
         for key in cells.0.removed_since(cells.1) {
-            changes.push(DiskChange::Cell(key.clone(), Cell::Empty));
+            changes.push(Change::Cell(key.clone(), Cell::Empty));
         }
         for (operation, hint) in self.hints.changed_since(&older.hints) {
-            changes.push(DiskChange::Hint(*operation, Some(hint.clone())));
+            changes.push(Change::Hint(*operation, Some(hint.clone())));
         }
         for operation in self.hints.removed_since(&older.hints) {
-            changes.push(DiskChange::Hint(*operation, None));
+            changes.push(Change::Hint(*operation, None));
         }
         for (key, promise) in self.promises.changed_since(&older.promises) {
-            changes.push(DiskChange::Promise(key.clone(), promise.clone()));
+            changes.push(Change::Promise(key.clone(), promise.clone()));
         }
         for key in self.promises.removed_since(&older.promises) {
-            changes.push(DiskChange::PromiseFreed(key.clone()));
+            changes.push(Change::PromiseFreed(key.clone()));
         }
         for (group, fence) in self.fences.changed_since(&older.fences) {
-            changes.push(DiskChange::Fence(*group, *fence));
+            changes.push(Change::Fence(*group, *fence));
         }
         for (key, stamp) in self.displaced.changed_since(&older.displaced) {
-            changes.push(DiskChange::Displaced(key.clone(), Some(*stamp)));
+            changes.push(Change::Displaced(key.clone(), Some(*stamp)));
         }
         for key in self.displaced.removed_since(&older.displaced) {
-            changes.push(DiskChange::Displaced(key.clone(), None));
+            changes.push(Change::Displaced(key.clone(), None));
         }
         changes
     }
 
-    fn apply(&mut self, change: DiskChange) {
+    fn apply(&mut self, change: Change) {
         match change {
-            DiskChange::Incarnation(incarnation) => self.incarnation = incarnation,
-            DiskChange::Time(time) => self.time = time,
-            DiskChange::Cell(key, Cell::Empty) => {
+            Change::Incarnation(incarnation) => self.incarnation = incarnation,
+            Change::Time(time) => self.time = time,
+            Change::Cell(key, Cell::Empty) => {
                 self.table.cells.remove(&key);
             }
-            DiskChange::Cell(key, cell @ (Cell::Last(_) | Cell::Siblings(_))) => {
+            Change::Cell(key, cell @ (Cell::Last(_) | Cell::Siblings(_))) => {
                 self.table.cells.insert(key, cell);
             }
-            DiskChange::Hint(operation, None) => {
+            Change::Hint(operation, None) => {
                 self.hints.remove(&operation);
             }
-            DiskChange::Hint(operation, Some(hint)) => {
+            Change::Hint(operation, Some(hint)) => {
                 self.hints.insert(operation, hint);
             }
-            DiskChange::Promise(key, promise) => {
+            Change::Promise(key, promise) => {
                 self.promises.insert(key, promise);
             }
-            DiskChange::Fence(group, fence) => {
+            Change::Fence(group, fence) => {
                 self.fences.insert(group, fence);
             }
-            DiskChange::PromiseFreed(key) => {
+            Change::PromiseFreed(key) => {
                 self.promises.remove(&key);
             }
-            DiskChange::Displaced(key, None) => {
+            Change::Displaced(key, None) => {
                 self.displaced.remove(&key);
             }
-            DiskChange::Displaced(key, Some(stamp)) => {
+            Change::Displaced(key, Some(stamp)) => {
                 self.displaced.insert(key, stamp);
             }
         }

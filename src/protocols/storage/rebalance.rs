@@ -129,8 +129,8 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::database::{
-    self, Cell, Cleanup, Conflicts, Database, DiskChange, Hints, Key, Limits, Placement, Promise,
-    Promises, QuorumMode, ReadRepair, Tombstones,
+    self, Cell, Cleanup, Conflicts, Database, Hints, Key, Limits, Placement, Promise, Promises,
+    QuorumMode, ReadRepair, Tombstones,
 };
 use crate::timeouts::{spread, timeouts};
 use crate::values::merkle::keyed::Shape;
@@ -319,12 +319,12 @@ pub enum Event {
     /// The change was proposed. It may still not happen, because another change may be chosen
     /// first, or the message may be lost. With [`Log::Members`], an [`Event::Decided`] follows.
     Proposed {
-        /// Id of the call.
+        /// The [`Call::Change`] that this event answers.
         call_id: CallId,
     },
     /// The change was not proposed.
     Refused {
-        /// Id of the call.
+        /// The [`Call::Change`] that this event answers.
         call_id: CallId,
         /// The reason why the change was refused.
         refusal: Refusal,
@@ -341,7 +341,7 @@ pub enum Event {
     },
     /// The members have chosen the next step, for which this call had made a proposal.
     Decided {
-        /// Id of the call.
+        /// The [`Call::Change`] that this event answers.
         call_id: CallId,
         /// True if the step is the proposed one. Otherwise the call has no effect.
         is_chosen: bool,
@@ -382,7 +382,7 @@ pub enum Change {
     /// The proposal that ended a stage.
     Chosen(Stage, Proposal),
     /// Change of the database.
-    Database(DiskChange),
+    Database(database::Change),
     /// New Paxos state.
     Vote(Vote),
 }

@@ -298,12 +298,31 @@ pub enum Message {
         /// The key's new version, value and completion records.
         write: Write,
     },
-    /// From a follower: forwards a call to the leader. The fields are the term, the slot, the
-    /// slot's serial number and the call. Only a [`server`] handles this message.
-    Forward(Term, u16, u64, Call),
-    /// From the leader: answers the last call forwarded in a slot. The fields are the term, the
-    /// slot, the slot's serial number and the answer.
-    Answer(Term, u16, u64, Event),
+    /// From a follower: forwards a call to the leader. Only a [`server`] handles this message.
+    Forward {
+        /// The follower's term. A receiver in any other term ignores the message.
+        term: Term,
+        /// The follower's slot that the call occupies, below [`server::SLOTS`].
+        slot: u16,
+        /// The number of the call within its slot, from 1. The leader executes the call only if
+        /// this is the slot's next number, so a duplicate is not executed again.
+        serial: u64,
+        /// The call as the client made it at the follower.
+        call: Call,
+    },
+    /// From the leader: answers the last call forwarded in a slot.
+    Answer {
+        /// The leader's term. A receiver in any other term ignores the message.
+        term: Term,
+        /// The receiver's slot in which the answered call was forwarded.
+        slot: u16,
+        /// The number of the last call that the leader accepted in the slot. The follower forwards
+        /// the slot's next call with the number after it.
+        serial: u64,
+        /// The outcome of that call, which may be an earlier one than the call that now occupies
+        /// the slot.
+        event: Event,
+    },
     /// From a [`server`] that has no leader: asks whether it may campaign. The request changes no
     /// term.
     RequestPreVote {
@@ -615,8 +634,8 @@ impl Machine for Store {
                 let record = Record::prepared(term, write).committed();
                 self.on_commit(state, key, record, out);
             }
-            Message::Forward(..)
-            | Message::Answer(..)
+            Message::Forward { .. }
+            | Message::Answer { .. }
             | Message::RequestPreVote { .. }
             | Message::PreVote { .. }
             | Message::HeartbeatReply { .. } => {}

@@ -181,14 +181,14 @@ pub enum Event {
     },
     /// The write is on this replica's disk.
     Done {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
         /// Version of the write.
         version: Stamp,
     },
     /// The reply to a get, from this replica's copy.
     Got {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
         /// The value, or `None` if the key is absent or deleted.
         value: Option<String>,
@@ -196,7 +196,7 @@ pub enum Event {
     /// Nothing was written, because the key or the value is too long, or the logical clock would
     /// overflow.
     Refused {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
     },
 }

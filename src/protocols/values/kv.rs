@@ -152,16 +152,26 @@ impl Operation {
         let (expected, new) = match action {
             Action::Increment(by) => return Some(Self::Increment { key, by: *by }),
             Action::Delete(Condition::Always) => return Some(Self::Delete { key }),
-            Action::Set(new, Condition::Always, Expiry::Never) => {
+            Action::Set {
+                value: new,
+                condition: Condition::Always,
+                expiry: Expiry::Never,
+            } => {
                 return new
                     .text()
                     .map(String::from)
                     .map(|value| Self::Put { key, value });
             }
-            Action::Set(new, Condition::Absent, Expiry::Never) => (None, new),
-            Action::Set(new, Condition::Equals(old), Expiry::Never) => {
-                (Some(old.text()?.into()), new)
-            }
+            Action::Set {
+                value: new,
+                condition: Condition::Absent,
+                expiry: Expiry::Never,
+            } => (None, new),
+            Action::Set {
+                value: new,
+                condition: Condition::Equals(old),
+                expiry: Expiry::Never,
+            } => (Some(old.text()?.into()), new),
             _ => return None,
         };
         let new = new.text()?.into();

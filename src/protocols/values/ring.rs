@@ -96,7 +96,8 @@ impl fmt::Debug for Rack {
 /// The placement of one member of a ring: its rack and its tokens.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Member {
-    /// Rack of the member.
+    /// The member's failure domain. The replicas of a key are spread over as many racks as
+    /// possible.
     pub rack: Rack,
     /// The member's positions on the ring, one for each virtual node.
     pub tokens: Vec<Token>,
@@ -241,7 +242,7 @@ impl Ring {
         self.factor() / 2 + 1
     }
 
-    /// Members of the ring.
+    /// The ids of all nodes that are on the ring, in any rack.
     pub fn members(&self) -> NodeSet {
         self.racks.keys().copied().collect()
     }
@@ -349,7 +350,6 @@ impl Ring {
         next.map(Epoch).ok_or(RingError::EpochsExhausted)
     }
 
-    /// Adds a member.
     fn add(&mut self, node: NodeId, member: &Member) -> Result<(), RingError> {
         if !NodeSet::first(64).contains(node) {
             return Err(RingError::IdOutOfRange(node));

@@ -47,7 +47,15 @@ pub enum Action {
     /// Returns the length of the value, or nil.
     Length,
     /// Writes a value. Returns whether the condition held.
-    Set(Bytes, Condition, Expiry),
+    Set {
+        /// The key's new value. If it is longer than the keyspace allows, nothing is written and
+        /// the outcome is [`Outcome::TooLong`].
+        value: Bytes,
+        /// The condition of the write. If it is false, the key keeps its value and its deadline.
+        condition: Condition,
+        /// The deadline that the key has after the write.
+        expiry: Expiry,
+    },
     /// Deletes the key. Returns whether it existed and the condition held.
     Delete(Condition),
     /// Changes the key's deadline. Returns whether the key existed and the condition held.

@@ -139,7 +139,7 @@ impl<M: Machine> Handle<M> {
         self
     }
 
-    /// The node's id.
+    /// The id of the member that this handle controls.
     pub fn id(&self) -> NodeId {
         self.node
     }

@@ -13,7 +13,7 @@ pub enum FileName {
 }
 
 impl FileName {
-    /// The file's number.
+    /// The number of the segment or, for a snapshot, of the segment that follows it.
     pub fn number(self) -> u64 {
         let (Self::Snapshot(number) | Self::Segment(number)) = self;
         number

@@ -89,7 +89,7 @@ impl SecretKey {
         Self::from_seed(&[0; 32])
     }
 
-    /// The public key.
+    /// The public half of this key, with which other members verify what it signs.
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.verifying_key())
     }

@@ -39,11 +39,11 @@ pub enum Received<T> {
     Dropped,
     /// A packet that completes no message: a handshake, an acknowledgement, or a part of a message.
     Part,
-    /// A message.
+    /// A complete message has arrived, and was decoded.
     Message {
         /// The sender: proven if the transport has keys, and otherwise as claimed.
         from: NodeId,
-        /// The message.
+        /// The decoded content, reassembled if it came in several parts.
         message: T,
     },
 }
@@ -274,7 +274,8 @@ impl<S: Socket> Transport<S> {
         !self.sessions.outputs.messages.is_empty()
     }
 
-    /// The socket.
+    /// The underlying socket, for a caller that waits on it or, in a simulation, moves its
+    /// datagrams.
     pub fn socket_mut(&mut self) -> &mut S {
         &mut self.socket
     }

@@ -45,7 +45,7 @@ pub(super) enum AttemptOutcome {
     Replied(ClusterReply),
     /// No member executed the command.
     NotExecuted,
-    /// The outcome is unknown.
+    /// The command may or may not have been executed.
     Unknown,
     /// This attempt had no effect, and the store no longer remembers the request id.
     Forgotten,
@@ -58,7 +58,7 @@ enum MemberOutcome {
     /// The member did not execute the command, but another member may. The fields are the leader
     /// that the member named, if any, and the error text.
     NotExecuted(Option<NodeId>, String),
-    /// The outcome is unknown.
+    /// The command may or may not have been executed.
     Unknown,
     /// The member did not execute the command, and no member remembers its request id.
     Forgotten,

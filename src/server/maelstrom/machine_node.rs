@@ -23,12 +23,10 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
 /// A workload that a machine executes.
 pub(super) trait MachineWorkload {
-    /// The machine.
     type Machine: Served;
     /// The information about a request that is needed later to build its reply.
     type RequestKind;
 
-    /// The machine of a node.
     fn machine(&self, cluster: &Cluster, node: NodeId) -> Self::Machine {
         Self::Machine::machine(cluster, node)
     }
@@ -76,7 +74,6 @@ type MaelstromMember<M> = Member<M, Inline<M, NodeDisk>, MaelstromSocket>;
 enum NodeDisk {
     /// No storage, for a node that is never restarted.
     Nothing,
-    /// A journal.
     Journal(Box<Journal>),
 }
 

@@ -46,12 +46,10 @@ impl NodeNames {
         }
     }
 
-    /// This node's id.
     pub(super) fn me(&self) -> NodeId {
         NodeId(self.me as u64)
     }
 
-    /// This node's name.
     pub(super) fn name(&self) -> &str {
         &self.names[self.me]
     }
@@ -64,7 +62,6 @@ impl NodeNames {
         place.ok().map(|place| NodeId(place as u64))
     }
 
-    /// The name of a node.
     pub(super) fn name_of(&self, node: NodeId) -> Option<&str> {
         let place = usize::try_from(node.0).ok()?;
         self.names.get(place).map(String::as_str)

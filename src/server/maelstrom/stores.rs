@@ -35,7 +35,11 @@ impl<M> Stored<M> {
         let action = match (function.as_str()?, self.has_lists()) {
             ("r", _) => Action::Get,
             ("append", true) => Action::Append(format!(",{value}").into()),
-            ("w", false) => Action::Set(value.to_string().into(), Condition::Always, Expiry::Never),
+            ("w", false) => Action::Set {
+                value: value.to_string().into(),
+                condition: Condition::Always,
+                expiry: Expiry::Never,
+            },
             _ => return None,
         };
         Some((key.to_string().into(), action))
@@ -85,7 +89,11 @@ impl<M: Served> MachineWorkload for Stored<M> {
             },
             ("cas", true) if protocol.has_keyspace() => {
                 let condition = Condition::Equals(request.json("from")?.into());
-                let swap = Action::Set(request.json("to")?.into(), condition, Expiry::Never);
+                let swap = Action::Set {
+                    value: request.json("to")?.into(),
+                    condition,
+                    expiry: Expiry::Never,
+                };
                 transaction(vec![(key()?.into(), Action::Length), (key()?.into(), swap)])
             }
             ("cas", true) => Command::CompareAndSwap {

@@ -29,7 +29,6 @@ const OPERATORS_PASSWORD: &str = "operators.password";
 /// The plan of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// The protocol.
     pub protocol: ServedProtocol,
     /// The number of members on this machine. The default is three, or the protocol's minimum if
     /// that is more.

@@ -36,17 +36,18 @@ pub enum Value {
     Simple(String),
     /// An error: a code in capitals, and an explanation.
     Error(String),
-    /// An integer.
+    /// A signed integer, which RESP marks with `:`.
     Number(i64),
-    /// A string.
+    /// A bulk string (`$`) that is valid UTF-8. It is sent with its length, so it may contain line
+    /// breaks.
     Bulk(String),
     /// A string of any bytes. A parsed reply uses this variant only if the string is not UTF-8.
     Bytes(Bytes),
     /// The nil of an aborted transaction. It is parsed as [`Value::Nil`].
     NilArray,
-    /// Nil.
+    /// The absence of a value: `$-1` in RESP 2, and `_` in RESP 3.
     Nil,
-    /// An array.
+    /// A sequence of replies (`*`), which may be of different types and may be nested.
     Array(Vec<Value>),
     /// Keys and values; in RESP 2 a flat array.
     Map(Vec<(Value, Value)>),

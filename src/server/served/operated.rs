@@ -33,7 +33,7 @@ pub type Requests = Vec<RememberedRequest>;
 /// from running members, so the order of the fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RememberedRequest {
-    /// The client's id.
+    /// The client that sent the command, as the command's request id names it.
     pub client: u64,
     /// The record of the command, with its serial number and its reply.
     pub record: Record,

@@ -156,38 +156,35 @@ fn changed(
     let known = raft.members.union(raft.spares);
     let is_single = raft.changes == MemberChanges::OneByOne;
     let one = |node: NodeId| NodeSet::from_iter([node]);
-    let (is_valid, new_voters, new_learners) = match change {
+    let mut after = Membership {
+        voters,
+        outgoing: NodeSet::EMPTY,
+        learners,
+    };
+    let is_valid = match change {
         MemberChange::AddLearner(node) => {
+            after.learners = learners.union(one(node));
             let free = known.difference(voters).difference(learners);
-            (free.contains(node), voters, learners.union(one(node)))
+            free.contains(node)
         }
         MemberChange::Promote(node) => {
+            after.voters = voters.union(one(node));
+            after.learners = learners.difference(one(node));
             let has_all =
                 (leader.progress.get(&node)).is_some_and(|it| volatile.commit <= it.matching);
-            let is_valid = is_single && learners.contains(node) && has_all;
-            (
-                is_valid,
-                voters.union(one(node)),
-                learners.difference(one(node)),
-            )
+            is_single && learners.contains(node) && has_all
         }
         MemberChange::Remove(node) => {
-            let is_valid = learners.contains(node) || is_single && voters.contains(node);
-            (
-                is_valid,
-                voters.difference(one(node)),
-                learners.difference(one(node)),
-            )
+            after.voters = voters.difference(one(node));
+            after.learners = learners.difference(one(node));
+            learners.contains(node) || is_single && voters.contains(node)
         }
         MemberChange::Replace(new) => {
-            let is_valid = !is_single && new.is_subset(known) && new != voters;
-            (is_valid, new, learners.difference(new))
+            after.voters = new;
+            after.outgoing = voters;
+            after.learners = learners.difference(new);
+            !is_single && new.is_subset(known) && new != voters
         }
     };
-    let is_joint = matches!(change, MemberChange::Replace(_));
-    (is_valid && !new_voters.is_empty()).then_some(Membership {
-        voters: new_voters,
-        outgoing: if is_joint { voters } else { NodeSet::EMPTY },
-        learners: new_learners,
-    })
+    (is_valid && !after.voters.is_empty()).then_some(after)
 }

@@ -34,7 +34,7 @@ pub struct Fetch {
 /// A call in progress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Waiting {
-    /// A get.
+    /// A get that waits for the store's answer to a fetch of its key.
     Get {
         /// The key that is read or written.
         key: String,
@@ -46,7 +46,7 @@ pub enum Waiting {
         /// The accepted staleness if the store does not answer.
         fallback: Fallback,
     },
-    /// A put.
+    /// A put that was sent to the store, and waits for the store's answer.
     Put {
         /// The number of the request.
         number: u64,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The limits of a breaker.
+/// The settings that decide when a breaker opens, for how long, and how it probes afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BreakerLimits {
     /// The number of consecutive failures that opens the breaker. It must not be 0.

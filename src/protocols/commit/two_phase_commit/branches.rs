@@ -89,7 +89,7 @@ pub struct Branches {
     pub values: Map<String, String>,
 }
 
-/// One change of [`Branches`].
+/// An update of one entry of [`Branches`], which [`Branches::apply`] carries out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum BranchChange {
     /// A branch has this state.

@@ -25,7 +25,7 @@ pub struct Service {
     pub sessions: Records<Client>,
 }
 
-/// The client of a request.
+/// The key of a request's session: the node that signed the request, and the client id in it.
 pub fn client(request: &Signed<Request>) -> Client {
     (request.by, request.value.request_id.client)
 }
@@ -124,7 +124,7 @@ pub enum Start {
 /// The state at a checkpoint, divided into pages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Snapshot {
-    /// The state.
+    /// The values and client sessions after the checkpoint's sequence number was executed.
     pub service: Service,
     /// The start and the digest of each page.
     pub pages: Vec<(Start, Digest)>,
@@ -285,11 +285,12 @@ pub enum Change {
     View(View, ViewStatus),
     /// The message that started the view.
     NewView(Option<Arc<Signed<NewView>>>),
-    /// An order.
+    /// The pre-prepare (order) that this replica has accepted for a sequence number in the current
+    /// view.
     Slot(Sequence, Option<Slot>),
-    /// A certificate.
+    /// The latest proof that a batch was prepared at a sequence number.
     Certificate(Sequence, Option<Certificate>),
-    /// A batch.
+    /// The batch with this digest, and the last sequence number that it was assigned to.
     Batch(Digest, Option<(Sequence, Batch)>),
     /// The last stable checkpoint.
     Stable(Option<Stable>),

@@ -69,7 +69,7 @@ impl Debug for Proof {
 /// A type of value that nodes sign. Its kind distinguishes it from statements of other types that
 /// have the same encoding.
 pub trait Statement: Serialize {
-    /// The kind of statement.
+    /// A signature covers this tag as well as the value, so each type needs a different one.
     const KIND: Kind;
 }
 
@@ -101,7 +101,7 @@ pub enum Kind {
 pub struct Signed<T> {
     /// The author.
     pub by: NodeId,
-    /// The statement.
+    /// The content that `signature` covers.
     pub value: T,
     /// The author's signature.
     pub signature: Signature,

@@ -166,7 +166,7 @@ impl fmt::Debug for Checkpoint {
 /// A stable checkpoint (§4.3).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Stable {
-    /// The checkpoint.
+    /// The sequence number and the state digest that `proof` vouches for.
     pub checkpoint: Checkpoint,
     /// The signatures of a quorum.
     pub proof: Proof,

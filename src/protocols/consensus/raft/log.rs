@@ -50,7 +50,7 @@ pub enum Command<A: Application = KeyValues> {
     Apply {
         /// Identifies the command, so that it takes effect once (§8).
         request_id: RequestId,
-        /// The operation.
+        /// The operation that the application executes once the entry is committed.
         operation: A::Operation,
     },
     /// The membership from this entry on, committed or not (§6; thesis §4.1).

@@ -24,7 +24,7 @@ pub enum Message<A: Application = KeyValues> {
         /// The requested term.
         term: Term,
     },
-    /// Requests a vote.
+    /// From a candidate: asks for the receiver's vote in the candidate's term (§5.2).
     RequestVote {
         /// The candidate's term.
         term: Term,
@@ -90,7 +90,7 @@ pub enum Message<A: Application = KeyValues> {
     InstallSnapshot {
         /// The leader's term.
         term: Term,
-        /// The chunk.
+        /// A part of the snapshot, with its offset and the last entry that the snapshot includes.
         chunk: Chunk<A>,
     },
     /// Reports how much of an incomplete snapshot the follower has.

@@ -34,7 +34,7 @@ use quorate_machine::{CallId, NodeSet, Outbox, State};
 pub struct Read<A: Application = KeyValues> {
     /// The call to answer.
     pub call_id: CallId,
-    /// The query.
+    /// The query that the application must answer. For [`KeyValues`], this is a key.
     pub key: A::Query,
     /// The read index: the leader answers only once it has applied the entry at this index.
     pub index: Index,

@@ -69,7 +69,6 @@ impl Database {
         Ok(())
     }
 
-    /// Begins a read.
     pub(super) fn begin_read(
         &self,
         state: &mut State<Self>,

@@ -109,7 +109,8 @@ pub enum Message {
     TooOld {
         /// The operation id, copied from the request.
         operation: OperationId,
-        /// Stamp of the fence.
+        /// The replica's fence. The coordinator advances its clock to this stamp, so that its next
+        /// write is later.
         fence: Stamp,
     },
     /// To a replica: read a key.
@@ -225,7 +226,8 @@ pub enum Message {
     Fence {
         /// The replicas of the keys whose tombstones are being collected.
         group: NodeSet,
-        /// Stamp of the fence.
+        /// The stamp to which the fence is raised. The fence also covers writes with exactly this
+        /// stamp.
         upto: Stamp,
     },
     /// Tombstone collection: the fence is raised.
@@ -278,14 +280,14 @@ pub enum Timer {
 pub enum Event {
     /// The write is stored at as many replicas as its level requires.
     Wrote {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
         /// The versions written. The client should merge this into its session token.
         token: Token,
     },
     /// A read returned.
     Read {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
         /// Values: none for an absent key, several for siblings.
         values: Vec<String>,
@@ -294,7 +296,7 @@ pub enum Event {
     },
     /// The transaction is decided.
     Transacted {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
         /// The result of the read or the compare-and-set.
         outcome: Outcome,
@@ -302,14 +304,14 @@ pub enum Event {
     /// The reply to a command. Either this call or an earlier one with the same request id executed
     /// the command, or the reply says why this call did not execute it and never will.
     Replied {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
         /// The result of the command.
         reply: kv::Reply,
     },
     /// The call was not begun and has no effect.
     Refused {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
         /// The reason why the call was refused.
         refusal: Refusal,
@@ -317,7 +319,7 @@ pub enum Event {
     /// The coordinator gave up on the call. Unless `failure` is [`Failure::NoEffect`], a write may
     /// still take effect at any time, or never.
     Failed {
-        /// Id of the call.
+        /// The call that this event answers.
         call_id: CallId,
         /// The reason why the call failed.
         failure: Failure,

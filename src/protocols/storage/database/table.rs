@@ -231,7 +231,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Cell of `key`.
+    /// Returns a copy of the cell of `key`, which is [`Cell::Empty`] if the table has none.
     pub fn cell(&self, key: &str) -> Cell {
         self.cells.get(key).cloned().unwrap_or_default()
     }

@@ -152,7 +152,7 @@ impl fmt::Debug for View {
 }
 
 impl View {
-    /// Stage of the view.
+    /// The epoch of the last settled ring, and how far the change to the next ring has come.
     pub fn stage(&self) -> Stage {
         let (ring, step) = match self {
             Self::Settled(ring) => (ring, Step::Settled),

@@ -217,13 +217,22 @@ pub(super) fn latest_tombstone<'a>(cells: impl Iterator<Item = &'a Cell>) -> u64
     tombstones.map(|it| it.dot.counter).max().unwrap_or(0)
 }
 
+/// An origin's last write to a key. The order of the fields sorts writes by origin and then by
+/// time, which [`Index::written`] relies on.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+struct LastWrite {
+    origin: NodeId,
+    time: u64,
+    key: Key,
+}
+
 /// An index that is derived from the durable state, so that an exchange need not scan the store or
 /// the digest.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Index {
     /// The time of each origin's last write to each key, even if that write is superseded. Entries
     /// are sorted by origin and time.
-    writes: Map<(NodeId, u64, Key), ()>,
+    writes: Map<LastWrite, ()>,
     /// For each block of the digest, the XOR of the hashes of its entries.
     hashes: Vec<u64>,
     /// For each origin, the XOR of the hashes of its *strays*. A stray is a write that is stored
@@ -288,13 +297,15 @@ impl Index {
 
     fn replace(&mut self, key: &Key, old: &Vector, new: &Vector, seen: &Vector) {
         for (origin, time) in old.iter().filter(|(it, time)| new.get(*it) != *time) {
-            self.writes.remove(&(origin, time, key.clone()));
+            let key = key.clone();
+            self.writes.remove(&LastWrite { origin, time, key });
             if seen.get(origin) < time {
                 self.toggle_strays(origin, hash(origin, time));
             }
         }
         for (origin, time) in new.iter().filter(|(it, time)| old.get(*it) != *time) {
-            self.writes.insert((origin, time, key.clone()), ());
+            let key = key.clone();
+            self.writes.insert(LastWrite { origin, time, key }, ());
             if seen.get(origin) < time {
                 self.toggle_strays(origin, hash(origin, time));
             }
@@ -303,9 +314,12 @@ impl Index {
 
     /// The keys that `origin` last wrote after the time `after`, by increasing time.
     pub(super) fn written(&self, origin: NodeId, after: u64) -> impl Iterator<Item = (u64, &Key)> {
-        (self
-            .writes
-            .range((origin, after.saturating_add(1), Key::new())..))
-        .map_while(move |((node, time, key), ())| (*node == origin).then_some((*time, key)))
+        let first = LastWrite {
+            origin,
+            time: after.saturating_add(1),
+            key: Key::new(),
+        };
+        let writes = self.writes.range(first..);
+        writes.map_while(move |(it, ())| (it.origin == origin).then_some((it.time, &it.key)))
     }
 }

@@ -51,7 +51,7 @@ pub enum Round {
 /// A call whose proposed change is waiting for the next step to be chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PendingChange {
-    /// Id of the call.
+    /// The call to answer once the next step is chosen.
     pub call_id: CallId,
     /// The proposed change of the ring.
     pub proposal: Proposal,

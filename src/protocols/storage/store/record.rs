@@ -114,7 +114,7 @@ impl Record {
         }
     }
 
-    /// The write of this record.
+    /// Copies the version, the value and the completion records, without the term and the status.
     pub fn write(&self) -> Write {
         Write {
             version: self.version,

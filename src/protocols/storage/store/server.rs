@@ -126,12 +126,22 @@ impl Machine for Server {
         }
         let is_valid = |term, slot| term == state.durable.term && slot < SLOTS;
         match message {
-            Message::Forward(term, slot, serial, call) => {
+            Message::Forward {
+                term,
+                slot,
+                serial,
+                call,
+            } => {
                 if is_valid(term, slot) {
                     self.execute(state, (from, slot), serial, call, out);
                 }
             }
-            Message::Answer(term, slot, serial, event) => {
+            Message::Answer {
+                term,
+                slot,
+                serial,
+                event,
+            } => {
                 if is_valid(term, slot) && state.volatile.serials.get(&slot) < Some(&serial) {
                     self.on_answer(state, slot, serial, event, out);
                 }
@@ -226,7 +236,13 @@ impl Server {
             let last = state.volatile.serials.get(&slot).unwrap_or(&0);
             let term = state.durable.term;
             let serial = last.saturating_add(1);
-            out.send(leader, Message::Forward(term, slot, serial, call.clone()));
+            let forward = Message::Forward {
+                term,
+                slot,
+                serial,
+                call: call.clone(),
+            };
+            out.send(leader, forward);
             out.set_timer(Timer::Resend(slot));
         }
     }
@@ -256,7 +272,13 @@ impl Server {
             state.volatile.slots.insert((from, slot), taken);
             self.on_call(state, call, out);
         } else if let Some(event) = answer {
-            out.send(from, Message::Answer(state.durable.term, slot, last, event));
+            let answer = Message::Answer {
+                term: state.durable.term,
+                slot,
+                serial: last,
+                event,
+            };
+            out.send(from, answer);
         }
     }
 
@@ -397,7 +419,13 @@ fn pass_on(
                     answer: Some(event.clone()),
                 };
                 volatile.slots.insert((to, slot), answered);
-                out.send(to, Message::Answer(term, slot, serial, event));
+                let answer = Message::Answer {
+                    term,
+                    slot,
+                    serial,
+                    event,
+                };
+                out.send(to, answer);
             }
         }
     }

@@ -42,7 +42,7 @@ fn indexed_key(row: &[u8]) -> Bytes {
 /// space.
 fn growth_max((key, action): &Step) -> Option<u64> {
     let value_bytes = match action {
-        Action::Set(value, ..) | Action::Append(value) => value.len(),
+        Action::Set { value, .. } | Action::Append(value) => value.len(),
         Action::Increment(_) => "-9223372036854775808".len(),
         Action::Get
         | Action::Length
@@ -99,7 +99,11 @@ impl<'a> Execution<'a> {
             return reply;
         }
         let new = new.map(Bytes::from);
-        let set = |new| Action::Set(new, Condition::Always, Expiry::Never);
+        let set = |new| Action::Set {
+            value: new,
+            condition: Condition::Always,
+            expiry: Expiry::Never,
+        };
         let action = new.clone().map_or(Action::Delete(Condition::Always), set);
         let written = self.atomically(&[(key.clone(), action)], |execution| {
             execution.write(&key, new, None);
@@ -235,10 +239,14 @@ impl<'a> Execution<'a> {
             Action::TimeToLive => until(self.now),
             Action::Deadline => until(0),
             Action::Count => number(keyspace.count()),
-            Action::Set(new, ..) if self.limits.value_bytes_max < new.len() => Outcome::TooLong,
-            Action::Set(new, condition, expiry) => {
-                self.write_if(key, [old, Some(new.clone())], condition, *expiry)
+            Action::Set { value: new, .. } if self.limits.value_bytes_max < new.len() => {
+                Outcome::TooLong
             }
+            Action::Set {
+                value: new,
+                condition,
+                expiry,
+            } => self.write_if(key, [old, Some(new.clone())], condition, *expiry),
             Action::Delete(_) | Action::Expire(..) if old.is_none() => Outcome::Flag(false),
             Action::Delete(condition) => self.write_if(key, [old, None], condition, Expiry::Never),
             Action::Expire(condition, expiry) => {

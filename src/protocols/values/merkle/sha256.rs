@@ -12,7 +12,7 @@ use super::Hasher;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sha256;
 
-/// Digest of SHA-256.
+/// The hash of an entry or of a subtree, as [`Sha256`] computes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Sha256Digest(pub [u8; 32]);
 

@@ -129,7 +129,11 @@ pub(super) fn plan(
     cursors: &Cursors,
 ) -> Result<Option<Plan>, &'static str> {
     let each = |action: Action| words.iter().map(move |key| (key.clone(), action.clone()));
-    let put = |value: &Bytes, condition| Set(value.clone(), condition, Never);
+    let put = |value: &Bytes, condition| Set {
+        value: value.clone(),
+        condition,
+        expiry: Never,
+    };
     Ok(Some(match (name, words) {
         ("GET", [key]) => Plan::on(key, [Get], plain),
         ("SET", [key, value, options @ ..]) => set(key, value, options)?,
@@ -264,7 +268,11 @@ fn set(key: &Bytes, value: &Bytes, options: &[Bytes]) -> Result<Plan, &'static s
             }
         }
     }
-    let set = Set(value.clone(), condition, deadline);
+    let set = Set {
+        value: value.clone(),
+        condition,
+        expiry: deadline,
+    };
     if gets {
         return Ok(Plan::on(key, [Get, set], plain));
     }
@@ -396,7 +404,11 @@ fn increment_existing(key: &Bytes, by: i64) -> Result<Plan, &'static str> {
     let random = crate::random().or(Err("ERR no random numbers"))?;
     let placeholder = Bytes::from(format!("missing {random:x}"));
     let actions = [
-        Set(placeholder.clone(), Absent, Never),
+        Set {
+            value: placeholder.clone(),
+            condition: Absent,
+            expiry: Never,
+        },
         Increment(by),
         Delete(Equals(placeholder)),
     ];
