@@ -1,6 +1,6 @@
 //! `cargo adequacy`: measures how much of the protocols the correct default worlds check.
 //!
-//! See `models/book/internals/adequacy.md` for the method and the results.
+//! See `models/book/internals/adequacy.md` for the method, and `README.md` for the results.
 
 mod coverage;
 mod mutants;
