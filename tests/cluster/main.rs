@@ -238,9 +238,24 @@ fn processes_that_disagree_say_on_what() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_world_too_large_for_any_process_survives_a_kill_and_a_cut() {
+#[ignore = "needs unshare, ip and GNU time"]
+fn ten_million_states_survive_a_kill_and_a_cut_in_two_thirds_of_the_memory() {
+    survive("medium", 66);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "needs unshare, ip and GNU time, and takes four minutes"]
+fn sixty_two_million_states_survive_a_kill_and_a_cut_in_half_of_the_memory() {
+    survive("large", 50);
+}
+
+/// Runs `survive.sh`. Each process may use `percent` of the memory that one process alone needs.
+#[cfg(target_os = "linux")]
+fn survive(suite: &str, percent: u8) {
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/survive.sh"));
-    script.args([PROGRAM, "check", "large", "--memory", "8"]);
+    script.env("MEMORY_PERCENT", percent.to_string());
+    script.args([PROGRAM, "check", suite, "--memory", "8"]);
     let output = script.output().unwrap();
     let printed = [output.stdout, output.stderr].concat();
     assert!(

@@ -23,9 +23,20 @@ fn small() -> Suite {
     protocol
 }
 
-/// A world whose memory is nearly all visited states. The world has 6^10 + 4^10 + 2^10 states. With
-/// one resource manager less, the memory that every process needs whatever it searches would be a
-/// quarter of the whole, and three processes could not stay below half.
+/// A world whose memory is mostly visited states. The world has 6^9 + 4^9 + 2^9 states. A quarter
+/// of its memory is what every process needs whatever it searches, so three processes can stay
+/// below two thirds, but not below half.
+fn medium() -> Suite {
+    Suite {
+        name: "medium",
+        summary: "two-phase commit with nine resource managers",
+        worlds: vec![Check::holds(10_340_352, 77_616_642, || two_phase(9))],
+        bugs: Vec::new(),
+        obligations: Vec::new(),
+    }
+}
+
+/// A world whose memory is nearly all visited states. The world has 6^10 + 4^10 + 2^10 states.
 fn large() -> Suite {
     Suite {
         name: "large",
@@ -40,6 +51,6 @@ fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo model");
     quorate_cluster::install();
     let mut registry = quorate_models::registry();
-    registry.extend([small(), large()]);
+    registry.extend([small(), medium(), large()]);
     quorate_checker::main(&registry)
 }

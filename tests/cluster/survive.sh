@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # usage: survive.sh PROGRAM check PROTOCOL --world WORLD [OPTION...]
 # Searches a pinned world by three processes in separate network namespaces, each limited to half
-# of the memory that one process needs. On the way one is killed and one is cut off, and the same
-# commands resume both times. Needs Linux, iproute2, util-linux and GNU time.
+# of the memory that one process needs, or to MEMORY_PERCENT of it. On the way one is killed and one
+# is cut off, and the same commands resume both times. Needs Linux, iproute2, util-linux and GNU time.
 set -euo pipefail
 if [[ -z ${SURVIVE_INSIDE-} ]]; then
     # The namespaces and all their processes end with this script, however it ends.
@@ -15,7 +15,7 @@ trap 'rm -rf "$work"' EXIT
 fail() { echo "FAILED: $*"; tail -n 5 "$work"/*.log; exit 1; }
 
 command time -o "$work/peak" -f %M "${command[@]}" >"$work/alone.log" 2>&1 || fail "one process"
-limit=$(($(<"$work/peak") / 2))
+limit=$(($(<"$work/peak") * ${MEMORY_PERCENT:-50} / 100))
 grep EXHAUSTED "$work/alone.log"
 echo "one process needs $(($(<"$work/peak") / 1024)) MB; each of three may use $((limit / 1024)) MB"
 

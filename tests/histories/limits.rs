@@ -59,6 +59,7 @@ fn gigabyte(head: &[u8], body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs GNU time"]
 fn reading_ends_at_the_memory_limit_in_every_format() {
     for (head, body) in [
         (
@@ -79,6 +80,7 @@ fn reading_ends_at_the_memory_limit_in_every_format() {
 }
 
 #[test]
+#[ignore = "needs GNU time"]
 fn reading_a_recording_ends_at_the_memory_limit() {
     let frame = |content: &[u8]| {
         let length = u32::try_from(content.len()).unwrap().to_le_bytes();
@@ -91,6 +93,7 @@ fn reading_a_recording_ends_at_the_memory_limit() {
 }
 
 #[test]
+#[ignore = "needs GNU time"]
 fn checking_ends_at_the_memory_limit() {
     // The records fit, but not together with the tables of the check.
     let writes = (0..200_000).map(|value| format!("0 :ok :write {value}\n"));
@@ -107,6 +110,7 @@ fn checking_ends_at_the_memory_limit() {
 }
 
 #[test]
+#[ignore = "needs GNU time"]
 fn making_the_page_ends_at_the_memory_limit() {
     // The page has to write each `<` as six bytes.
     let key = "<".repeat(600);

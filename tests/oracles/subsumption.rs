@@ -2,13 +2,17 @@
 //!
 //! - In each small world both must reach the same cores and decide the same properties, and the
 //!   maximal states must be those of the definition.
-//! - A search by subsumption must not be exhausted without finding a seeded bug. It gets a small
-//!   budget; with `DEEP=1` it must find every bug. The pinned traces come from the search of every
-//!   state, which is breadth first.
+//! - A search by subsumption must find each seeded bug of the default checks, that is, refute some
+//!   property. It gets a small budget of states. If the budget ends first, the test has shown
+//!   nothing, and is reported as ignored. With `DEEP=1` the budget is large, and the test fails
+//!   instead. The pinned traces come from the search of every state, which is breadth first.
+//!
+//! The engine cannot use subsumption in some worlds, such as those with fused steps. There, the
+//! comparison is reported as ignored, and a seeded bug is found by the search of every state.
 
 use std::sync::Arc;
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::{Completion, Failed, Trial};
 use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::engine::{
     Options, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
@@ -36,7 +40,7 @@ pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             };
             let name = format!("subsumption::{kind}::{}::{}", protocol.name, check.name());
             let shared = Arc::clone(registry);
-            trials.push(Trial::test(name, move || {
+            trials.push(Trial::ignorable_test(name, move || {
                 test(shared[at].checks().nth(place).ok_or("a check")?)
             }));
         }
@@ -44,13 +48,15 @@ pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     trials
 }
 
-fn agrees(check: &Check) -> Result<(), Failed> {
-    compare(&check.world(), Subsumption::Always, 1)?;
-    Ok(())
+fn agrees(check: &Check) -> Result<Completion, Failed> {
+    match compare(&check.world(), Subsumption::Always, 1)? {
+        Some(_) => Ok(Completion::Completed),
+        None => Ok(Completion::ignored_with("subsumption does not apply")),
+    }
 }
 
 /// The search is not breadth first, so it may use up its budget before it meets the bug.
-fn finds_bug(check: &Check) -> Result<(), Failed> {
+fn finds_bug(check: &Check) -> Result<Completion, Failed> {
     let options = Options {
         subsumption: Subsumption::Always,
         stop: Stop::AtViolation,
@@ -61,8 +67,10 @@ fn finds_bug(check: &Check) -> Result<(), Failed> {
     let workers = Workers::default();
     let outcome = search_with(&check.world(), options, &workers, &mut ignore_progress)?;
     match outcome.verdict {
-        Verdict::Refuted { .. } => Ok(()),
-        Verdict::Bounded { waiting: 1.., .. } if !is_deep() => Ok(()),
+        Verdict::Refuted { .. } => Ok(Completion::Completed),
+        Verdict::Bounded { waiting: 1.., .. } if !is_deep() => {
+            Ok(Completion::ignored_with("needs the budget of DEEP=1"))
+        }
         Verdict::Exhausted | Verdict::Bounded { .. } => Err("the bug is not found".into()),
     }
 }

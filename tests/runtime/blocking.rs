@@ -75,7 +75,6 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
         self.event_loop.state()
     }
 
-    /// The node's counters.
     pub(crate) fn counters(&self) -> &Counters {
         &self.event_loop.io().transport.counters
     }
@@ -85,7 +84,6 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
         self.event_loop.io_mut().transport.first_drops()
     }
 
-    /// The disk.
     pub(crate) fn disk(&self) -> &D {
         self.event_loop.io().flush.disk()
     }

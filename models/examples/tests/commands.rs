@@ -1,8 +1,10 @@
 //! Runs the commands of the tutorial, with real processes.
 
+use std::env;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use quorate::server::loopback::free_addresses;
@@ -78,6 +80,49 @@ struct Running(Child);
 impl Drop for Running {
     fn drop(&mut self) {
         let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+/// The commands of `chain` and `lock` in the `sh` blocks and the indented blocks of a page.
+fn commands_of(page: &str) -> Vec<&str> {
+    let mut commands = Vec::new();
+    let mut is_in_shell_block = false;
+    for line in page.lines() {
+        if line.starts_with("```") {
+            is_in_shell_block = line == "```sh";
+        }
+        let indent = if is_in_shell_block { "" } else { "    " };
+        let code = line.strip_prefix(indent).unwrap_or_default();
+        let command = code.trim_start_matches("$ ");
+        if matches!(command.split(' ').next(), Some("chain" | "lock")) {
+            commands.push(command);
+        }
+    }
+    commands
+}
+
+/// A copy of this package has no book beside it, so the page cannot be included by a relative path.
+#[test]
+#[ignore = "needs the path of the book's own-protocol.md in TUTORIAL"]
+fn the_commands_on_the_page_of_the_tutorial_succeed() {
+    let page = fs::read_to_string(env::var("TUTORIAL").unwrap()).unwrap();
+    // The section on deployment needs fixed ports and several terminals. Another test covers it.
+    let (before, deployment) = page.split_once("## Deploy it").unwrap();
+    let (_, after) = deployment.split_once("\n## ").unwrap();
+    let commands = [commands_of(before), commands_of(after)].concat();
+    assert!(commands.len() >= 7, "commands are missing: {commands:?}");
+
+    let folder = tempfile::tempdir().unwrap();
+    let programs = Path::new(CHAIN).parent().unwrap();
+    let path = format!("{}:{}", programs.display(), env::var("PATH").unwrap());
+    for command in commands {
+        let shortened = command.replace("--minutes 1 ", "--minutes 0.1 ");
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &shortened]);
+        shell.current_dir(&folder).env("PATH", &path);
+        let output = shell.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success(), "{command}\n{text}");
     }
 }
 

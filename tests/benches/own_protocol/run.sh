@@ -1,49 +1,84 @@
 #!/usr/bin/env bash
-# Builds and tests models/examples as an outsider would: in an empty folder, against the packaged crates. Prints the costs.
-# With --compare, also those of the same lock server with stateright alone.
+# Builds and tests models/examples as an outsider would: in an empty folder, against the packaged
+# crates. Prints the costs.
+#
+#   run.sh                 builds and tests in a temporary folder
+#   run.sh --compare       also prints the costs of the same lock server with stateright alone
+#   run.sh --build FOLDER  only builds and lints, in an empty folder that is kept
+#   run.sh --test FOLDER   only tests what --build has left there
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../../.." && pwd)
-folder=$(mktemp -d)
-trap 'rm -rf "$folder"' EXIT
 measure() { TIMEFORMAT="$(printf '%-44s' "$1") %2U s CPU"; shift; time "$@"; }
 states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
 
-cd "$root"
-cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-    -pquorate{,-machine,-protocols,-runtime,-server,-checker,-cluster,-histories,-check-history,-models,-simulator}
-mkdir "$folder/ours"
-cd "$folder/ours"
-cp -r "$root"/models/examples/{Cargo.*,*.rs,tests} .
-sed -i.old 's|path = "../.."|version = "*"|' Cargo.toml
-echo '[patch.crates-io]' >>Cargo.toml
-for crate in ../package/*.crate; do
-    tar -xf "$crate" -C ../package
-    echo "$(basename "${crate%-*}").path = '${crate%.crate}'" >>Cargo.toml
-done
-measure "quorate: first build" cargo build -q --bin lock
-sed -i.old 's/ms + 10/10 + ms/' lock.rs
-measure "quorate: rebuild after a change" cargo build -q --bin lock
-ours=$(measure "quorate: search, with recoveries" states target/debug/lock check --no-subsumption)
-sed -i.old 's/world("lock", true)/&.except(RETURNS)/' lock.rs
-cargo build -q --bin lock
-measure "quorate: search, safety alone" states target/debug/lock check --no-subsumption
-cp lock.rs.old lock.rs
+build() {
+    cd "$root"
+    cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
+        -pquorate{,-machine,-protocols,-runtime,-server,-checker,-cluster,-histories,-check-history,-models,-simulator}
+    mkdir "$folder/ours"
+    cd "$folder/ours"
+    cp -r "$root"/models/examples/{Cargo.*,*.rs,tests} .
+    sed -i.old 's|path = "../.."|version = "*"|' Cargo.toml
+    echo '[patch.crates-io]' >>Cargo.toml
+    for crate in ../package/*.crate; do
+        tar -xf "$crate" -C ../package
+        echo "$(basename "${crate%-*}").path = '${crate%.crate}'" >>Cargo.toml
+    done
+    measure "quorate: first build" cargo build -q --bin lock
+    sed -i.old 's/ms + 10/10 + ms/' lock.rs
+    measure "quorate: rebuild after a change" cargo build -q --bin lock
+    ours=$(measure "quorate: search, with recoveries" states target/debug/lock check --no-subsumption)
+    sed -i.old 's/world("lock", true)/&.except(RETURNS)/' lock.rs
+    cargo build -q --bin lock
+    measure "quorate: search, safety alone" states target/debug/lock check --no-subsumption
+    cp lock.rs.old lock.rs
 
-# A type without its derives causes one error, which says what to do.
-sed -i.old '/enum Message/{h;d;};$G' lock.rs
-errors=$(cargo build -q --bin lock --message-format short 2>&1 | grep '^lock.rs.*error' || true)
-[[ $errors == *'declare `Message` inside `state!'* && $errors != *$'\n'* ]] || { echo "not one clear error: $errors"; exit 1; }
-mv lock.rs.old lock.rs
+    # A type without its derives causes one error, which says what to do.
+    sed -i.old '/enum Message/{h;d;};$G' lock.rs
+    errors=$(cargo build -q --bin lock --message-format short 2>&1 | grep '^lock.rs.*error' || true)
+    [[ $errors == *'declare `Message` inside `state!'* && $errors != *$'\n'* ]] || { echo "not one clear error: $errors"; exit 1; }
+    cp "$root/models/examples/lock.rs" .
+}
 
-cargo test
-[[ ${1-} == --compare ]] || exit 0
-cargo new -q ../theirs
-cd ../theirs
-cargo add -q stateright@=0.31.0
-cp "$root/tests/benches/own_protocol/stateright_lock.rs" src/main.rs
-measure "stateright: first build" cargo build -q --release
-sed -i.old 's/2 \* client/client * 2/' src/main.rs
-measure "stateright: rebuild after a change" cargo build -q --release
-theirs=$(measure "stateright: search" states target/release/theirs)
-echo "$ours here, $theirs there"
-[[ $ours == "$theirs" ]]
+run_tests() {
+    cd "$folder/ours"
+    cargo test
+    TUTORIAL=$root/models/book/tutorial/own-protocol.md cargo test --test commands -- --ignored
+}
+
+compare() {
+    cargo new -q "$folder/theirs"
+    cd "$folder/theirs"
+    cargo add -q stateright@=0.31.0
+    cp "$root/tests/benches/own_protocol/stateright_lock.rs" src/main.rs
+    measure "stateright: first build" cargo build -q --release
+    sed -i.old 's/2 \* client/client * 2/' src/main.rs
+    measure "stateright: rebuild after a change" cargo build -q --release
+    theirs=$(measure "stateright: search" states target/release/theirs)
+    echo "$ours here, $theirs there"
+    [[ $ours == "$theirs" ]]
+}
+
+case ${1-} in
+--build)
+    folder=$(realpath "${2:?--build needs a folder}")
+    build
+    "$root/.ci/clippy-after-build"
+    cargo test -q --no-run
+    ;;
+--test)
+    folder=$(realpath "${2:?--test needs the folder of --build}")
+    run_tests
+    ;;
+"" | --compare)
+    folder=$(mktemp -d)
+    trap 'rm -rf "$folder"' EXIT
+    build
+    run_tests
+    [[ -z ${1-} ]] || compare
+    ;;
+*)
+    echo "usage: run.sh [--compare | --build FOLDER | --test FOLDER]" >&2
+    exit 2
+    ;;
+esac

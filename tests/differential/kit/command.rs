@@ -15,7 +15,8 @@ fn assert_prints(arguments: &[&str], code: i32, expected: &str) {
 }
 
 #[test]
-fn the_example_is_immune() {
+#[ignore = "needs python3"]
+fn the_example_in_python_is_immune() {
     assert_prints(
         &["--skip=truncates-always", "python3", "examples/raft.py"],
         0,
@@ -24,7 +25,8 @@ fn the_example_is_immune() {
 }
 
 #[test]
-fn the_example_with_a_bug_is_exposed() {
+#[ignore = "needs python3"]
+fn the_example_in_python_with_a_bug_is_exposed() {
     let arguments = [
         "--json",
         "--bug=figure-8-counted",

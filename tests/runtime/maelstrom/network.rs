@@ -14,7 +14,6 @@ use tempfile::TempDir;
 
 use crate::members::quorate;
 
-/// The timeout of a client.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(700);
 /// The timeout of a reply on a network without faults.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
