@@ -65,7 +65,8 @@ pub enum SearchError {
     /// The checkpoint folder cannot be created, or another search has locked it.
     #[error("cannot keep checkpoints in {}: {reason}; choose another folder", folder.display())]
     CheckpointFolder {
-        /// The folder that was given for the checkpoints.
+        /// The folder that could not be used. This is a subfolder of the given folder if the search
+        /// is distributed or uses subsumption.
         folder: PathBuf,
         /// The error of the file system.
         reason: String,

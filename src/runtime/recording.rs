@@ -68,9 +68,10 @@ pub enum Entry<M: Machine, C = (), A = ()> {
     Request {
         /// The time of the request, in microseconds since the boot.
         at_us: u64,
-        /// Pairs the request with the [`Entry::Reply`] of the same id.
+        /// Pairs the request with the [`Entry::Reply`] of the same id, if there is one.
         call_id: CallId,
-        /// The command that the client sent.
+        /// The command, in the form that the program records. This need not be what the client
+        /// sent: the server records a batch of transactions as several commands on single keys.
         command: C,
     },
     /// The answer to a client. Without one, the outcome of the command is unknown.
@@ -79,7 +80,7 @@ pub enum Entry<M: Machine, C = (), A = ()> {
         at_us: u64,
         /// The id of the [`Entry::Request`] that is answered.
         call_id: CallId,
-        /// The result of the command, as it was given to the client.
+        /// The result of the recorded command, which may be only a part of the client's reply.
         answer: A,
     },
 }

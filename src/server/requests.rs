@@ -33,8 +33,8 @@ pub struct Request {
     pub reply_to: SyncSender<Reply>,
 }
 
-/// A request from a connection to the member: a client's command, a change of its session, or an
-/// operator's query or procedure.
+/// A request from a connection to the member: a client's command, a query or change of its
+/// session, or an operator's query or procedure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     /// A client's command.

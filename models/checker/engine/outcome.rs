@@ -214,7 +214,7 @@ pub struct Outcome {
     /// that fuses invisible steps, each worker counts such a step when it computes it, not in every
     /// state.
     pub coverage: Vec<TransitionCount>,
-    /// The receivers of messages that are not nodes of the world.
+    /// The ids to which messages were sent, although the world has no node with such an id.
     pub unknown_receivers: BTreeSet<u64>,
     /// Size of the set of visited states, in bytes.
     pub bytes: usize,

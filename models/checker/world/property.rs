@@ -536,7 +536,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// // The goal reads only the disks, and not `state.ghost`.
+    /// // The goal reads only the durable states, and not `state.ghost`.
     /// world.recovers_with(
     ///     "all nodes decide",
     ///     Duration::from_secs(5),

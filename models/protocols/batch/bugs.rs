@@ -95,12 +95,12 @@ impl Modification<Batch> for Bug {
                 incarnation,
                 first,
                 values,
-            } => self.mutate_items(correct, state, from, (*incarnation, *first), values, out),
+            } => self.modify_items(correct, state, from, (*incarnation, *first), values, out),
             Message::Taken {
                 incarnation,
                 first,
                 outcomes,
-            } => self.mutate_taken(correct, state, (*incarnation, first), outcomes, out),
+            } => self.modify_taken(correct, state, (*incarnation, first), outcomes, out),
         };
         (!is_handled).then_some(Input::Message { from, message })
     }
@@ -152,9 +152,9 @@ impl Modification<Batch> for Bug {
 }
 
 impl Bug {
-    /// Mutates the server's handling of a batch. Returns true if the message was fully handled
+    /// Modifies the server's handling of a batch. Returns true if the message was fully handled
     /// here.
-    fn mutate_items(
+    fn modify_items(
         self,
         correct: &Batch,
         state: &mut State<Batch>,
@@ -190,9 +190,9 @@ impl Bug {
         false
     }
 
-    /// Mutates a batcher's handling of an answer. Returns true if the message was fully handled
+    /// Modifies a batcher's handling of an answer. Returns true if the message was fully handled
     /// here.
-    fn mutate_taken(
+    fn modify_taken(
         self,
         correct: &Batch,
         state: &mut State<Batch>,

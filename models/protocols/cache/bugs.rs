@@ -83,7 +83,7 @@ impl Modification<Cache> for Bug {
             Input::Call(Call::Get { need, .. }) if *self == Self::NeverHits => {
                 *need = Need::Current;
             }
-            Input::Message { from, message } => self.mutate_message(state, *from, message, out),
+            Input::Message { from, message } => self.modify_message(state, *from, message, out),
             Input::Timer(timer @ Timer::Settle(..)) if *self == Self::WaitsForAllCaches => {
                 out.set_timer(timer.clone());
                 return None;
@@ -175,7 +175,7 @@ impl Modification<Cache> for Bug {
 }
 
 impl Bug {
-    fn mutate_message(
+    fn modify_message(
         self,
         state: &mut State<Cache>,
         from: NodeId,

@@ -69,9 +69,9 @@ impl Modification<Cap> for Bug {
         out: &mut Outbox<Cap>,
     ) -> Option<Input<Cap>> {
         match input {
-            Input::Call(call) => self.mutate_call(correct, state, call, out),
+            Input::Call(call) => self.modify_call(correct, state, call, out),
             Input::Message { from, message } => {
-                self.mutate_message(correct, state, (from, message), out)
+                self.modify_message(correct, state, (from, message), out)
             }
             Input::Timer(Timer::Retry(number)) if *self == Self::CountsOnlyReachable => {
                 assume_agreement(correct, state, number, out);
@@ -130,7 +130,7 @@ impl Bug {
         )
     }
 
-    fn mutate_call(
+    fn modify_call(
         self,
         correct: &Cap,
         state: &mut State<Cap>,
@@ -173,7 +173,7 @@ impl Bug {
         None
     }
 
-    fn mutate_message(
+    fn modify_message(
         self,
         correct: &Cap,
         state: &mut State<Cap>,

@@ -70,13 +70,13 @@ impl Modification<Causal> for Bug {
         match (self, input) {
             (Self::SentOnce, Input::Timer(Timer::Push)) => None,
             (_, Input::Call(call)) => {
-                let call = self.mutate_call(correct, state, call, out)?;
+                let call = self.modify_call(correct, state, call, out)?;
                 Some(Input::Call(call))
             }
             (_, Input::Message { from, mut message }) => {
                 let is_handled = match &mut message {
                     Message::Update(update) => {
-                        self.mutate_update(correct, state, from, update, out)
+                        self.modify_update(correct, state, from, update, out)
                     }
                     Message::Inquire { .. } => *self == Self::DirectAcknowledgementsOnly,
                     _ => false,
@@ -141,7 +141,7 @@ impl Modification<Causal> for Bug {
 
 impl Bug {
     /// Changes a call, or handles it here and returns `None`.
-    fn mutate_call(
+    fn modify_call(
         self,
         correct: &Causal,
         state: &mut State<Causal>,
@@ -189,7 +189,7 @@ impl Bug {
 
     /// Applies the bug to an incoming update, which it may alter. Returns true if the update was
     /// fully handled here, and false if the correct machine should handle it.
-    fn mutate_update(
+    fn modify_update(
         self,
         correct: &Causal,
         state: &mut State<Causal>,

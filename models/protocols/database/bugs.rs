@@ -124,8 +124,8 @@ impl Modification<Database> for Bug {
                 Some(Input::Timer(Timer::Retry(number)))
             }
             (_, Input::Message { from, message }) => {
-                let (from, message) = self.mutate_message(correct, state, from, message, out)?;
-                let message = self.mutate_ballot(state, message, out)?;
+                let (from, message) = self.modify_message(correct, state, from, message, out)?;
+                let message = self.modify_ballot(state, message, out)?;
                 Some(Input::Message { from, message })
             }
             (_, input) => Some(input),
@@ -161,7 +161,7 @@ impl Bug {
     /// Applies the bug to a message of a plain read, a write or a repair. Returns the sender and
     /// the message, possibly altered, for the correct machine to handle, or `None` if the bug has
     /// consumed the message.
-    fn mutate_message(
+    fn modify_message(
         self,
         correct: &Database,
         state: &mut State<Database>,
@@ -245,7 +245,7 @@ impl Bug {
 
     /// Applies the bug to a message of a transaction. Returns the message, possibly altered, for
     /// the correct machine to handle, or `None` if the bug has consumed it.
-    fn mutate_ballot(
+    fn modify_ballot(
         self,
         state: &mut State<Database>,
         mut message: Message,

@@ -73,7 +73,7 @@ impl Modification<Gossip> for Bug {
     ) -> Option<Input<Gossip>> {
         match input {
             Input::Message { from, message } => {
-                self.mutate_message(correct, state, from, message, out)
+                self.modify_message(correct, state, from, message, out)
             }
             Input::Call(mut call) if *self == Self::CutsLongValues => {
                 if let Call::Put { value, .. } = &mut call {
@@ -169,7 +169,7 @@ impl Modification<Gossip> for Bug {
 }
 
 impl Bug {
-    fn mutate_message(
+    fn modify_message(
         self,
         correct: &Gossip,
         state: &mut State<Gossip>,

@@ -77,7 +77,7 @@ impl Modification<Lease> for Bug {
     ) -> Option<Input<Lease>> {
         match (self, input) {
             (_, Input::Message { from, message }) => {
-                let message = self.mutate_message(state, from, message, out)?;
+                let message = self.modify_message(state, from, message, out)?;
                 Some(Input::Message { from, message })
             }
             (Self::NeverStops, Input::Timer(Timer::Stop(number)))
@@ -138,7 +138,7 @@ impl Modification<Lease> for Bug {
 }
 
 impl Bug {
-    fn mutate_message(
+    fn modify_message(
         self,
         state: &mut State<Lease>,
         from: NodeId,

@@ -1,5 +1,5 @@
 //! Seeded bugs of Paxos Commit. A node handles messages to itself without the network, so those
-//! messages are not mutated.
+//! messages are not modified.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -103,15 +103,15 @@ impl Modification<PaxosCommit> for Bug {
     ) -> Option<Input<PaxosCommit>> {
         match input {
             Input::Message { from, mut message } => {
-                self.mutate_acceptor(&mut state.durable, &message);
-                self.mutate_promise(&mut state.volatile, &mut message);
-                self.mutate_acceptance(correct, &mut state.volatile, from, &mut message);
-                self.mutate_participant(state, &message, out);
-                self.mutate_result(correct, state, from, message, out)
+                self.modify_acceptor(&mut state.durable, &message);
+                self.modify_promise(&mut state.volatile, &mut message);
+                self.modify_acceptance(correct, &mut state.volatile, from, &mut message);
+                self.modify_participant(state, &message, out);
+                self.modify_result(correct, state, from, message, out)
                     .map(|message| Input::Message { from, message })
             }
             Input::Timer(timer) => {
-                let is_handled = self.mutate_timer(correct, state, &timer, out);
+                let is_handled = self.modify_timer(correct, state, &timer, out);
                 (!is_handled).then_some(Input::Timer(timer))
             }
             Input::Call(_) => Some(input),
@@ -158,7 +158,7 @@ impl Modification<PaxosCommit> for Bug {
 
 impl Bug {
     /// Changes the state of an acceptor before it handles a leader's request.
-    fn mutate_acceptor(self, durable: &mut Durable, message: &Message) {
+    fn modify_acceptor(self, durable: &mut Durable, message: &Message) {
         let (Message::Phase1a {
             transaction,
             ballot,
@@ -182,7 +182,7 @@ impl Bug {
     }
 
     /// Changes a promise, or a message that reports a higher ballot, before a leader handles it.
-    fn mutate_promise(self, volatile: &mut Volatile, message: &mut Message) {
+    fn modify_promise(self, volatile: &mut Volatile, message: &mut Message) {
         let leading = &mut volatile.leading;
         match (self, message) {
             (Self::AbortsWhatWasChosen, Message::Phase1b { values, .. }) => {
@@ -238,7 +238,7 @@ impl Bug {
     }
 
     /// Changes an acceptance before a leader handles it.
-    fn mutate_acceptance(
+    fn modify_acceptance(
         self,
         correct: &PaxosCommit,
         volatile: &mut Volatile,
@@ -274,7 +274,7 @@ impl Bug {
     }
 
     /// Changes the votes and locks of a participant before it handles a message.
-    fn mutate_participant(
+    fn modify_participant(
         self,
         state: &mut State<PaxosCommit>,
         message: &Message,
@@ -304,7 +304,7 @@ impl Bug {
 
     /// Handles a message, and then changes the resulting state. Returns the message unhandled if
     /// this bug does not concern it.
-    fn mutate_result(
+    fn modify_result(
         self,
         correct: &PaxosCommit,
         state: &mut State<PaxosCommit>,
@@ -339,7 +339,7 @@ impl Bug {
     }
 
     /// Applies the bug to a timer. Returns true if the timer was fully handled here.
-    fn mutate_timer(
+    fn modify_timer(
         self,
         correct: &PaxosCommit,
         state: &mut State<PaxosCommit>,

@@ -181,7 +181,7 @@ impl Modification<Replica> for Bug {
                 None
             }
             (_, Input::Message { from, message }) => {
-                let message = self.mutate_message(correct, state, from, message, out)?;
+                let message = self.modify_message(correct, state, from, message, out)?;
                 Some(Input::Message { from, message })
             }
             (_, input) => Some(input),
@@ -291,7 +291,7 @@ impl Bug {
     /// Applies the bug to a received message. Returns the message, possibly altered, for the
     /// correct replica to handle, or `None` if the message was dropped or handled here.
     #[expect(clippy::too_many_lines, reason = "one table of short cases")]
-    fn mutate_message(
+    fn modify_message(
         self,
         correct: &Replica,
         state: &mut State<Replica>,
@@ -432,13 +432,13 @@ impl Bug {
                 trusting.on_message(state, from, message, out);
                 return None;
             }
-            (_, Message::NewView(new_view)) => self.mutate_new_view(&mut new_view.value),
+            (_, Message::NewView(new_view)) => self.modify_new_view(&mut new_view.value),
             _ => {}
         }
         Some(message)
     }
 
-    fn mutate_new_view(self, new_view: &mut NewView) {
+    fn modify_new_view(self, new_view: &mut NewView) {
         match self {
             Self::CertificatesUnchecked => each_change(new_view, validate),
             Self::OrdersTrusted => {
@@ -514,10 +514,10 @@ fn earlier(order: &Assignment) -> Certificate {
     }
 }
 
-fn each_change(new_view: &mut NewView, mutate: impl Fn(&mut ViewChange)) {
+fn each_change(new_view: &mut NewView, modify: impl Fn(&mut ViewChange)) {
     let changes = new_view.changes.iter().map(|(node, change)| {
         let mut change = change.clone();
-        mutate(&mut change.value);
+        modify(&mut change.value);
         (*node, change)
     });
     new_view.changes = changes.collect();

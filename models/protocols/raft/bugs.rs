@@ -450,15 +450,15 @@ impl Modification<Raft> for Bug {
         out: &mut Outbox<Raft>,
     ) -> Option<Input<Raft>> {
         match input {
-            Input::Call(call) => self.mutate_call(correct, state, call, out),
+            Input::Call(call) => self.modify_call(correct, state, call, out),
             Input::Message { from, message } => match message {
                 Message::AppendEntries { .. } => {
-                    self.mutate_entries(correct, state, (from, message), out)
+                    self.modify_entries(correct, state, (from, message), out)
                 }
                 Message::Conflict { .. } => {
-                    self.mutate_conflict(correct, state, (from, message), out)
+                    self.modify_conflict(correct, state, (from, message), out)
                 }
-                _ => self.mutate_election(correct, state, (from, message), out),
+                _ => self.modify_election(correct, state, (from, message), out),
             },
             Input::Timer(Timer::Quorum) if *self == Self::StepDownClearsVote => {
                 correct.on_timer(state, Timer::Quorum, out);
@@ -506,7 +506,7 @@ impl Modification<Raft> for Bug {
 }
 
 impl Bug {
-    fn mutate_call(
+    fn modify_call(
         self,
         correct: &Raft,
         state: &mut State<Raft>,
@@ -571,7 +571,7 @@ impl Bug {
         Some(Input::Call(call))
     }
 
-    fn mutate_election(
+    fn modify_election(
         self,
         correct: &Raft,
         state: &mut State<Raft>,
@@ -624,7 +624,7 @@ impl Bug {
         Some(Input::Message { from, message })
     }
 
-    fn mutate_entries(
+    fn modify_entries(
         self,
         correct: &Raft,
         state: &mut State<Raft>,
@@ -675,7 +675,7 @@ impl Bug {
         Some(Input::Message { from, message })
     }
 
-    fn mutate_conflict(
+    fn modify_conflict(
         self,
         correct: &Raft,
         state: &mut State<Raft>,

@@ -219,7 +219,7 @@ impl Modification<Rebalance> for Bug {
         mut outputs: Vec<Output<Rebalance>>,
     ) -> Vec<Output<Rebalance>> {
         if state.durable.view != before.durable.view {
-            self.mutate_cleanup(correct, before, state);
+            self.modify_cleanup(correct, before, state);
         }
         if self.is_without(Rule::RepairedPending) {
             outputs.retain(|output| !is_repair_of_pending(correct, state, output));
@@ -265,7 +265,7 @@ impl Bug {
 
     /// Changes how a node treats its hints, and the cells that it no longer replicates, when it
     /// learns a step.
-    fn mutate_cleanup(
+    fn modify_cleanup(
         self,
         correct: &Rebalance,
         before: &State<Rebalance>,

@@ -75,7 +75,7 @@ impl Modification<Register> for Bug {
                 None
             }
             (_, Input::Message { from, message }) => {
-                mutate_message(*self, correct, state, (from, message), out)
+                modify_message(*self, correct, state, (from, message), out)
             }
             (_, input) => Some(input),
         }
@@ -105,7 +105,7 @@ impl Modification<Register> for Bug {
             .filter(|number| is_storing(state, *number) && !is_storing(before, *number))
             .collect();
         for number in begun {
-            self.mutate_store(correct, before, state, number, &mut outputs);
+            self.modify_store(correct, before, state, number, &mut outputs);
         }
         if *self == Self::RepairAfterTheAnswer {
             // With this bug, a get that is writing back has already returned, so its second answer
@@ -148,7 +148,7 @@ impl Modification<Register> for Bug {
 
 impl Bug {
     /// Applies the bug to an operation that has just entered its store phase.
-    fn mutate_store(
+    fn modify_store(
         self,
         correct: &Register,
         before: &State<Register>,
@@ -229,7 +229,7 @@ impl Bug {
 
 /// Applies the bug to an incoming message. Returns the input, possibly altered, that the correct
 /// machine should handle, or `None` if the bug has consumed the message.
-fn mutate_message(
+fn modify_message(
     bug: Bug,
     correct: &Register,
     state: &mut State<Register>,

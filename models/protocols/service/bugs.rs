@@ -100,8 +100,8 @@ impl Modification<Service> for Bug {
                 return None;
             }
             (_, Input::Message { message, .. }) => match message {
-                Message::Try { request, .. } => self.mutate_request(&mut state.durable, request),
-                Message::Tried { call_id, .. } => self.mutate_answer(volatile, *call_id, out),
+                Message::Try { request, .. } => self.modify_request(&mut state.durable, request),
+                Message::Tried { call_id, .. } => self.modify_answer(volatile, *call_id, out),
             },
             _ => {}
         }
@@ -151,15 +151,15 @@ impl Modification<Service> for Bug {
         if let Some(call_id) = ended
             && let Some(pending) = before.volatile.pending.get(&call_id)
         {
-            self.mutate_end(correct, before, state, (call_id, *pending), &mut outputs);
+            self.modify_end(correct, before, state, (call_id, *pending), &mut outputs);
         }
         outputs
     }
 }
 
 impl Bug {
-    /// Mutates the server's handling of a request.
-    fn mutate_request(self, durable: &mut Durable, request: &mut Request) {
+    /// Modifies the server's handling of a request.
+    fn modify_request(self, durable: &mut Durable, request: &mut Request) {
         let sessions = &mut durable.sessions;
         let recorded = sessions.recorded(request.request_id).copied();
         match (self, recorded) {
@@ -176,8 +176,8 @@ impl Bug {
         }
     }
 
-    /// Mutates a caller's handling of an answer.
-    fn mutate_answer(self, volatile: &mut Volatile, call_id: CallId, out: &mut Outbox<Service>) {
+    /// Modifies a caller's handling of an answer.
+    fn modify_answer(self, volatile: &mut Volatile, call_id: CallId, out: &mut Outbox<Service>) {
         let breaker = &mut volatile.breaker;
         match (self, volatile.pending.get(&call_id)) {
             (Self::PermitReleasedTwice, None) => volatile.bulkhead.release(Tenant(0)),
@@ -196,8 +196,8 @@ impl Bug {
         }
     }
 
-    /// Mutates a caller's handling of a call that ends without an answer.
-    fn mutate_end(
+    /// Modifies a caller's handling of a call that ends without an answer.
+    fn modify_end(
         self,
         correct: &Service,
         before: &State<Service>,

@@ -86,11 +86,11 @@ impl Modification<Store> for MemberBug {
         out: &mut Outbox<Store>,
     ) -> Option<Input<Store>> {
         match input {
-            Input::Call(call) => self.bug.mutate_call(state, call, out),
+            Input::Call(call) => self.bug.modify_call(state, call, out),
             Input::Message { from, message } => {
-                (self.bug).mutate_message(correct, state, (from, message), out)
+                (self.bug).modify_message(correct, state, (from, message), out)
             }
-            Input::Timer(timer) => self.bug.mutate_timer(correct, state, timer, out),
+            Input::Timer(timer) => self.bug.modify_timer(correct, state, timer, out),
         }
     }
 
@@ -148,7 +148,7 @@ fn refused(call_id: u64) -> Event {
 }
 
 impl Bug {
-    fn mutate_call(
+    fn modify_call(
         self,
         state: &State<Store>,
         call: Call,
@@ -168,7 +168,7 @@ impl Bug {
         Some(Input::Call(call))
     }
 
-    fn mutate_message(
+    fn modify_message(
         self,
         correct: &Store,
         state: &mut State<Store>,
@@ -247,7 +247,7 @@ impl Bug {
         Some(Input::Message { from, message })
     }
 
-    fn mutate_timer(
+    fn modify_timer(
         self,
         correct: &Store,
         state: &mut State<Store>,

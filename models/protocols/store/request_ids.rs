@@ -144,7 +144,7 @@ impl Modification<Store> for Bug {
                 .collect(),
             Role::Follower { .. } | Role::Candidate { .. } => Vec::new(),
         };
-        let mutate = |key: &String, records: &mut Records<u64>| {
+        let modify = |key: &String, records: &mut Records<u64>| {
             if dropped.contains(key) {
                 *records = Records::default();
             } else if *self == Self::ExpiredSessionAccepted {
@@ -153,7 +153,7 @@ impl Modification<Store> for Bug {
         };
         for key in state.durable.records.keys().cloned().collect::<Vec<_>>() {
             if let Some(mut record) = state.durable.records.remove(&key) {
-                mutate(&key, &mut record.sessions);
+                modify(&key, &mut record.sessions);
                 state.durable.records.insert(key, record);
             }
         }
@@ -163,7 +163,7 @@ impl Modification<Store> for Bug {
                     message:
                         Message::Prepare { key, write, .. } | Message::Commit { key, write, .. },
                     ..
-                } => mutate(key, &mut write.sessions),
+                } => modify(key, &mut write.sessions),
                 Output::Event(Event::Replied { reply, .. }) if *self == Self::IdConflictIgnored => {
                     if let Some(record) = state.durable.records.get("x") {
                         ignore_conflict(reply, &record.sessions);

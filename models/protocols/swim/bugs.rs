@@ -86,7 +86,7 @@ impl Modification<Swim> for Bug {
     ) -> Option<Input<Swim>> {
         match (self, input) {
             (_, Input::Message { from, message }) => {
-                self.mutate_message(correct, state, from, message, out)
+                self.modify_message(correct, state, from, message, out)
             }
             (Self::NoIndirectProbe, Input::Timer(Timer::Direct { health })) => {
                 Some(Input::Timer(Timer::Indirect { health }))
@@ -164,7 +164,7 @@ impl Modification<Swim> for Bug {
 }
 
 impl Bug {
-    fn mutate_message(
+    fn modify_message(
         self,
         correct: &Swim,
         state: &mut State<Swim>,

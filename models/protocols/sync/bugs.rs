@@ -51,7 +51,7 @@ impl Modification<Replica> for Bug {
     ) -> Option<Input<Replica>> {
         match input {
             Input::Message { from, message } => {
-                let message = self.mutate_message(correct, state, (from, message), out)?;
+                let message = self.modify_message(correct, state, (from, message), out)?;
                 Some(Input::Message { from, message })
             }
             input => Some(input),
@@ -95,7 +95,7 @@ impl Modification<Replica> for Bug {
 }
 
 impl Bug {
-    fn mutate_message(
+    fn modify_message(
         self,
         correct: &Replica,
         state: &mut State<Replica>,

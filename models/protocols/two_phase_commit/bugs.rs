@@ -89,9 +89,9 @@ impl Modification<Commit> for Bug {
     ) -> Option<Input<Commit>> {
         let is_handled = match &input {
             Input::Message { from, message } => {
-                self.mutate_message(correct, state, *from, message, out)
+                self.modify_message(correct, state, *from, message, out)
             }
-            Input::Timer(timer) => self.mutate_timer(correct, state, timer, out),
+            Input::Timer(timer) => self.modify_timer(correct, state, timer, out),
             Input::Call(_) => false,
         };
         (!is_handled).then_some(input)
@@ -99,8 +99,8 @@ impl Modification<Commit> for Bug {
 }
 
 impl Bug {
-    /// Mutates the handling of a timer. Returns true if the timer was fully handled here.
-    fn mutate_timer(
+    /// Modifies the handling of a timer. Returns true if the timer was fully handled here.
+    fn modify_timer(
         self,
         correct: &Commit,
         state: &mut State<Commit>,
@@ -132,8 +132,8 @@ impl Bug {
         true
     }
 
-    /// Mutates the handling of a message. Returns true if the message was fully handled here.
-    fn mutate_message(
+    /// Modifies the handling of a message. Returns true if the message was fully handled here.
+    fn modify_message(
         self,
         correct: &Commit,
         state: &mut State<Commit>,
@@ -179,7 +179,7 @@ impl Bug {
                 }
             }
             _ => {
-                self.mutate_branches(correct, state, message, out);
+                self.modify_branches(correct, state, message, out);
                 return false;
             }
         }
@@ -187,7 +187,7 @@ impl Bug {
     }
 
     /// Changes the votes and locks of a participant before it handles a message.
-    fn mutate_branches(
+    fn modify_branches(
         self,
         correct: &Commit,
         state: &mut State<Commit>,

@@ -112,7 +112,7 @@ pub enum Message {
     Lease(lease::Message),
     /// From a worker to the authority and to the resource: a test of the link.
     Ping {
-        /// Counts the sender's pings. The answer carries the same number.
+        /// Counts the sender's pings since its last boot. The answer carries the same number.
         number: u64,
         /// True if the authority and the resource have both answered a recent ping.
         is_able: bool,

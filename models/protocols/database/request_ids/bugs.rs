@@ -65,10 +65,10 @@ impl Modification<Database> for Bug {
             state.durable.time = state.durable.time.min(ALMOST_FULL);
         }
         match input {
-            Input::Call(call) => self.mutate_call(state, call, out).map(Input::Call),
-            Input::Message { from, message } => self.mutate_message(state, from, message, out),
+            Input::Call(call) => self.modify_call(state, call, out).map(Input::Call),
+            Input::Message { from, message } => self.modify_message(state, from, message, out),
             Input::Timer(timer) => {
-                self.mutate_preempted(state, &timer);
+                self.modify_preempted(state, &timer);
                 Some(Input::Timer(timer))
             }
         }
@@ -91,14 +91,14 @@ impl Modification<Database> for Bug {
             }
         }
         if let Cell::Last(version) = state.durable.table.cell(KEY)
-            && let Some(mutated) = self.mutate_version(&version)
+            && let Some(modified) = self.modify_version(&version)
         {
-            let cell = Cell::Last(mutated);
+            let cell = Cell::Last(modified);
             state.durable.table.cells.insert(KEY.to_owned(), cell);
         }
         for output in &mut outputs {
             match output {
-                Output::Event(event) => self.mutate_event(state, event),
+                Output::Event(event) => self.modify_event(state, event),
                 Output::Send {
                     message:
                         Message::Commit { version, .. }
@@ -112,8 +112,8 @@ impl Modification<Database> for Bug {
                         },
                     ..
                 } => {
-                    if let Some(mutated) = self.mutate_version(version) {
-                        *version = mutated;
+                    if let Some(modified) = self.modify_version(version) {
+                        *version = modified;
                     }
                 }
                 _ => {}
@@ -124,7 +124,7 @@ impl Modification<Database> for Bug {
 }
 
 impl Bug {
-    fn mutate_call(
+    fn modify_call(
         self,
         state: &State<Database>,
         mut call: Call,
@@ -160,7 +160,7 @@ impl Bug {
         Some(call)
     }
 
-    fn mutate_message(
+    fn modify_message(
         self,
         state: &mut State<Database>,
         from: NodeId,
@@ -210,7 +210,7 @@ impl Bug {
     }
 
     /// Changes a preempted transaction before it tries another ballot.
-    fn mutate_preempted(self, state: &mut State<Database>, timer: &Timer) {
+    fn modify_preempted(self, state: &mut State<Database>, timer: &Timer) {
         if let Timer::Retry(number) = timer
             && let Some(pending) = state.volatile.pending.get_mut(number)
             && let Task::Transact(transaction) = &mut pending.task
@@ -226,7 +226,7 @@ impl Bug {
         }
     }
 
-    fn mutate_event(self, state: &State<Database>, event: &mut Event) {
+    fn modify_event(self, state: &State<Database>, event: &mut Event) {
         match (self, event) {
             (Self::IdConflictIgnored, Event::Replied { reply, .. })
                 if *reply == Reply::Conflict =>
@@ -246,7 +246,7 @@ impl Bug {
     }
 
     /// The version with its completion records changed, or `None` if this bug leaves them alone.
-    fn mutate_version(self, version: &Version) -> Option<Version> {
+    fn modify_version(self, version: &Version) -> Option<Version> {
         let records = match (self, version.completions.as_deref()) {
             (Self::PlainWriteHidesExpiry, None) => Records::default(),
             (Self::ExpiredSessionAccepted, Some(records)) if records.forgotten() > 0 => {

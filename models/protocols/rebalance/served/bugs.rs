@@ -95,7 +95,7 @@ impl Bug {
         }
     }
 
-    fn mutate_message(self, from: &mut NodeId, message: &mut Message) {
+    fn modify_message(self, from: &mut NodeId, message: &mut Message) {
         match (self, message) {
             (Self::FirstChunkOnly, Message::Chunk { next, .. }) => *next = None,
             (Self::CollectedValueRead, Message::Database { message, .. }) => {
@@ -226,7 +226,7 @@ impl Modification<Rebalance> for Bug {
             (Self::RejectedCommitCounted, Input::Message { message, .. }) => {
                 count_rejected_commit(state, message);
             }
-            (_, Input::Message { from, message }) => self.mutate_message(from, message),
+            (_, Input::Message { from, message }) => self.modify_message(from, message),
             _ => {}
         }
         Some(input)

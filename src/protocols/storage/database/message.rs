@@ -105,12 +105,13 @@ pub enum Message {
         /// The operation id, copied from the request.
         operation: OperationId,
     },
-    /// From a replica: the write or commit is older than its fence and was rejected.
+    /// From a replica: the write or commit is no later than its fence and was rejected.
     TooOld {
         /// The operation id, copied from the request.
         operation: OperationId,
-        /// The replica's fence. The coordinator advances its clock to this stamp, so that its next
-        /// write is later.
+        /// The replica's fence or, for a commit, the stamp up to which the replica has collected
+        /// tombstones. The coordinator advances its clock to this stamp, so that its next write is
+        /// later.
         fence: Stamp,
     },
     /// To a replica: read a key.
