@@ -10,7 +10,10 @@
 //!     println!("{}: {}", check.name(), check.summary());
 //! }
 //! ```
-#![allow(missing_docs, reason = "the names say it; this crate is not published")]
+#![allow(
+    missing_docs,
+    reason = "published because the simulator depends on it; the items of a model are no API"
+)]
 
 pub mod backoff;
 pub mod batch;
@@ -50,7 +53,9 @@ use std::path::Path;
 use quorate_checker::check::Suite;
 use quorate_checker::export::{self, ExportError};
 
-/// The folder of the repository.
+/// The root of the checkout in which this crate was built. In a build from a package, the path
+/// leads to an unrelated folder.
+#[doc(hidden)]
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// Writes the JSON files from which the atlas (the HTML view of the models) is rendered: the
@@ -59,9 +64,16 @@ pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 ///
 /// # Errors
 ///
-/// Fails if [`export::export`] fails, or if `resolvers.json` cannot be written.
+/// Fails if this crate was not built in a checkout that still exists, if [`export::export`] fails,
+/// or if `resolvers.json` cannot be written.
 pub fn export(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
-    export::export(registry, Some(&Path::new(ROOT).join("tests/traces")), out)?;
+    let traces = Path::new(ROOT).join("tests/traces");
+    // Without this check, every counterexample would be searched again, and the renderer would then
+    // fail for lack of the sources.
+    if !traces.is_dir() {
+        return Err(ExportError::NoCheckout(traces));
+    }
+    export::export(registry, Some(&traces), out)?;
     let resolvers = export::json(&split_brain::comparison::rows());
     let file = out.join("resolvers.json");
     std::fs::write(&file, resolvers).map_err(|error| ExportError::Write { file, error })

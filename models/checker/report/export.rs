@@ -172,6 +172,13 @@ pub enum ExportError {
     /// The folder holds other files than those of an earlier export.
     #[error("{} holds other files: name a new or empty folder", .0.display())]
     FolderInUse(PathBuf),
+    /// The folder with the stored traces of quorate's own protocols is missing.
+    #[error(
+        "the atlas needs quorate's sources and stored traces, but {} does not exist: \
+         run `cargo model atlas` in a clone of quorate",
+        .0.display()
+    )]
+    NoCheckout(PathBuf),
     /// A file could not be written.
     #[error("cannot write {}: {error}", file.display())]
     Write {
