@@ -83,7 +83,8 @@ pub mod prelude {
     pub use crate::{check, choose, log, views};
 }
 
-/// Tests the examples of the guide.
+/// Tests the examples of the guide. The file is a symbolic link into the book, so that `cargo
+/// package` copies the page into the crate.
 #[cfg(doctest)]
-#[doc = include_str!("../book/libraries/README.md")]
+#[doc = include_str!("guide.md")]
 struct Guide;

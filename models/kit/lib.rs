@@ -1,4 +1,9 @@
-#![doc = include_str!("README.md")]
+//! Tests your implementation of Raft, in any language, by replaying the scenarios that expose known
+//! Raft bugs.
+//!
+//! The kit acts as the network, the clock and the clients of your nodes. The file `guide.md` in
+//! this package, a chapter of quorate's book, has the interface and the results. The crate
+//! `quorate-foreign` can also search a library in Rust exhaustively.
 //!
 //! Play every script to a program that answers in JSON lines. An implementation in Rust provides
 //! its own [`Driver`] in place of [`Process`].
@@ -129,7 +134,8 @@ pub fn play(driver: &impl Driver, script: &Script) -> Result<Outcome, DriverErro
     Ok(outcome)
 }
 
-/// Tests the examples of the guide.
+/// Tests the examples of the guide. The file is a symbolic link into the book, so that `cargo
+/// package` copies the page into the crate.
 #[cfg(doctest)]
-#[doc = include_str!("../book/libraries/kit.md")]
+#[doc = include_str!("guide.md")]
 struct Guide;
