@@ -794,7 +794,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.always("agreement", |state| {
     ///     let decisions: BTreeSet<u8> =
-    ///         state.durable_states().filter_map(|(_, disk)| *disk).collect();
+    ///         state.durable_states().filter_map(|(_, durable)| *durable).collect();
     ///     decisions.len() <= 1
     /// })
     /// # }
@@ -864,7 +864,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// // The durable state maps each version to its value.
     /// world.always_one_value(
     ///     "a version names one value",
-    ///     |disk| disk.iter().map(|(version, value)| (*version, *value)).collect(),
+    ///     |durable| durable.iter().map(|(version, value)| (*version, *value)).collect(),
     ///     |message| match message {
     ///         Message::Store { version, value } => vec![(*version, *value)],
     ///         Message::Stored => Vec::new(),
@@ -912,7 +912,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.sometimes("a node decides", |state| {
-    ///     state.durable_states().any(|(_, disk)| disk.is_some())
+    ///     state.durable_states().any(|(_, durable)| durable.is_some())
     /// })
     /// # }
     /// ```
@@ -962,7 +962,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// world.recovers("all nodes decide", Duration::from_secs(5), |state| {
-    ///     state.durable_states().all(|(_, disk)| disk.is_some())
+    ///     state.durable_states().all(|(_, durable)| durable.is_some())
     /// })
     /// # }
     /// ```
@@ -1126,7 +1126,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
     /// // Unlike `recovers`, this covers every fair schedule, and sets no bound on the time.
     /// world.eventually("all nodes decide", |state| {
-    ///     state.durable_states().all(|(_, disk)| disk.is_some())
+    ///     state.durable_states().all(|(_, durable)| durable.is_some())
     /// })
     /// # }
     /// ```

@@ -195,7 +195,7 @@ impl<L: Library> Hosted<L> {
     }
 
     fn apply(&self, state: &mut State<Self>, cause: Cause, effect: Effect, out: &mut Outbox<Self>) {
-        state.durable = effect.disk;
+        state.durable = effect.durable;
         let memory = &mut state.volatile;
         if memory.view.replace(effect.view) != Some(effect.view) {
             out.emit(Event::View(effect.view));
@@ -229,7 +229,7 @@ impl<L: Library> Machine for Hosted<L> {
     type Durable = Option<Opaque>;
     type Volatile = Volatile;
 
-    fn boot(&self, disk: &mut Option<Opaque>, out: &mut Outbox<Self>) -> Volatile {
+    fn boot(&self, durable: &mut Option<Opaque>, out: &mut Outbox<Self>) -> Volatile {
         let volatile = Volatile {
             core: UNSTARTED,
             view: None,
@@ -238,11 +238,11 @@ impl<L: Library> Machine for Hosted<L> {
             recovery_draws: 0,
         };
         let mut state = State {
-            durable: *disk,
+            durable: *durable,
             volatile,
         };
-        self.handle(&mut state, Cause::Start(*disk), out);
-        *disk = state.durable;
+        self.handle(&mut state, Cause::Start(*durable), out);
+        *durable = state.durable;
         state.volatile
     }
 

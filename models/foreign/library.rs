@@ -59,13 +59,13 @@ pub trait Library: Sized + Send + Sync + 'static {
     /// The part of a core that properties read and traces show.
     type View: Plain + Default;
 
-    /// Builds a core. `disk` is `None` at the first start; after a crash it is the last result of
-    /// [`Library::durable`].
+    /// Builds a core. `durable` is `None` at the first start; after a crash it is the last result
+    /// of [`Library::durable`].
     ///
     /// # Errors
     ///
     /// If the library refuses its settings or its disk.
-    fn start(&self, disk: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Self::Core>;
+    fn start(&self, durable: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Self::Core>;
 
     /// Gives one input to the core, and carries out everything that the core asks for in return.
     ///

@@ -46,7 +46,7 @@ impl fmt::Display for Step {
 pub(crate) struct Effect {
     pub(crate) outputs: Vec<Output<Opaque, Opaque>>,
     pub(crate) view: Opaque,
-    pub(crate) disk: Option<Opaque>,
+    pub(crate) durable: Option<Opaque>,
     /// The hash of the text that `Library::digest` returns. Keeping the text itself would take most
     /// of the search's memory.
     pub(crate) digest: Option<u128>,
@@ -79,12 +79,12 @@ pub(crate) struct Seeded<L: Library> {
 impl<L: Library> Seeded<L> {
     fn take(&self, cause: Cause, core: Option<L::Core>, io: &mut Io<L>) -> Fallible<L::Core> {
         let mut input = match cause {
-            Cause::Start(disk) => {
-                let mut disk = disk.map(|disk| disk.get::<L::Durable>().clone());
-                if let Some(disk) = &mut disk {
-                    (self.at_restart)(disk);
+            Cause::Start(durable) => {
+                let mut durable = durable.map(|durable| durable.get::<L::Durable>().clone());
+                if let Some(durable) = &mut durable {
+                    (self.at_restart)(durable);
                 }
-                return self.library.start(disk, io);
+                return self.library.start(durable, io);
             }
             Cause::Call(call) => Input::Call(call.get::<L::Call>().clone()),
             Cause::Message(from, sent) => Input::Message(from, sent.get::<L::Message>().clone()),
@@ -119,7 +119,7 @@ impl<L: Library> Seeded<L> {
         let effect = Effect {
             outputs: io.outputs.into_iter().map(|it| self.erase(it)).collect(),
             view: Opaque::new(self.library.view(&core)),
-            disk: self.library.durable(&core).map(Opaque::new),
+            durable: self.library.durable(&core).map(Opaque::new),
             digest: digest.as_ref().map(fingerprint),
         };
         Ok((effect, digest))

@@ -64,7 +64,7 @@ pub(crate) const UNSTARTED: Key = 0;
 /// The state to which `step` leads from the state `from`.
 pub(crate) fn successor(from: Key, step: &Step, effect: &Effect) -> Key {
     match effect.digest {
-        Some(digest) => fingerprint(&(digest, effect.disk, effect.view)),
+        Some(digest) => fingerprint(&(digest, effect.durable, effect.view)),
         None => fingerprint(&(from, step)),
     }
 }

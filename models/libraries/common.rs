@@ -122,6 +122,6 @@ pub fn with_snapshot_at_n2<L: Library<Call = Call, View = View>>(
     world.sometimes_without_messages("n2 installs a snapshot", move |state| {
         state
             .durable_states()
-            .any(|(id, disk)| id == N2 && disk.is_some_and(|it| has_snapshot(it.get())))
+            .any(|(id, durable)| id == N2 && durable.is_some_and(|it| has_snapshot(it.get())))
     })
 }

@@ -377,7 +377,9 @@ impl Plan {
                 "the disk of a failed node counts",
                 2,
                 |state| {
-                    state.durable_states().any(|(id, disk)| disk.0 != id.0 % 2)
+                    state
+                        .durable_states()
+                        .any(|(id, durable)| durable.0 != id.0 % 2)
                         || state.running().count() == state.nodes().len()
                 },
                 |recovery| {

@@ -39,7 +39,7 @@ pub struct Ours {
     machine: Raft,
     state: State<Raft>,
     /// The result of all persisted changes.
-    disk: Durable,
+    durable: Durable,
     timers: BTreeSet<Timer>,
     bug: Option<Bug>,
 }
@@ -106,9 +106,9 @@ impl Member for Ours {
 
     fn restart(&mut self) -> Effects {
         if self.bug == Some(Bug::NothingPersisted) {
-            self.disk = Durable::default();
+            self.durable = Durable::default();
         }
-        let Step { state, sealed } = quorate_machine::boot(&self.machine, self.disk.clone());
+        let Step { state, sealed } = quorate_machine::boot(&self.machine, self.durable.clone());
         self.state = state;
         self.timers.clear();
         self.persist(sealed)
@@ -134,17 +134,17 @@ impl Ours {
         for entry in &seen.log {
             log.push(entry.clone());
         }
-        let disk = Durable {
+        let durable = Durable {
             term: seen.term,
             vote: seen.vote,
             log,
             ..Durable::default()
         };
-        let Step { state, sealed } = quorate_machine::boot(&machine, disk.clone());
+        let Step { state, sealed } = quorate_machine::boot(&machine, durable.clone());
         let mut ours = Self {
             machine,
             state,
-            disk,
+            durable,
             timers: BTreeSet::new(),
             bug,
         };
@@ -172,10 +172,10 @@ impl Ours {
 
     /// Persists the changes of a step, and then releases its outputs.
     fn persist(&mut self, sealed: Sealed<Raft>) -> Effects {
-        let disk = &mut self.disk;
+        let durable = &mut self.durable;
         let written = sealed.persist(|changes| {
             for change in changes {
-                disk.apply(change.clone());
+                durable.apply(change.clone());
             }
             Ok::<(), Infallible>(())
         });

@@ -18,7 +18,7 @@ pub struct Theirs {
     host: Host,
 }
 
-fn boot(me: NodeId, settings: Settings, disk: Durable) -> Host {
+fn boot(me: NodeId, settings: Settings, durable: Durable) -> Host {
     let inflight = match settings.flow {
         Flow::StopAndWait => 1,
         Flow::Pipelined { messages_max } => messages_max as usize,
@@ -33,7 +33,7 @@ fn boot(me: NodeId, settings: Settings, disk: Durable) -> Host {
         max_inflight_msgs: inflight,
         ..Config::default()
     };
-    Host::start(config, disk).expect("the configuration is sound")
+    Host::start(config, durable).expect("the configuration is sound")
 }
 
 impl Member for Theirs {
@@ -70,10 +70,10 @@ impl Member for Theirs {
     }
 
     fn restart(&mut self) -> Effects {
-        let mut disk = self.host.durable();
+        let mut durable = self.host.durable();
         // Here the state machine is in memory, so the committed entries are applied again.
-        disk.applied.clear();
-        self.host = boot(self.me, self.settings, disk);
+        durable.applied.clear();
+        self.host = boot(self.me, self.settings, durable);
         self.act(|_| {})
     }
 
@@ -92,14 +92,14 @@ impl Member for Theirs {
 impl Theirs {
     pub fn at(me: NodeId, settings: Settings, seen: &MemberState) -> Self {
         let ids = NodeSet::first(settings.members).iter().map(their_id);
-        let mut disk = Durable::new(ids);
+        let mut durable = Durable::new(ids);
         let entries = (1..).zip(&seen.log);
         let entries = entries.map(|(index, entry)| their_entry(index, entry));
-        disk.log = entries.collect();
-        disk.state.set_term(seen.term.0);
-        disk.state.set_vote(seen.vote.map_or(0, their_id));
-        disk.state.set_commit(seen.commit);
-        let host = boot(me, settings, disk);
+        durable.log = entries.collect();
+        durable.state.set_term(seen.term.0);
+        durable.state.set_vote(seen.vote.map_or(0, their_id));
+        durable.state.set_commit(seen.commit);
+        let host = boot(me, settings, durable);
         let mut theirs = Self { me, settings, host };
         theirs.act(|_| {});
         theirs

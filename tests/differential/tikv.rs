@@ -152,8 +152,8 @@ impl Driver for Tikv {
     }
 
     fn create(&self, id: Id, config: &kit::Config) -> Self::Instance {
-        let disk = Durable::new(config.voters.iter().copied().map(their_id));
-        let host = Host::start(settings(their_id(id), config), disk);
+        let durable = Durable::new(config.voters.iter().copied().map(their_id));
+        let host = Host::start(settings(their_id(id), config), durable);
         (host.expect("the configuration is sound"), config.clone())
     }
 

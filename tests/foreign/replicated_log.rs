@@ -21,14 +21,14 @@ impl Library for Pair {
     type Durable = Vec<Entry>;
     type View = View;
 
-    fn start(&self, disk: Option<Vec<Entry>>, io: &mut Io<Self>) -> Fallible<Replica> {
+    fn start(&self, durable: Option<Vec<Entry>>, io: &mut Io<Self>) -> Fallible<Replica> {
         let mut view = View::default();
         if io.id() == NodeId(0) {
             view.leads = Some(1);
             io.set_timer((), TIMEOUT);
         }
         Ok(Replica {
-            log: disk.unwrap_or_default(),
+            log: durable.unwrap_or_default(),
             view,
         })
     }

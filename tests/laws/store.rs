@@ -337,10 +337,10 @@ fn a_restarted_member_follows_in_the_term_that_it_promised() {
     let mut members = Members::led(3);
     members.call(0, put(0, "x", "A"));
     members.deliver();
-    let disk = members.states[0].durable.clone();
-    let restarted = boot(&members.machines[0], disk.clone()).state;
-    assert_eq!(restarted.durable, disk);
-    assert_eq!(disk.term, Term(1));
+    let durable = members.states[0].durable.clone();
+    let restarted = boot(&members.machines[0], durable.clone()).state;
+    assert_eq!(restarted.durable, durable);
+    assert_eq!(durable.term, Term(1));
     assert_eq!(restarted.volatile.role, Role::Follower { leader: None });
 }
 

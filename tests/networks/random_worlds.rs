@@ -139,7 +139,7 @@ impl Case {
 
     fn with_safety(&self) -> WorldOf<Dice> {
         self.with_client().always("some disk is below 2", |it| {
-            it.durable_states().any(|(_, disk)| *disk < 2)
+            it.durable_states().any(|(_, durable)| *durable < 2)
         })
     }
 }
@@ -250,7 +250,7 @@ fn recoveries_fail_where_their_definition_does() {
             let name = |kind| &*format!("no disk is {value} {kind}").leak();
             let goal = move |it: &quorate_checker::state::Snapshot<'_, _, _>| {
                 it.durable_states()
-                    .all(|(_, disk): (_, &u8)| *disk != value)
+                    .all(|(_, durable): (_, &u8)| *durable != value)
             };
             world = world
                 .recovers(name("in the end"), 3, goal)

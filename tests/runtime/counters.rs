@@ -50,14 +50,14 @@ impl<M: Served> Cluster<M> {
         };
         let settings = settings.cluster().unwrap();
         let machines: Vec<M> = (0..3).map(|id| M::machine(&settings, NodeId(id))).collect();
-        let mut disk = M::Durable::default();
-        prepare(&mut disk);
+        let mut durable = M::Durable::default();
+        prepare(&mut durable);
         let states = machines
             .iter()
-            .map(|it| boot(it, disk.clone()).state)
+            .map(|it| boot(it, durable.clone()).state)
             .collect();
         let mut out = Outbox::default();
-        machines[node].boot(&mut disk, &mut out);
+        machines[node].boot(&mut durable, &mut out);
         let mut cluster = Self { machines, states };
         for output in out.drain() {
             if let Output::SetTimer(timer) = output {
@@ -105,7 +105,7 @@ impl<M: Served> Cluster<M> {
 /// if a write is acknowledged even then.
 fn ends<M: Served>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u64) -> bool {
     let [_, writes] = [LAST - 1, LAST].map(|start| {
-        let mut cluster = Cluster::<M>::boot(protocol, 1, |disk| *counter(disk) = start);
+        let mut cluster = Cluster::<M>::boot(protocol, 1, |durable| *counter(durable) = start);
         let writes = cluster.writes();
         let counts = cluster
             .states
@@ -123,11 +123,11 @@ fn ends<M: Served>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u64) -> 
 
 #[test]
 fn no_leader_follows_the_last_term() {
-    assert!(!ends::<Server>("raft", |disk| &mut disk.term.0));
-    assert!(!ends::<store::server::Server>("store", |disk| &mut disk
-        .term
-        .0));
-    assert!(!ends::<Cap>("cap-cp", |disk| &mut disk.epoch.number));
+    assert!(!ends::<Server>("raft", |durable| &mut durable.term.0));
+    assert!(!ends::<store::server::Server>("store", |durable| {
+        &mut durable.term.0
+    }));
+    assert!(!ends::<Cap>("cap-cp", |durable| &mut durable.epoch.number));
 }
 
 #[test]
@@ -135,15 +135,15 @@ fn positions_and_versions_saturate() {
     assert_eq!(raft::Index(LAST).next().0, LAST);
     assert_eq!(pbft::View(LAST).next().0, LAST);
     assert_eq!(pbft::Sequence(LAST).next().0, LAST);
-    assert!(ends::<Cap>("cap-ap", |disk| &mut disk.time));
-    assert!(ends::<Register>("register", |disk| &mut disk
+    assert!(ends::<Cap>("cap-ap", |durable| &mut durable.time));
+    assert!(ends::<Register>("register", |durable| &mut durable
         .versions
         .entry_or_insert_with("k".into(), Default::default)
         .tag
         .number));
-    assert!(ends::<Cache>("cache", |disk| {
+    assert!(ends::<Cache>("cache", |durable| {
         let first = || (cache::Version(0), String::new());
-        &mut disk.values.entry_or_insert_with("k".into(), first).0.0
+        &mut durable.values.entry_or_insert_with("k".into(), first).0.0
     }));
     let mut store = Cluster::<store::server::Server>::boot("store", 1, |_| {});
     assert!(store.writes());
@@ -161,25 +161,25 @@ fn positions_and_versions_saturate() {
 fn counts_of_boots_saturate() {
     fn boots<M: Machine>(machine: &M, count: fn(&mut M::Durable) -> &mut u64) {
         for start in [LAST - 1, LAST] {
-            let mut disk = M::Durable::default();
-            *count(&mut disk) = start;
-            machine.boot(&mut disk, &mut Outbox::default());
-            assert_eq!(*count(&mut disk), LAST);
+            let mut durable = M::Durable::default();
+            *count(&mut durable) = start;
+            machine.boot(&mut durable, &mut Outbox::default());
+            assert_eq!(*count(&mut durable), LAST);
         }
     }
-    assert!(ends::<Register>("register", |disk| &mut disk.incarnation));
-    assert!(ends::<Cap>("cap-cp", |disk| &mut disk.incarnation));
-    assert!(ends::<Cache>("cache", |disk| &mut disk.incarnation));
-    assert!(ends::<Rebalance>("database", |disk| &mut disk
+    assert!(ends::<Register>("register", |durable| &mut durable.incarnation));
+    assert!(ends::<Cap>("cap-cp", |durable| &mut durable.incarnation));
+    assert!(ends::<Cache>("cache", |durable| &mut durable.incarnation));
+    assert!(ends::<Rebalance>("database", |durable| &mut durable
         .database
         .incarnation));
     boots(
         &Cluster::<Batch>::boot("log", 1, |_| {}).machines[1],
-        |disk| &mut disk.incarnation,
+        |durable| &mut durable.incarnation,
     );
     let worker = &Cluster::<Membership>::boot("membership", 0, |_| {}).machines[0];
-    boots(worker, |disk| &mut disk.lease.incarnation);
-    boots(worker, |disk| &mut disk.swim.next);
+    boots(worker, |durable| &mut durable.lease.incarnation);
+    boots(worker, |durable| &mut durable.swim.next);
     let me = NodeId(0);
     let members = NodeSet::first(3);
     boots(
@@ -188,7 +188,7 @@ fn counts_of_boots_saturate() {
             members,
             timeouts: two_phase_commit::Timeouts::DEFAULT,
         },
-        |disk| &mut disk.incarnation,
+        |durable| &mut durable.incarnation,
     );
     let acceptors = Quorums::majority(members).unwrap();
     boots(
@@ -198,15 +198,15 @@ fn counts_of_boots_saturate() {
             acceptors,
             timeouts: paxos_commit::Timeouts::DEFAULT,
         },
-        |disk| &mut disk.incarnation,
+        |durable| &mut durable.incarnation,
     );
 }
 
 #[test]
 fn no_lease_follows_the_last_token() {
     for (epoch, is_granted) in [(LAST - 1, true), (LAST, false)] {
-        let cluster = Cluster::<Membership>::boot("membership", 0, |disk| {
-            disk.lease.authority.epoch.0 = epoch;
+        let cluster = Cluster::<Membership>::boot("membership", 0, |durable| {
+            durable.lease.authority.epoch.0 = epoch;
         });
         assert_eq!(
             cluster.states[1].durable.lease.authority.grant.is_some(),
@@ -217,8 +217,8 @@ fn no_lease_follows_the_last_token() {
 
 #[test]
 fn gossip_refuses_writes_after_the_last_time() {
-    let mut cluster = Cluster::<Gossip>::boot("gossip", 1, |disk| {
-        disk.seen = [(NodeId(1), LAST - 1)].into_iter().collect();
+    let mut cluster = Cluster::<Gossip>::boot("gossip", 1, |durable| {
+        durable.seen = [(NodeId(1), LAST - 1)].into_iter().collect();
     });
     assert_eq!([cluster.writes(), cluster.writes()], [true, false]);
 }
@@ -226,8 +226,8 @@ fn gossip_refuses_writes_after_the_last_time() {
 #[test]
 fn the_counter_of_a_stamp_carries_until_its_48_bits_of_time_end() {
     let at = |physical, counter| {
-        Cluster::<Rebalance>::boot("database", 1, |disk| {
-            disk.database.time = HybridTime { physical, counter }
+        Cluster::<Rebalance>::boot("database", 1, |durable| {
+            durable.database.time = HybridTime { physical, counter }
         })
     };
     let end = (1 << 48) - 1;

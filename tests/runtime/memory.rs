@@ -261,30 +261,30 @@ fn put(key: &str, length: usize) -> Operation {
 #[test]
 fn replaying_a_received_snapshot_frees_the_old_one_first() {
     let with_key = |index, key| {
-        let mut disk = raft::Durable::<Keyspace>::default();
-        disk.snapshot.position.index = Index(index);
-        disk.snapshot.store.values.execute(&put(key, 1));
-        disk.log.compact(disk.snapshot.position);
-        disk
+        let mut durable = raft::Durable::<Keyspace>::default();
+        durable.snapshot.position.index = Index(index);
+        durable.snapshot.store.values.execute(&put(key, 1));
+        durable.log.compact(durable.snapshot.position);
+        durable
     };
-    let mut disk = with_key(1, "old");
+    let mut durable = with_key(1, "old");
     let new = with_key(9, "new");
     let mut counts = Vec::new();
-    for change in new.changes_since(&disk) {
-        disk.apply(change);
-        counts.push(disk.snapshot.store.values.count());
+    for change in new.changes_since(&durable) {
+        durable.apply(change);
+        counts.push(durable.snapshot.store.values.count());
     }
-    assert_eq!(disk, new);
+    assert_eq!(durable, new);
     assert!(counts.contains(&0), "{counts:?}");
 }
 
 #[test]
 fn a_received_snapshot_shares_unchanged_values_with_the_old_store() {
     let server = Server::new(NodeId(0), NodeSet::first(2), 1000, None);
-    let mut disk = raft::Durable::<Keyspace>::default();
-    disk.snapshot.store.values.execute(&put("same", 100));
-    disk.snapshot.store.values.execute(&put("changed", 100));
-    let old = disk.snapshot.store.values.clone();
+    let mut durable = raft::Durable::<Keyspace>::default();
+    durable.snapshot.store.values.execute(&put("same", 100));
+    durable.snapshot.store.values.execute(&put("changed", 100));
+    let old = durable.snapshot.store.values.clone();
     let mut new = Keyspace::default();
     new.execute(&put("same", 100));
     new.execute(&put("changed", 101));
@@ -310,7 +310,7 @@ fn a_received_snapshot_shares_unchanged_values_with_the_old_store() {
         from: NodeId(1),
         message: raft::Message::InstallSnapshot { term, chunk },
     };
-    let state = quorate_machine::boot(&server, disk).state;
+    let state = quorate_machine::boot(&server, durable).state;
     let state = quorate_machine::step(&server, state, input).state;
     let installed = &state.volatile.raft.store.values;
     assert_eq!(*installed, new);
@@ -320,23 +320,23 @@ fn a_received_snapshot_shares_unchanged_values_with_the_old_store() {
 
 #[test]
 fn the_checkpoints_of_a_restarted_pbft_replica_share_their_values() {
-    let mut disk = pbft::Durable::default();
-    disk.service.values.execute(&put("large", 100_000));
+    let mut durable = pbft::Durable::default();
+    durable.service.values.execute(&put("large", 100_000));
     for sequence in 1..=3 {
-        disk.service.values.execute(&put("small", sequence));
-        disk.service.executed.0 += 1;
+        durable.service.values.execute(&put("small", sequence));
+        durable.service.executed.0 += 1;
         let snapshot = pbft::Snapshot {
-            service: disk.service.clone(),
+            service: durable.service.clone(),
             pages: Vec::new(),
         };
-        disk.snapshots.insert(disk.service.executed, snapshot);
+        durable.snapshots.insert(durable.service.executed, snapshot);
     }
-    disk.service.executed.0 += 1;
+    durable.service.executed.0 += 1;
     let files = Files::default();
     let mut journal = files.journal();
-    journal.compact(&disk).unwrap();
+    journal.compact(&durable).unwrap();
     assert!(files.content.borrow()[&FileName::Snapshot(2)].len() < 101_000);
-    assert_eq!(files.open::<pbft::Durable>().unwrap().durable, disk);
+    assert_eq!(files.open::<pbft::Durable>().unwrap().durable, durable);
 }
 
 #[test]

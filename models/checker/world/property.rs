@@ -515,9 +515,9 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// world.recovers_with(
     ///     "once one node has decided, all nodes decide",
     ///     Duration::from_secs(5),
-    ///     |state| state.durable_states().all(|(_, disk)| disk.is_some()),
+    ///     |state| state.durable_states().all(|(_, durable)| durable.is_some()),
     ///     |recovery| {
-    ///         recovery.when(|state| state.durable_states().any(|(_, disk)| disk.is_some()))
+    ///         recovery.when(|state| state.durable_states().any(|(_, durable)| durable.is_some()))
     ///     },
     /// )
     /// # }
@@ -540,7 +540,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// world.recovers_with(
     ///     "all nodes decide",
     ///     Duration::from_secs(5),
-    ///     |state| state.durable_states().all(|(_, disk)| disk.is_some()),
+    ///     |state| state.durable_states().all(|(_, durable)| durable.is_some()),
     ///     |recovery| recovery.without_history(),
     /// )
     /// # }

@@ -60,19 +60,24 @@ pub(crate) enum Body {
 
 pub(crate) struct Host {
     pub(crate) node: Node,
-    pub(crate) disk: Durable,
+    pub(crate) durable: Durable,
 }
 
 impl Host {
-    pub(crate) fn start(id: u64, disk: Durable) -> Self {
-        let node = Node::restart(NodeId::new(id), disk.term, disk.vote, disk.log.clone());
-        Self { node, disk }
+    pub(crate) fn start(id: u64, durable: Durable) -> Self {
+        let node = Node::restart(
+            NodeId::new(id),
+            durable.term,
+            durable.vote,
+            durable.log.clone(),
+        );
+        Self { node, durable }
     }
 
     pub(crate) fn write(&mut self, value: u64) {
         let position = self.node.propose_command();
         if !position.is_invalid() {
-            self.disk.commands.insert(position, value);
+            self.durable.commands.insert(position, value);
         }
     }
 
@@ -86,7 +91,7 @@ impl Host {
             Body::Raft(message, mut commands) => {
                 super::receive(&mut self.node, message)?;
                 commands.retain(|position, _| self.node.log().entries().contains(*position));
-                self.disk.commands.extend(commands);
+                self.durable.commands.extend(commands);
             }
             Body::Snapshot {
                 term,
@@ -94,7 +99,7 @@ impl Host {
                 members,
                 records,
             } => {
-                if term == self.disk.term && self.disk.snapshot.len() < records.len() {
+                if term == self.durable.term && self.durable.snapshot.len() < records.len() {
                     self.install(last, members, records);
                 }
             }
@@ -104,8 +109,8 @@ impl Host {
 
     fn install(&mut self, last: LogPosition, members: ClusterConfig, records: Vec<Record>) {
         if self.node.handle_snapshot_installed(last, members) {
-            self.disk.log = self.node.log().clone();
-            self.disk.snapshot = records;
+            self.durable.log = self.node.log().clone();
+            self.durable.snapshot = records;
         }
     }
 
@@ -122,14 +127,14 @@ impl Host {
         let entries = self.node.log().entries().iter_with_positions();
         entries.map(|(position, entry)| Record {
             term: position.term.get(),
-            value: self.disk.commands.get(&position).copied(),
+            value: self.durable.commands.get(&position).copied(),
             changes_members: matches!(entry, LogEntry::ClusterConfig(_)),
         })
     }
 
     /// All committed entries, including those in the snapshot.
     pub(crate) fn committed(&self) -> Vec<Record> {
-        let snapshot = &self.disk.snapshot;
+        let snapshot = &self.durable.snapshot;
         let count = snapshot.len().max(self.node.commit_index().get() as usize);
         snapshot
             .iter()
@@ -145,8 +150,8 @@ impl Host {
         while let Some(action) = self.node.actions_mut().next() {
             match action {
                 Action::SetElectionTimeout => {}
-                Action::SaveCurrentTerm => self.disk.term = self.node.current_term(),
-                Action::SaveVotedFor => self.disk.vote = self.node.voted_for(),
+                Action::SaveCurrentTerm => self.durable.term = self.node.current_term(),
+                Action::SaveVotedFor => self.durable.vote = self.node.voted_for(),
                 Action::AppendLogEntries(entries) => self.append(&entries),
                 Action::SendMessage(to, message) => sent.push((to, self.with_commands(message))),
                 Action::BroadcastMessage(message) => {
@@ -155,10 +160,10 @@ impl Host {
                 }
                 Action::InstallSnapshot(to) => {
                     let snapshot = Body::Snapshot {
-                        term: self.disk.term,
-                        last: self.disk.log.snapshot_position(),
-                        members: self.disk.log.snapshot_config().clone(),
-                        records: self.disk.snapshot.clone(),
+                        term: self.durable.term,
+                        last: self.durable.log.snapshot_position(),
+                        members: self.durable.log.snapshot_config().clone(),
+                        records: self.durable.snapshot.clone(),
                     };
                     sent.push((to, snapshot));
                 }
@@ -169,7 +174,7 @@ impl Host {
 
     /// Overwrites the end of the log on disk.
     fn append(&mut self, suffix: &LogEntries) {
-        let mut entries = self.disk.log.entries().clone();
+        let mut entries = self.durable.log.entries().clone();
         assert!(
             entries.contains(suffix.prev_position()),
             "the disk would have a gap"
@@ -177,14 +182,14 @@ impl Host {
         let kept = suffix.prev_position().index.get() - entries.prev_position().index.get();
         entries.truncate(kept as usize);
         suffix.iter().for_each(|entry| entries.push(entry));
-        self.disk.log = Log::new(self.disk.log.snapshot_config().clone(), entries);
+        self.durable.log = Log::new(self.durable.log.snapshot_config().clone(), entries);
     }
 
     fn with_commands(&self, message: Message) -> Body {
         let mut commands = BTreeMap::new();
         if let Message::AppendEntriesCall { entries, .. } = &message {
             for (position, _) in entries.iter_with_positions() {
-                commands.extend(self.disk.commands.get_key_value(&position));
+                commands.extend(self.durable.commands.get_key_value(&position));
             }
         }
         Body::Raft(message, commands)

@@ -5,12 +5,12 @@ use quorate_foreign::prelude::*;
 use super::application::{Body, Durable, Host};
 use super::glue::Glue;
 
-pub fn forget_vote(disk: &mut Durable) {
-    disk.vote = None;
+pub fn forget_vote(durable: &mut Durable) {
+    durable.vote = None;
 }
 
-pub fn forget_commands(disk: &mut Durable) {
-    disk.commands.clear();
+pub fn forget_commands(durable: &mut Durable) {
+    durable.commands.clear();
 }
 
 pub fn empty_snapshot(_: &mut Host, input: &mut Input<Glue>) {

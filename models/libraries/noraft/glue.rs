@@ -20,10 +20,10 @@ impl Library for Glue {
     type Durable = Durable;
     type View = View;
 
-    fn start(&self, disk: Option<Durable>, io: &mut Io<Self>) -> Fallible<Host> {
+    fn start(&self, durable: Option<Durable>, io: &mut Io<Self>) -> Fallible<Host> {
         let mut host = Host::start(
             io.id().0,
-            disk.unwrap_or_else(|| Durable::new(0..self.voters)),
+            durable.unwrap_or_else(|| Durable::new(0..self.voters)),
         );
         finish_step(&mut host, io);
         Ok(host)
@@ -45,7 +45,7 @@ impl Library for Glue {
     }
 
     fn durable(&self, host: &Host) -> Option<Durable> {
-        Some(host.disk.clone())
+        Some(host.durable.clone())
     }
 
     fn view(&self, host: &Host) -> View {

@@ -44,7 +44,7 @@ pub fn checks() -> Suite {
         }),
         holds(|| {
             let world = compaction().log_world("snapshot", TIMEOUT);
-            with_snapshot_at_n2(world, |disk| !disk.snapshot.is_empty())
+            with_snapshot_at_n2(world, |durable| !durable.snapshot.is_empty())
                 .with_crash()
                 .describe("n0 leads, writes, compacts and writes again. Any node crashes.")
         }),

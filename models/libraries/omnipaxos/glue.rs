@@ -33,7 +33,7 @@ pub struct Glue;
 
 pub struct Server {
     pub node: OmniPaxos<Value, Shared>,
-    disk: Shared,
+    durable: Shared,
 }
 
 fn configuration(configuration_id: u32, members: NodeSet) -> ClusterConfig {
@@ -63,7 +63,7 @@ impl Library for Glue {
     type Durable = ByDebug<Durable>;
     type View = View;
 
-    fn start(&self, disk: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Server> {
+    fn start(&self, durable: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Server> {
         let settings = ServerConfig {
             pid: io.id().0 + 1,
             election_tick_timeout: 1,
@@ -72,9 +72,9 @@ impl Library for Glue {
             buffer_size: 4,
             ..ServerConfig::default()
         };
-        let disk = Shared(Rc::new(disk.map(|it| it.0).unwrap_or_default().into()));
-        let node = configuration(1, io.nodes()).build_for_server(settings, disk.clone())?;
-        let mut server = Server { node, disk };
+        let durable = Shared(Rc::new(durable.map(|it| it.0).unwrap_or_default().into()));
+        let node = configuration(1, io.nodes()).build_for_server(settings, durable.clone())?;
+        let mut server = Server { node, durable };
         // The first round of heartbeats is lost, as if the links were not up yet. Without a digest,
         // every order of its twelve messages would be a state of its own.
         server.send(io, |message| !matches!(message, Message::BLE(_)));
@@ -109,7 +109,7 @@ impl Library for Glue {
     }
 
     fn durable(&self, server: &Server) -> Option<Self::Durable> {
-        Some(ByDebug(server.disk.0.borrow().clone()))
+        Some(ByDebug(server.durable.0.borrow().clone()))
     }
 
     fn view(&self, Server { node, .. }: &Server) -> View {

@@ -91,7 +91,7 @@ pub fn checks() -> Suite {
     let violations = vec![
         violates(SURVIVAL, || {
             one_write()
-                .bug_at_restart(|disk| disk.0 = Durable::default())
+                .bug_at_restart(|durable| durable.0 = Durable::default())
                 .log_world("forgets-disk", TIMEOUT)
                 .ordered(0)
                 .describe("Seeded into `write`: a node restarts with new storage.")

@@ -50,23 +50,23 @@ pub(crate) fn number(bytes: &[u8]) -> u64 {
 }
 
 impl Host {
-    pub(crate) fn start(mut config: Config, disk: Durable) -> raft::Result<Self> {
+    pub(crate) fn start(mut config: Config, durable: Durable) -> raft::Result<Self> {
         let store = MemStorage::new();
-        let (index, term) = disk.compacted;
+        let (index, term) = durable.compacted;
         if index > 0 {
             let mut snapshot = Snapshot::default();
             snapshot.mut_metadata().index = index;
             snapshot.mut_metadata().term = term;
             store.wl().apply_snapshot(snapshot)?;
         }
-        store.wl().append(&disk.log)?;
-        store.wl().set_hardstate(disk.state);
-        store.wl().set_conf_state(disk.members);
-        config.applied = disk.applied.len() as u64;
+        store.wl().append(&durable.log)?;
+        store.wl().set_hardstate(durable.state);
+        store.wl().set_conf_state(durable.members);
+        config.applied = durable.applied.len() as u64;
         let quiet = slog::Logger::root(slog::Discard, slog::o!());
         Ok(Self {
             node: RawNode::new(&config, store, &quiet)?,
-            applied: disk.applied,
+            applied: durable.applied,
             reads: BTreeMap::new(),
         })
     }

@@ -23,10 +23,10 @@ impl Library for Raft {
     type Durable = Durable;
     type View = View;
 
-    fn start(&self, disk: Option<Durable>, io: &mut Io<Self>) -> Fallible<Host> {
+    fn start(&self, durable: Option<Durable>, io: &mut Io<Self>) -> Fallible<Host> {
         set_timer_of_role(false, io);
-        let disk = disk.unwrap_or_else(|| Durable::new(1..=self.voters));
-        Ok(Host::start(Config::new(io.id().0 + 1), disk)?)
+        let durable = durable.unwrap_or_else(|| Durable::new(1..=self.voters));
+        Ok(Host::start(Config::new(io.id().0 + 1), durable)?)
     }
 
     fn step(&self, host: &mut Host, input: Input<Self>, io: &mut Io<Self>) -> Fallible {

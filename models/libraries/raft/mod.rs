@@ -85,7 +85,7 @@ fn worlds() -> Vec<Check> {
         }),
         holds(|| {
             let world = led_by_n0(THREE, &[Write(1), Compact]).log_world("snapshot", TIMEOUT);
-            with_snapshot_at_n2(world, |disk| disk.compacted.0 > 0)
+            with_snapshot_at_n2(world, |durable| durable.compacted.0 > 0)
                 .with_crash()
                 .describe("n0 leads, writes and compacts. Any node crashes.")
         }),
@@ -116,14 +116,14 @@ fn violations() -> Vec<Check> {
     vec![
         violates(ONE_LEADER, || {
             two_elections()
-                .bug_at_restart(|disk| disk.state.vote = 0)
+                .bug_at_restart(|durable| durable.state.vote = 0)
                 .log_world("forgets-vote", TIMEOUT)
                 .crashes(0..3, 1)
                 .describe("Seeded into `elections`: the vote is not stored.")
         }),
         violates(AGREEMENT, || {
             one_write()
-                .bug_at_restart(|disk| disk.log.iter_mut().for_each(|it| it.clear_data()))
+                .bug_at_restart(|durable| durable.log.iter_mut().for_each(|it| it.clear_data()))
                 .log_world("forgets-commands", TIMEOUT)
                 .with_crash()
                 .describe("Seeded into `crash`: entries are stored without their data.")

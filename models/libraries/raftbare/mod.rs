@@ -63,7 +63,7 @@ pub fn checks() -> Suite {
         }),
         holds(|| {
             let world = world("snapshot", compaction(), 1, 1);
-            with_snapshot_at_n2(world, |disk| !disk.snapshot.is_empty())
+            with_snapshot_at_n2(world, |durable| !durable.snapshot.is_empty())
                 .describe("n0 leads, writes, compacts, and sends one heartbeat.")
         }),
         holds(|| {

@@ -186,21 +186,21 @@ fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
 /// True if the message can no longer affect its receiver, because it belongs to a batch that was
 /// answered, or to an earlier incarnation of the batcher.
 fn is_obsolete(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Batch>>) -> bool {
-    let Some(disk) = to.durable() else {
+    let Some(durable) = to.durable() else {
         return false;
     };
     match sent.message {
         Message::Items {
             incarnation, first, ..
-        } => disk
+        } => durable
             .batchers
             .get(&sent.from)
             .is_some_and(|batcher| (*incarnation, *first) < (batcher.incarnation, batcher.first)),
         Message::Taken {
             incarnation, first, ..
-        } => to
-            .up()
-            .is_none_or(|state| *incarnation < disk.incarnation || *first < state.volatile.first),
+        } => to.up().is_none_or(|state| {
+            *incarnation < durable.incarnation || *first < state.volatile.first
+        }),
     }
 }
 

@@ -256,8 +256,8 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cac
         Message::Fetched { request, .. } | Message::Written { request, .. } => {
             !waits_for(to, *request)
         }
-        Message::Write { request, .. } => to.durable().is_some_and(|disk| {
-            (disk.latest.get(&sent.from)).is_some_and(|latest| request <= latest)
+        Message::Write { request, .. } => to.durable().is_some_and(|durable| {
+            (durable.latest.get(&sent.from)).is_some_and(|latest| request <= latest)
         }),
         Message::Invalidated { key, version } => to.up().is_none_or(|state| {
             let put = (key.clone(), *version);

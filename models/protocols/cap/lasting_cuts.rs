@@ -27,7 +27,10 @@ fn nothing_is_pending(state: &State<'_>) -> bool {
 }
 
 fn epochs(state: &State<'_>) -> Vec<Epoch> {
-    state.durable_states().map(|(_, disk)| disk.epoch).collect()
+    state
+        .durable_states()
+        .map(|(_, durable)| durable.epoch)
+        .collect()
 }
 
 /// The nodes at which the new put is tried, one after another: all nodes up to the first one that

@@ -119,7 +119,7 @@ fn world(
     }
     world.always_one_value(
         ONE_VALUE,
-        |disk| disk.versions.values().map(tagged).collect(),
+        |durable| durable.versions.values().map(tagged).collect(),
         |message| match message {
             Message::Answer { version, .. } | Message::Store { version, .. } => {
                 vec![tagged(version)]

@@ -21,8 +21,8 @@ pub(super) fn pending(
 /// True if an answer of this member counts: it has not answered yet, and the node has joined no
 /// later epoch.
 fn awaits_answer(node: &NodeState<Variant<Cap>>, operation: Operation, member: NodeId) -> bool {
-    pending(node, operation).is_some_and(|(disk, pending)| {
-        disk.epoch == pending.epoch
+    pending(node, operation).is_some_and(|(durable, pending)| {
+        durable.epoch == pending.epoch
             && matches!(pending.phase, Phase::Query { answered, .. } if !answered.contains(member))
     })
 }
@@ -49,17 +49,17 @@ pub(super) fn obsolete_at_receiver(
     sent: &Envelope<'_, Message>,
     to: &NodeState<Variant<Cap>>,
 ) -> bool {
-    let Some(disk) = to.durable() else {
+    let Some(durable) = to.durable() else {
         return false;
     };
     match sent.message {
-        Message::Query { epoch, .. } => *epoch <= disk.epoch,
+        Message::Query { epoch, .. } => *epoch <= durable.epoch,
         Message::Store { key, version, .. } => {
-            version.tag.epoch < disk.epoch
-                || (version.tag.epoch == disk.epoch && version.tag <= disk.version(key).tag)
+            version.tag.epoch < durable.epoch
+                || (version.tag.epoch == durable.epoch && version.tag <= durable.version(key).tag)
         }
         Message::Spread { versions } => {
-            let has = |(key, version): &(String, Version)| version.tag <= disk.version(key).tag;
+            let has = |(key, version): &(String, Version)| version.tag <= durable.version(key).tag;
             versions.iter().all(has)
         }
         Message::Answer { operation, .. } => !awaits_answer(to, *operation, sent.from),
@@ -67,10 +67,10 @@ pub(super) fn obsolete_at_receiver(
             matches!(pending.phase, Phase::Store { stored } if !stored.contains(sent.from))
         }),
         Message::Behind { operation, epoch } => {
-            pending(to, *operation).is_none_or(|(disk, pending)| {
+            pending(to, *operation).is_none_or(|(durable, pending)| {
                 let is_storing =
                     pending.goal != Goal::Get && matches!(pending.phase, Phase::Store { .. });
-                *epoch <= disk.epoch && (is_storing || pending.epoch == disk.epoch)
+                *epoch <= durable.epoch && (is_storing || pending.epoch == durable.epoch)
             })
         }
     }

@@ -75,7 +75,7 @@ pub(super) fn of_ap(world: Model) -> Model {
         })
         .sometimes("two writes have one time", |state| {
             let stamps: Vec<Stamp> = (state.durable_states())
-                .filter_map(|(_, disk)| disk.version(KEY).tag.stamp)
+                .filter_map(|(_, durable)| durable.version(KEY).tag.stamp)
                 .collect();
             let ties = |one: &Stamp| {
                 let mut others = stamps.iter();
@@ -84,8 +84,8 @@ pub(super) fn of_ap(world: Model) -> Model {
             stamps.iter().any(ties)
         })
         .sometimes("a write reaches another node", |state| {
-            state.durable_states().any(|(id, disk)| {
-                let stamp = disk.version(KEY).tag.stamp;
+            state.durable_states().any(|(id, durable)| {
+                let stamp = durable.version(KEY).tag.stamp;
                 stamp.is_some_and(|stamp| stamp.node != id)
             })
         })
@@ -102,15 +102,17 @@ fn a_majority_has_the_latest(state: &State<'_>) -> bool {
     let latest = state.ghost.latest();
     let holders = state
         .durable_states()
-        .filter(|(_, disk)| latest <= disk.version(KEY).tag);
+        .filter(|(_, durable)| latest <= durable.version(KEY).tag);
     latest.stamp.is_none() || NodeSet::first(state.nodes().len()).majority() <= holders.count()
 }
 
 fn acknowledged_writes_stay(state: &State<'_>) -> bool {
     state.ghost.returned.iter().all(|(node, tag)| {
-        let disk = state.node(*node).and_then(|node| node.durable());
+        let durable = state.node(*node).and_then(|node| node.durable());
         // The ghost keeps one tag for each node, whatever the key.
-        let mut versions = disk.into_iter().flat_map(|disk| disk.versions.values());
+        let mut versions = durable
+            .into_iter()
+            .flat_map(|durable| durable.versions.values());
         tag.stamp.is_none() || versions.any(|version| *tag <= version.tag)
     })
 }

@@ -26,7 +26,7 @@ pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {
             let version = &update.version;
-            (to.durable()).is_some_and(|disk| disk.clock.covers(version.dot()))
+            (to.durable()).is_some_and(|durable| durable.clock.covers(version.dot()))
                 && knows(to, sent.from, &version.stamp)
         }
         Message::Store(causal::Message::Acknowledge(clock)) => knows(to, sent.from, clock),
@@ -38,6 +38,8 @@ pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<
 }
 
 fn knows(node: &NodeState<Member>, member: NodeId, clock: &Vector) -> bool {
-    let known = node.durable().and_then(|disk| disk.known.get(&member));
+    let known = node
+        .durable()
+        .and_then(|durable| durable.known.get(&member));
     known.is_some_and(|known| known.dominates(clock))
 }

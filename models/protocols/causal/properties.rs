@@ -56,7 +56,7 @@ pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model 
         .sometimes("a log forgets an update", |snapshot| {
             snapshot
                 .durable_states()
-                .any(|(_, disk)| !disk.stable.is_empty())
+                .any(|(_, durable)| !durable.stable.is_empty())
         })
 }
 
@@ -134,7 +134,7 @@ pub(super) fn under_cuts(world: Model) -> Model {
     let is_freed = |snapshot: &Snapshot<'_, Member, History>, _: &Cut| {
         snapshot
             .durable_states()
-            .all(|(_, disk)| disk.log.is_empty())
+            .all(|(_, durable)| durable.log.is_empty())
             && stores(snapshot).all(|store| store.held.is_empty())
     };
     let put = causal::Call::Put {
@@ -157,7 +157,9 @@ pub(super) fn under_cuts(world: Model) -> Model {
                     .then_reaches(writer, put.clone(), move |nodes| {
                         let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
                         let mut disks = nodes.map(|(_, node)| node.durable());
-                        disks.all(|disk| disk.is_some_and(|disk| disk.store.contains_key("new")))
+                        disks.all(|durable| {
+                            durable.is_some_and(|durable| durable.store.contains_key("new"))
+                        })
                     })
             },
         )
@@ -233,11 +235,11 @@ fn stores<'a>(
 
 fn logs_forget_what_is_everywhere(nodes: &[&NodeState<Member>]) -> bool {
     let disks: Vec<_> = nodes.iter().filter_map(|node| node.durable()).collect();
-    disks.iter().all(|disk| {
-        disk.clock.iter().all(|(node, count)| {
+    disks.iter().all(|durable| {
+        durable.clock.iter().all(|(node, count)| {
             let mut dots = (1..=count).map(|counter| Dot { node, counter });
             dots.all(|dot| {
-                disk.log.contains_key(&dot) || disks.iter().all(|other| other.clock.covers(dot))
+                durable.log.contains_key(&dot) || disks.iter().all(|other| other.clock.covers(dot))
             })
         })
     })

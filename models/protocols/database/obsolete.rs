@@ -70,20 +70,20 @@ impl<'a> Replica<'a> {
             // the sender's collection. So the message matters until the sender has collected too.
             Message::Fence { group, upto } => self
                 .durable
-                .is_none_or(|disk| has_swept(disk, *group, *upto)),
+                .is_none_or(|durable| has_swept(durable, *group, *upto)),
         }
     }
 
     /// True if the receiver ignores the message, or only answers it.
     pub(crate) fn is_obsolete_received(self, envelope: &Envelope<'_, Message>) -> bool {
-        let Some(disk) = self.durable else {
+        let Some(durable) = self.durable else {
             return true;
         };
         let covers_all = |cells: &[(Key, Cell)]| {
             let mut cells = cells.iter();
-            cells.all(|(key, cell)| covers(disk, key, cell))
+            cells.all(|(key, cell)| covers(durable, key, cell))
         };
-        let promise = |key| disk.promises.get(key);
+        let promise = |key| durable.promises.get(key);
         match envelope.message {
             Message::Read { .. } => true,
             Message::Data { operation, .. } => !self.awaits_data(*operation, envelope.from),
@@ -96,7 +96,9 @@ impl<'a> Replica<'a> {
                 let is_accepted = promise.accepted.iter().any(|it| it.ballot == *ballot);
                 *ballot < promise.promised || (*ballot == promise.promised && is_accepted)
             }),
-            Message::Commit { key, version, .. } => covers(disk, key, &Cell::Last(version.clone())),
+            Message::Commit { key, version, .. } => {
+                covers(durable, key, &Cell::Last(version.clone()))
+            }
             Message::Promised {
                 operation, ballot, ..
             }
@@ -108,7 +110,7 @@ impl<'a> Replica<'a> {
                 operation, ballot, ..
             } => !self.can_be_preempted(*operation, *ballot),
             Message::TooOld { operation, fence } => {
-                fence.time <= disk.time
+                fence.time <= durable.time
                     && !self.awaits_written(*operation, envelope.from)
                     && !matches!(self.task(*operation), Some(Task::Transact(_)))
             }
@@ -126,7 +128,7 @@ impl<'a> Replica<'a> {
             | Message::Children { .. } => false,
             Message::Fence { group, upto }
             | Message::Fenced { group, upto, .. }
-            | Message::Swept { group, upto } => has_swept(disk, *group, *upto),
+            | Message::Swept { group, upto } => has_swept(durable, *group, *upto),
         }
     }
 
@@ -151,7 +153,9 @@ impl<'a> Replica<'a> {
     /// True if the coordinator still waits for this replica to store a write, or keeps a hint for
     /// it.
     fn awaits_written(self, operation: OperationId, replica: NodeId) -> bool {
-        let hint = self.durable.and_then(|disk| disk.hints.get(&operation));
+        let hint = self
+            .durable
+            .and_then(|durable| durable.hints.get(&operation));
         let is_pending = match self.task(operation) {
             Some(Task::Write { stored, .. }) => !stored.contains(replica),
             Some(Task::Repair { holders, .. }) => !holders.contains(replica),
@@ -210,13 +214,13 @@ impl<'a> Replica<'a> {
     }
 }
 
-fn has_swept(disk: &Durable, group: NodeSet, upto: Stamp) -> bool {
-    Some(upto) <= disk.fences.get(&group).and_then(|fence| fence.swept)
+fn has_swept(durable: &Durable, group: NodeSet, upto: Stamp) -> bool {
+    Some(upto) <= durable.fences.get(&group).and_then(|fence| fence.swept)
 }
 
 /// True if storing `cell` would change nothing: the disk has this cell or a newer one, or has
 /// collected its tombstones up to the cell's stamp and so rejects the cell.
-fn covers(disk: &Durable, key: &str, cell: &Cell) -> bool {
+fn covers(durable: &Durable, key: &str, cell: &Cell) -> bool {
     let is_swept = |fence: &Fence| cell.stamp().is_some() && cell.stamp() <= fence.swept;
-    disk.table.cell(key).covers(cell) || disk.fences.values().any(is_swept)
+    durable.table.cell(key).covers(cell) || durable.fences.values().any(is_swept)
 }

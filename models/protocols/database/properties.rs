@@ -75,13 +75,13 @@ pub(super) fn is_visible(snapshot: &View<'_>, cluster: Cluster) -> bool {
         return true;
     };
     let replicas = cluster.replicas();
-    let has_it = |disk: &Durable| {
-        let swept = disk.fences.get(&replicas).and_then(|fence| fence.swept);
-        disk.table.cell(KEY).stamp().max(swept) >= Some(acknowledged)
+    let has_it = |durable: &Durable| {
+        let swept = durable.fences.get(&replicas).and_then(|fence| fence.swept);
+        durable.table.cell(KEY).stamp().max(swept) >= Some(acknowledged)
     };
     let counted = cluster.read.counted(replicas, cluster.nearby(NodeId(0)));
     let holders = (snapshot.durable_states())
-        .filter(|(node, disk)| counted.contains(*node) && has_it(disk))
+        .filter(|(node, durable)| counted.contains(*node) && has_it(durable))
         .count();
     counted.len() - holders < cluster.read.needed(counted.len())
 }
@@ -95,8 +95,8 @@ fn stamped<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<(String, Stamp)
 
 /// The values on a disk, with their stamps. The scripts write each value only once, so a value
 /// identifies its write.
-pub(super) fn stamps_kept(disk: &Durable) -> Vec<(String, Stamp)> {
-    stamped(disk.table.cells.values())
+pub(super) fn stamps_kept(durable: &Durable) -> Vec<(String, Stamp)> {
+    stamped(durable.table.cells.values())
 }
 
 /// The values in a message, and their stamps.
@@ -118,7 +118,7 @@ pub(super) fn only_replicas_have_it(
 ) -> bool {
     let mut nodes = (0..).map(NodeId).zip(nodes);
     nodes.all(|(id, node)| {
-        let is_empty = |disk: &Durable| disk.table.cells.is_empty();
+        let is_empty = |durable: &Durable| durable.table.cells.is_empty();
         cluster.replicas().contains(id) || node.durable().is_none_or(is_empty)
     })
 }
@@ -126,21 +126,24 @@ pub(super) fn only_replicas_have_it(
 /// The disks of the replicas.
 fn replicas<'a>(snapshot: &View<'a>, cluster: Cluster) -> impl Iterator<Item = &'a Durable> {
     let disks = snapshot.durable_states();
-    disks.filter_map(move |(node, disk)| cluster.replicas().contains(node).then_some(disk))
+    disks.filter_map(move |(node, durable)| cluster.replicas().contains(node).then_some(durable))
 }
 
 /// True if all replicas are equal.
 pub(super) fn have_converged(snapshot: &View<'_>, cluster: Cluster) -> bool {
-    let mut tables = replicas(snapshot, cluster).map(|disk| &disk.table);
+    let mut tables = replicas(snapshot, cluster).map(|durable| &durable.table);
     let first = tables.next();
     tables.all(|table| Some(table) == first)
 }
 
 /// True if all replicas have the newest write that was ever given a stamp.
 pub(super) fn have_newest(snapshot: &View<'_>, cluster: Cluster) -> bool {
-    let newest = snapshot.durable_states().map(|(_, disk)| disk.time).max();
-    replicas(snapshot, cluster).all(|disk| {
-        let stamp = disk.table.cell(KEY).stamp();
+    let newest = snapshot
+        .durable_states()
+        .map(|(_, durable)| durable.time)
+        .max();
+    replicas(snapshot, cluster).all(|durable| {
+        let stamp = durable.table.cell(KEY).stamp();
         Some(stamp.map(|stamp| stamp.time).unwrap_or_default()) == newest
     })
 }
@@ -148,8 +151,8 @@ pub(super) fn have_newest(snapshot: &View<'_>, cluster: Cluster) -> bool {
 /// True if a batch is half written: node 0 has the key `x` or node 1 has the key `y`, but not both.
 pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
     let has = |node, key| {
-        let disk = snapshot.node(NodeId(node)).and_then(|node| node.durable());
-        disk.is_some_and(|disk| disk.table.cells.contains_key(key))
+        let durable = snapshot.node(NodeId(node)).and_then(|node| node.durable());
+        durable.is_some_and(|durable| durable.table.cells.contains_key(key))
     };
     has(0, KEY) != has(1, "y")
 }
@@ -157,9 +160,9 @@ pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
 /// True if no replica has a cell that is older than the tombstones that it collected.
 pub(super) fn nothing_comes_back(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
-    disks.all(|disk| {
-        let stamp = disk.table.cell(KEY).stamp();
-        let mut swept = disk.fences.values().map(|fence| fence.swept);
+    disks.all(|durable| {
+        let stamp = durable.table.cell(KEY).stamp();
+        let mut swept = durable.fences.values().map(|fence| fence.swept);
         stamp.is_none() || swept.all(|swept| swept < stamp)
     })
 }
@@ -168,6 +171,6 @@ pub(super) fn nothing_comes_back(nodes: &[&NodeState<Variant<Database>>]) -> boo
 pub(super) fn has_collected<G: Ghost<Variant<Database>>>(snapshot: &View<'_, G>) -> bool {
     let mut fences = snapshot
         .durable_states()
-        .flat_map(|(_, disk)| disk.fences.values());
+        .flat_map(|(_, durable)| durable.fences.values());
     fences.any(|fence| fence.swept.is_some())
 }

@@ -67,7 +67,7 @@ fn repairing(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Databa
         .sometimes(
             "a write is at one replica alone, and returned",
             move |snapshot| {
-                let has_it = |(_, disk): &(NodeId, &Durable)| !disk.table.cells.is_empty();
+                let has_it = |(_, durable): &(NodeId, &Durable)| !durable.table.cells.is_empty();
                 snapshot.ghost.acknowledged().is_some()
                     && snapshot.durable_states().filter(has_it).count() == 1
             },
@@ -146,8 +146,8 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
         conflicts,
         ..SIBLINGS
     };
-    let shows_both = move |disk: &Durable| {
-        let mut values = disk.table.cell(KEY).values();
+    let shows_both = move |durable: &Durable| {
+        let mut values = durable.table.cell(KEY).values();
         values.sort_unstable();
         values == ["A", "B"]
     };
@@ -160,15 +160,20 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
     )
     .recovers(CONCURRENT_STAY, ROUNDS, move |snapshot| {
         nobody_waits(snapshot.clients)
-            && snapshot.durable_states().all(|(_, disk)| shows_both(disk))
+            && snapshot
+                .durable_states()
+                .all(|(_, durable)| shows_both(durable))
     })
     .fires_only_in_recovery(|_| true)
     .sometimes(
         "a replica has one of two writes that returned",
         move |snapshot| {
             let all_returned = snapshot.clients.iter().all(|client| client.next == 1);
-            let has_one = |disk: &Durable| disk.table.cell(KEY).values().len() == 1;
-            all_returned && snapshot.durable_states().any(|(_, disk)| has_one(disk))
+            let has_one = |durable: &Durable| durable.table.cell(KEY).values().len() == 1;
+            all_returned
+                && snapshot
+                    .durable_states()
+                    .any(|(_, durable)| has_one(durable))
         },
     )
 }

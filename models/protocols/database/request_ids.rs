@@ -237,8 +237,8 @@ fn buggy(cluster: Cluster, clients: &[CommandScript], bug: Bug) -> Model {
 fn commands_have_one_moment(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut moments: BTreeMap<(u64, u64), u64> = BTreeMap::new();
     let mut disks = nodes.iter().filter_map(|node| node.durable());
-    disks.all(|disk| {
-        let cell = disk.table.cell(KEY);
+    disks.all(|durable| {
+        let cell = durable.table.cell(KEY);
         let records = cell.version().and_then(|it| it.completions.as_ref());
         records.is_none_or(|records| {
             records.range(..).all(|(client, record)| {
@@ -251,16 +251,23 @@ fn commands_have_one_moment(nodes: &[&NodeState<Variant<Database>>]) -> bool {
 
 fn nothing_superseded_is_accepted(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
-    disks.all(|disk| {
-        let accepted = disk.promises.get(KEY).and_then(|it| it.accepted.as_ref());
+    disks.all(|durable| {
+        let accepted = durable
+            .promises
+            .get(KEY)
+            .and_then(|it| it.accepted.as_ref());
         let version = accepted.and_then(|accepted| accepted.version.as_ref());
-        version.is_none_or(|version| !is_superseded(disk, version))
+        version.is_none_or(|version| !is_superseded(durable, version))
     })
 }
 
 /// True if a tombstone that this disk has collected may have superseded the version.
-fn is_superseded(disk: &Durable, version: &Version) -> bool {
-    let swept = disk.fences.values().filter_map(|fence| fence.swept).max();
+fn is_superseded(durable: &Durable, version: &Version) -> bool {
+    let swept = durable
+        .fences
+        .values()
+        .filter_map(|fence| fence.swept)
+        .max();
     Some(version.stamp) <= swept
 }
 

@@ -225,20 +225,20 @@ impl Bug {
 }
 
 /// Removes each key whose versions are all tombstones that `is_removed` selects.
-fn remove_tombstones(disk: &mut Durable, is_removed: impl Fn(Dot) -> bool) {
+fn remove_tombstones(durable: &mut Durable, is_removed: impl Fn(Dot) -> bool) {
     let is_removed = |version: &Version<Value>| version.value.is_none() && is_removed(version.dot);
-    (disk.cells).retain(|_, cell| !cell.versions().iter().all(is_removed));
+    (durable.cells).retain(|_, cell| !cell.versions().iter().all(is_removed));
 }
 
 /// Applies `change` to every version on the disk.
-pub(super) fn edit(disk: &mut Durable, change: impl Fn(&mut Version<Value>)) {
+pub(super) fn edit(durable: &mut Durable, change: impl Fn(&mut Version<Value>)) {
     let edited = |cell: &Cell| {
         let mut versions = cell.versions().to_vec();
         versions.iter_mut().for_each(&change);
         Cell::try_from(versions).unwrap_or_default()
     };
-    let cells = disk.cells.iter();
-    disk.cells = cells
+    let cells = durable.cells.iter();
+    durable.cells = cells
         .map(|(key, cell)| (key.clone(), edited(cell)))
         .collect();
 }

@@ -108,18 +108,18 @@ impl History {
 
     /// The writes that a node has received: those that its version vector `seen` covers, those that
     /// it stores, and those that a stored version supersedes.
-    pub(super) fn received<'a>(&'a self, disk: &'a Durable) -> impl Iterator<Item = Dot> + 'a {
-        let cell = disk.cell(KEY);
+    pub(super) fn received<'a>(&'a self, durable: &'a Durable) -> impl Iterator<Item = Dot> + 'a {
+        let cell = durable.cell(KEY);
         let all = self.writes.iter().map(|write| write.dot);
         all.filter(move |dot| {
             let mut stored = cell.versions().iter().map(|version| version.dot);
-            disk.seen.covers(*dot) || stored.any(|it| it == *dot || self.supersedes(*dot, it))
+            durable.seen.covers(*dot) || stored.any(|it| it == *dot || self.supersedes(*dot, it))
         })
     }
 
     /// The values that a node should return.
-    pub(super) fn expected(&self, disk: &Durable) -> Vec<String> {
-        self.latest_values(self.received(disk))
+    pub(super) fn expected(&self, durable: &Durable) -> Vec<String> {
+        self.latest_values(self.received(durable))
     }
 
     /// The values of the writes that no other write supersedes.

@@ -13,7 +13,7 @@ use quorate_protocols::storage::gossip::{Digest, Exchange, Gossip, Message, Side
 type GossipNode = NodeState<Variant<Gossip>>;
 
 fn seen(node: &GossipNode, origin: NodeId) -> u64 {
-    node.durable().map_or(0, |disk| disk.seen.get(origin))
+    node.durable().map_or(0, |durable| durable.seen.get(origin))
 }
 
 /// True if the node will never fetch anything because of this digest.

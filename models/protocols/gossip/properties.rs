@@ -71,15 +71,15 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
         .always_without_messages(SAME_STATE, |state| {
             all_disks(state, |one| {
                 all_disks(state, |other| {
-                    let received = |disk| state.ghost.received(disk);
+                    let received = |durable| state.ghost.received(durable);
                     !received(one).eq(received(other)) || values(one) == values(other)
                 })
             })
         })
         .always_without_messages(NOTHING_LOST, |state| {
-            all_disks(state, |disk| {
-                let values = values(disk);
-                let expected = state.ghost.expected(disk);
+            all_disks(state, |durable| {
+                let values = values(durable);
+                let expected = state.ghost.expected(durable);
                 expected.iter().all(|value| values.contains(value))
             })
         })
@@ -87,9 +87,9 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
         .always_observed(AT_ONCE, |seen| nobody_waits(seen.clients));
     let mut world = recovers(world, timers, failures, all)
         .always_without_messages(NO_RESURRECTION, |state| {
-            all_disks(state, |disk| {
-                let expected = state.ghost.expected(disk);
-                values(disk).iter().all(|value| expected.contains(value))
+            all_disks(state, |durable| {
+                let expected = state.ghost.expected(durable);
+                values(durable).iter().all(|value| expected.contains(value))
             })
         })
         .sometimes_without_messages(SPREADS, |state| {
@@ -97,7 +97,7 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
                 let mut others = state
                     .durable_states()
                     .filter(|(id, _)| *id != write.dot.node);
-                others.any(|(_, disk)| disk.cell(KEY).versions().contains(write))
+                others.any(|(_, durable)| durable.cell(KEY).versions().contains(write))
             })
         });
     if has(Get) {
@@ -111,16 +111,16 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
         world = world.sometimes_without_messages(COLLECTED, |state| {
             let deletes = state.ghost.writes.iter().filter(|it| it.value.is_none());
             let deletes: Vec<Dot> = deletes.map(|write| write.dot).collect();
-            let is_clean = |disk: &Durable| {
-                disk.cells.is_empty() && deletes.iter().all(|dot| disk.seen.covers(*dot))
+            let is_clean = |durable: &Durable| {
+                durable.cells.is_empty() && deletes.iter().all(|dot| durable.seen.covers(*dot))
             };
-            !deletes.is_empty() && state.durable_states().any(|(_, disk)| is_clean(disk))
+            !deletes.is_empty() && state.durable_states().any(|(_, durable)| is_clean(durable))
         });
     }
     if conflicts == Conflicts::Siblings {
         world = world.sometimes_without_messages(COEXIST, |state| {
             let mut disks = state.durable_states();
-            disks.any(|(_, disk)| values(disk).len() > 1)
+            disks.any(|(_, durable)| values(durable).len() > 1)
         });
     }
     world
@@ -151,7 +151,7 @@ pub(super) fn repairs(world: Model) -> Model {
     let count = world.len();
     let agree = |nodes: &[&NodeState<Variant<Gossip>>]| {
         let mut disks = nodes.iter().filter_map(|node| Some(&node.up()?.durable));
-        disks.all(|disk| Some(disk) == nodes[0].durable() && values(disk) == ["N"])
+        disks.all(|durable| Some(durable) == nodes[0].durable() && values(durable) == ["N"])
     };
     world.except(RECOVERY).recovers_with(
         REPAIRS,
@@ -208,7 +208,7 @@ pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Du
                 move |nodes| {
                     let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
                     let mut disks = nodes.map(|(_, node)| node.durable());
-                    disks.all(|disk| disk.is_some_and(|disk| disk.values("9") == ["9"]))
+                    disks.all(|durable| durable.is_some_and(|durable| durable.values("9") == ["9"]))
                 },
             )
         })
@@ -218,12 +218,12 @@ pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Du
 }
 
 fn all_disks(state: &Disks<'_>, is: impl Fn(&Durable) -> bool) -> bool {
-    state.durable_states().all(|(_, disk)| is(disk))
+    state.durable_states().all(|(_, durable)| is(durable))
 }
 
 /// The values that a node returns, sorted.
-fn values(disk: &Durable) -> Vec<String> {
-    let mut values = disk.values(KEY);
+fn values(durable: &Durable) -> Vec<String> {
+    let mut values = durable.values(KEY);
     values.sort_unstable();
     values
 }
@@ -251,11 +251,11 @@ fn returns_all(state: &State<'_>) -> bool {
 fn is_equal_and_clean(state: &State<'_>, conflicts: Conflicts) -> bool {
     let mut disks: Vec<Durable> = state
         .durable_states()
-        .map(|(_, disk)| disk.clone())
+        .map(|(_, durable)| durable.clone())
         .collect();
     if conflicts == Conflicts::LastWriterWins {
-        for disk in &mut disks {
-            edit(disk, |it| it.past = Vector::new());
+        for durable in &mut disks {
+            edit(durable, |it| it.past = Vector::new());
         }
     }
     let mut versions = disks[0].cells.values().flat_map(Cell::versions);

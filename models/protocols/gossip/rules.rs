@@ -588,10 +588,10 @@ pub(super) fn fetches_what_is_missing(step: &Step<'_>) -> bool {
 
 /// The fetch that continues a repair, with its receiver. It asks for a large batch only if the
 /// answer has begun to arrive and the repair is not being retried.
-fn fetch_of(disk: &Durable, origin: NodeId, repair: Repair) -> (NodeId, Message) {
+fn fetch_of(durable: &Durable, origin: NodeId, repair: Repair) -> (NodeId, Message) {
     let after = Dot {
         node: origin,
-        counter: disk.seen.get(origin),
+        counter: durable.seen.get(origin),
     };
     let has_begun = repair.cursor.is_some_and(|it| after.counter < it.until);
     let fetch = Message::Fetch {
@@ -620,11 +620,11 @@ fn retries(step: &Step<'_>, origin: NodeId) -> bool {
 
 /// True if the node answers a digest only where the two nodes may differ.
 fn asks_only_for_news(step: &Step<'_>, digest: &Digest) -> bool {
-    let disk = &step.before.durable;
+    let durable = &step.before.durable;
     let is_receiving = |origin| {
         let repair = step.before.volatile.repairs.get(&origin);
         let cursor = repair.and_then(|repair| repair.cursor);
-        cursor.is_some_and(|cursor| disk.seen.get(origin) < cursor.upto)
+        cursor.is_some_and(|cursor| durable.seen.get(origin) < cursor.upto)
     };
     let is_needed = |message: &Message| {
         if let Message::Fetch { after, is_bulk, .. } = message {
@@ -682,8 +682,8 @@ fn sends_one_batch(step: &Step<'_>, after: Dot, cursor: Option<Cursor>, is_bulk:
     /// An upper bound on the bytes that the encoding adds to the key and the values of a cell in
     /// these worlds.
     const OVERHEAD_BYTES: usize = 64;
-    let disk = &step.before.durable;
-    let seen = disk.seen.get(after.node);
+    let durable = &step.before.durable;
+    let seen = durable.seen.get(after.node);
     if !cursor.map_or(after.counter < seen, |cursor| cursor.upto <= seen) {
         return step.has_no_effect();
     }
@@ -692,7 +692,7 @@ fn sends_one_batch(step: &Step<'_>, after: Dot, cursor: Option<Cursor>, is_bulk:
     };
     let start = cursor.map_or(after.counter, |cursor| cursor.until);
     let time = |(_, cell): &(Key, Cell)| cell.context().get(after.node);
-    let cells = disk.cells.iter();
+    let cells = durable.cells.iter();
     let mut due: Vec<(Key, Cell)> = cells.map(|(key, it)| (key.clone(), it.clone())).collect();
     due.retain(|entry| start < time(entry));
     due.sort_by_key(time);

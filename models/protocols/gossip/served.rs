@@ -167,13 +167,13 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
         .always_without_messages(STABLE, move |state| {
             state.running().all(|(id, node)| {
                 let sweep = &node.volatile.sweep;
-                state.durable_states().all(|(member, disk)| {
+                state.durable_states().all(|(member, durable)| {
                     let closed = sweep.side(towards(&first, id, member)).closed;
                     let mut dots = state.ghost.writes.iter().map(|write| write.dot);
-                    sweep.stable.max(closed) <= latest(&disk.seen)
+                    sweep.stable.max(closed) <= latest(&durable.seen)
                         && dots.all(|dot| {
                             let is_closed = dot.node == member && dot.counter <= closed;
-                            (sweep.stable < dot.counter || disk.seen.covers(dot))
+                            (sweep.stable < dot.counter || durable.seen.covers(dot))
                                 && (!is_closed || node.durable.seen.covers(dot))
                         })
                 })

@@ -139,11 +139,11 @@ fn world(faulty: NodeId, others: Host) -> Model {
         .client_at(faulty, [write(2, DEADLINE + 1)])
         .always_without_messages(NO_FUTURE, move |it| {
             let mut disks = it.durable_states().filter(|(node, _)| *node != faulty);
-            disks.all(|(_, disk)| disk.service.values.get(&"x".into()).is_some())
+            disks.all(|(_, durable)| durable.service.values.get(&"x".into()).is_some())
         })
         .sometimes_without_messages("a time within the tolerance is executed", |it| {
             it.durable_states()
-                .any(|(_, disk)| 0 < disk.service.executed.0)
+                .any(|(_, durable)| 0 < durable.service.executed.0)
         })
         .recovers_with(
             SERVED,

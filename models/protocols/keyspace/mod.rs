@@ -317,9 +317,14 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         .always(DURABLE, move |it| {
             it.running().all(|(_, node)| {
                 let committed = node.durable.log.position(node.volatile.raft.commit);
-                let has =
-                    |disk: &raft::Durable<_>| committed.is_some_and(|it| disk.log.contains(it));
-                all.majority() <= it.durable_states().filter(|(_, disk)| has(disk)).count()
+                let has = |durable: &raft::Durable<_>| {
+                    committed.is_some_and(|it| durable.log.contains(it))
+                };
+                all.majority()
+                    <= it
+                        .durable_states()
+                        .filter(|(_, durable)| has(durable))
+                        .count()
             })
         })
         .never("fire Raft Heartbeat")
@@ -334,7 +339,7 @@ fn leader_crash() -> Model<Server> {
     world.sometimes("a follower has an entry that its leader lost", |it| {
         let last: Vec<_> = it
             .durable_states()
-            .map(|(_, disk)| disk.log.last())
+            .map(|(_, durable)| durable.log.last())
             .collect();
         let is_follower =
             |node: &State<Variant<Server>>| !matches!(node.volatile.raft.role, Role::Leader(_));

@@ -103,7 +103,7 @@ pub(super) fn snapshots() -> Model<Server> {
         .sometimes_without_messages("a snapshot holds a deadline", |it| {
             let mut keyspaces = it
                 .durable_states()
-                .map(|(_, disk)| &disk.snapshot.store.values);
+                .map(|(_, durable)| &durable.snapshot.store.values);
             keyspaces.any(|keyspace| keyspace.deadline(&"x".into()).is_some())
         })
 }

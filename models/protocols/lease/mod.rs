@@ -243,8 +243,8 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
         .sometimes(
             "a holder has crashed, and its successor has not called",
             move |snapshot| {
-                let holder_is_down = snapshot.durable_states().any(|(_, disk)| {
-                    let grant = disk.authority.grant.as_ref();
+                let holder_is_down = snapshot.durable_states().any(|(_, durable)| {
+                    let grant = durable.authority.grant.as_ref();
                     let holder = grant.and_then(|grant| snapshot.node(grant.to));
                     holder.is_some_and(|holder| holder.up().is_none())
                 });

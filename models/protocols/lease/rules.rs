@@ -337,13 +337,13 @@ fn repeats_requests(step: &Step<'_>) -> bool {
 // The rules of the authority and of the resource.
 
 fn serves_as_specified(step: &Step<'_>) -> bool {
-    let mut disk = step.before.durable.clone();
+    let mut durable = step.before.durable.clone();
     let mut events = Vec::new();
     let mut answer = None;
     let message = (step.message()).filter(|(from, _)| step.machine.holders.contains(*from));
     match (step.machine.me, message) {
         (AUTHORITY, Some((to, &Message::Request { request, renews }))) => {
-            let authority = &mut disk.authority;
+            let authority = &mut durable.authority;
             let grant = Some(Grant { to, request });
             let owner = authority.grant.as_ref().map(|grant| grant.to);
             let may = renews.map_or(owner.is_none() || owner == Some(to), |epoch| {
@@ -382,12 +382,12 @@ fn serves_as_specified(step: &Step<'_>) -> bool {
             let number = *number;
             let value = value.clone();
             answer = Some((from, Message::Written { epoch, number }));
-            if epoch < disk.resource.epoch {
+            if epoch < durable.resource.epoch {
                 events.push(Event::Refused { epoch });
                 answer = Some((from, Message::Fenced { epoch }));
-            } else if disk.resource.epoch < epoch || disk.resource.number < number {
+            } else if durable.resource.epoch < epoch || durable.resource.number < number {
                 events.push(Event::Accepted { from, epoch });
-                disk.resource = Resource {
+                durable.resource = Resource {
                     epoch,
                     number,
                     value,
@@ -397,8 +397,8 @@ fn serves_as_specified(step: &Step<'_>) -> bool {
         _ => {}
     }
     if step.fires(&Timer::Expire) {
-        disk.authority.grant = None;
-        let epoch = disk.authority.epoch;
+        durable.authority.grant = None;
+        let epoch = durable.authority.epoch;
         events.push(Event::Expired { epoch });
     }
     if let Input::Call(call) = &step.input {
@@ -406,7 +406,7 @@ fn serves_as_specified(step: &Step<'_>) -> bool {
         let outcome = Outcome::NoHolder;
         events.push(Event::Done { call_id, outcome });
     }
-    step.after.durable == disk && step.events == events && step.sent == Vec::from_iter(answer)
+    step.after.durable == durable && step.events == events && step.sent == Vec::from_iter(answer)
 }
 
 // Timers.
@@ -505,7 +505,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .sometimes_without_messages("a restart begins a new incarnation", |state| {
                     state
                         .durable_states()
-                        .any(|(_, disk)| disk.incarnation == 2)
+                        .any(|(_, durable)| durable.incarnation == 2)
                 })
                 .never("fire Retry")
                 .describe(

@@ -336,7 +336,7 @@ fn lowest_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
     let authority = snapshot.nodes().nth(count);
     let last = authority
         .and_then(NodeState::durable)
-        .map(|disk| disk.lease.authority.epoch);
+        .map(|durable| durable.lease.authority.epoch);
     let workers = snapshot.nodes().take(count);
     let mut services = workers.filter_map(|node| Some(&node.up()?.volatile.singleton));
     nobody_waits(snapshot.clients)

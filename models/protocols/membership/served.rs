@@ -243,7 +243,7 @@ fn able_workers(cut: &Cut, lease: &lease::Lease) -> NodeSet {
 fn last_token(state: &Snapshot<'_, Variant<Membership>, History>) -> Option<lease::Epoch> {
     let tokens = state
         .durable_states()
-        .map(|(_, disk)| disk.lease.authority.epoch);
+        .map(|(_, durable)| durable.lease.authority.epoch);
     tokens.max()
 }
 

@@ -106,7 +106,7 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
         )
         .sometimes("a client waits for a proof", |snapshot| {
             let mut disks = snapshot.durable_states();
-            disks.any(|(_, disk)| matches!(disk.trust, Trust::Unproven(_)))
+            disks.any(|(_, durable)| matches!(durable.trust, Trust::Unproven(_)))
         })
 }
 
@@ -152,8 +152,8 @@ fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) ->
 /// True if two clients that trust the log have lists of which neither is a prefix of the other.
 fn has_hidden_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
     let disks = snapshot.running().map(|(_, state)| &state.durable);
-    let trusting = disks.filter(|disk| disk.trust == Trust::Trusted && disk.head.size > 0);
-    let heads: Vec<&Head<Term>> = trusting.map(|disk| &disk.head).collect();
+    let trusting = disks.filter(|durable| durable.trust == Trust::Trusted && durable.head.size > 0);
+    let heads: Vec<&Head<Term>> = trusting.map(|durable| &durable.head).collect();
     heads.iter().any(|one| {
         let mut others = heads.iter();
         others.any(|other| !is_prefix(one, other) && !is_prefix(other, one))

@@ -495,7 +495,7 @@ fn obligations() -> Vec<Obligation> {
                 world.view(state, |snapshot| {
                     let participants = snapshot.durable_states().take(QUARTET.participants);
                     participants
-                        .map(|(_, disk)| Stage::of(&disk.branches))
+                        .map(|(_, durable)| Stage::of(&durable.branches))
                         .collect()
                 })
             })

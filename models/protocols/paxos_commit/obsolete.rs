@@ -41,7 +41,7 @@ fn awaits_values(phase: Option<&Phase>, acceptor: NodeId, values: Values) -> boo
 fn acceptance(node: &Member, transaction: Transaction) -> Acceptance {
     let known = node
         .durable()
-        .and_then(|disk| disk.acceptances.get(&transaction));
+        .and_then(|durable| durable.acceptances.get(&transaction));
     known.copied().unwrap_or_default()
 }
 

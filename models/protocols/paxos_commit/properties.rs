@@ -23,7 +23,7 @@ pub(super) const ROUNDS: u32 = 80;
 /// A world of this cluster, with the properties that hold whether or not crashed nodes restart.
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
     let world = cluster.world(name, clients, make);
-    let world = with_properties(world, clients, |disk| &disk.branches)
+    let world = with_properties(world, clients, |durable| &durable.branches)
         // A crash alone causes no abort, unlike in two-phase commit.
         .always_observed(AC3, |seen| seen.ghost.aborts_have_causes())
         .sometimes(
@@ -96,8 +96,9 @@ pub(super) fn stopping(
     tolerated: usize,
     make: Make<'_, PaxosCommit>,
 ) -> Model {
-    let make: Make<'_, PaxosCommit> =
-        &|correct| make(correct).bounded(CrashStop::<PaxosCommit>(|disk| &mut disk.incarnation));
+    let make: Make<'_, PaxosCommit> = &|correct| {
+        make(correct).bounded(CrashStop::<PaxosCommit>(|durable| &mut durable.incarnation))
+    };
     let has_crashed =
         |snapshot: &Snapshot<'_, _, _>, id: NodeId| !snapshot.node(id).is_some_and(is_alive);
     let crashed = move |snapshot: &Snapshot<'_, _, _>| {
@@ -142,8 +143,8 @@ fn led<'a>(
 /// disk.
 fn every_vote_is_kept(snapshot: &Snapshot<'_, Participant, History>) -> bool {
     snapshot.ghost.yes_votes().all(|(transaction, node)| {
-        let disk = snapshot.node(node).and_then(|node| node.durable());
-        disk.is_some_and(|disk| disk.branches.known.contains_key(&transaction))
+        let durable = snapshot.node(node).and_then(|node| node.durable());
+        durable.is_some_and(|durable| durable.branches.known.contains_key(&transaction))
     })
 }
 

@@ -106,7 +106,7 @@ pub(super) fn clients(
                 nobody_waits(state.clients)
                     && state
                         .durable_states()
-                        .all(|(_, disk)| disk.view <= cluster.last_view)
+                        .all(|(_, durable)| durable.view <= cluster.last_view)
             },
             Recovery::without_history,
         )

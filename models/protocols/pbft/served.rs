@@ -139,13 +139,16 @@ impl Past {
 
     /// The last sequence number that some replica has executed.
     fn executed(&self) -> Sequence {
-        let executed = self.disks.iter().map(|disk| disk.service.executed);
+        let executed = self.disks.iter().map(|durable| durable.service.executed);
         executed.max().unwrap_or_default()
     }
 
     /// The snapshot of node 0's latest checkpoint, or of the initial state if it has none.
     fn snapshot(&self, replica: &Replica) -> Snapshot {
-        let last = self.disks.first().and_then(|disk| disk.snapshots.last());
+        let last = self
+            .disks
+            .first()
+            .and_then(|durable| durable.snapshots.last());
         let service = last.map(|(_, snapshot)| snapshot.service.clone());
         Snapshot::of(
             &replica.keys,
@@ -155,11 +158,11 @@ impl Past {
     }
 }
 
-/// Restricts one node to the phase of a [`Scenario`]: the node starts from `disk`, and handles only
-/// the inputs that `happens` allows.
+/// Restricts one node to the phase of a [`Scenario`]: the node starts from `durable`, and handles
+/// only the inputs that `happens` allows.
 #[derive(Debug)]
 struct Phase {
-    disk: Durable,
+    durable: Durable,
     byzantine: NodeSet,
     happens: fn(NodeId, &State<Replica>, &Input<Replica>) -> bool,
 }
@@ -172,7 +175,7 @@ impl Modification<Replica> for Phase {
         out: &mut Outbox<Replica>,
     ) -> Volatile {
         if *durable == Durable::default() {
-            durable.clone_from(&self.disk);
+            durable.clone_from(&self.durable);
         }
         correct(durable, out)
     }
@@ -243,7 +246,7 @@ impl Scenario {
     fn bounded(&self, byzantine: NodeSet) -> Vec<Variant<Replica>> {
         let bounded = |(index, node): (usize, _)| {
             self.audited(node).bounded(Phase {
-                disk: self.past.disks.get(index).cloned().unwrap_or_default(),
+                durable: self.past.disks.get(index).cloned().unwrap_or_default(),
                 byzantine,
                 happens: self.happens,
             })
@@ -613,8 +616,8 @@ fn false_state(name: &str, bug: Option<Bug>) -> Model {
         &["deliver Answer", "deliver Checkpoint", "fire Suspect"],
     )
     .sometimes_without_messages("three pages are transferred, the first one full", |now| {
-        now.durable_states().all(|(_, disk)| {
-            let snapshot = disk.snapshots.get(&Sequence(4));
+        now.durable_states().all(|(_, durable)| {
+            let snapshot = durable.snapshots.get(&Sequence(4));
             snapshot.is_some_and(|snapshot| {
                 let first = snapshot.page(0, PAGE_BYTES_MAX);
                 snapshot.pages.len() == 3 && first.is_some_and(|page| page.entries.len() == 2)
@@ -718,7 +721,7 @@ fn stale_state(name: &str) -> Model {
     )
     .sometimes_without_messages("a view starts after what a replica has executed", |now| {
         now.durable_states()
-            .any(|(_, disk)| disk.service.executed < disk.low())
+            .any(|(_, durable)| durable.service.executed < durable.low())
     })
     .describe(
         "served settings, 2 views, 1 crash; a replica that missed 2 checkpoints enters the new \
@@ -812,7 +815,7 @@ fn relayed_votes(name: &str) -> Model {
     )
     .sometimes_without_messages("the replica that lagged reaches the checkpoint", |now| {
         now.durable_states()
-            .all(|(_, disk)| disk.low() == Sequence(2))
+            .all(|(_, durable)| durable.low() == Sequence(2))
     })
     .describe(
         "served settings; a backup relays a batch, its votes and its checkpoints to a replica \

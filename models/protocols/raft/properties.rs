@@ -172,22 +172,22 @@ fn match_index_is_sound<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
         };
         leader.progress.iter().all(|(follower, progress)| {
             let place = usize::try_from(follower.0).ok();
-            let Some(disk) = place.and_then(|place| nodes.get(place)?.durable()) else {
+            let Some(durable) = place.and_then(|place| nodes.get(place)?.durable()) else {
                 return true;
             };
             // In a later term the follower may follow another leader.
             let position = state.durable.log.position(progress.matching);
-            disk.term != state.durable.term
+            durable.term != state.durable.term
                 || progress.matching < state.durable.log.base().index
-                || position.is_some_and(|position| has(disk, position))
+                || position.is_some_and(|position| has(durable, position))
         })
     })
 }
 
 /// True if the disk has the entry, or a snapshot that includes it. Compacted entries are committed,
 /// and [`STATE_MACHINE_SAFETY`] checks that they are equal everywhere.
-fn has<A: Application>(disk: &Durable<A>, position: Position) -> bool {
-    position.index < disk.log.base().index || disk.log.contains(position)
+fn has<A: Application>(durable: &Durable<A>, position: Position) -> bool {
+    position.index < durable.log.base().index || durable.log.contains(position)
 }
 
 fn survives<M: HasRaft>(nodes: &[&NodeState<M>], first: NodeSet) -> bool {
@@ -215,7 +215,8 @@ pub(super) fn is_on_quorum<A: Application>(
         return false;
     };
     let holders = (0..).map(NodeId).zip(disks);
-    let holders = holders.filter(|(_, disk)| disk.is_some_and(|disk| has(disk, position)));
+    let holders =
+        holders.filter(|(_, durable)| durable.is_some_and(|durable| has(durable, position)));
     let changed = own.log.members_at(commit).or(own.snapshot.members);
     let members = changed.map_or(Membership::of(first), |current| current.membership);
     members.is_quorum(holders.map(|(id, _)| id).collect())

@@ -89,7 +89,7 @@ where
 {
     let before = <Variant<M>>::raft(&step.before.volatile);
     let after = <Variant<M>>::raft(&step.after.volatile);
-    let disk = &step.after.durable;
+    let durable = &step.after.durable;
     let (Role::Leader(old), Role::Leader(new)) = (&before.role, &after.role) else {
         let mut hints = step.sent.iter().map(|(_, message)| message);
         let is_kept = |(_, message): (NodeId, &Message<_>)| {
@@ -98,25 +98,25 @@ where
             else {
                 return true;
             };
-            let is_early = *term == disk.term
+            let is_early = *term == durable.term
                 && chunk.position == receiving.snapshot.position
                 && receiving.offset < chunk.offset;
             !is_early
                 || messages_max(step.machine.settings()) <= receiving.early.len() + 1
                 || receiving.early.iter().any(|it| it.offset == chunk.offset)
         };
-        return hints.all(|message| is_best_hint(&disk.log, message))
+        return hints.all(|message| is_best_hint(&durable.log, message))
             && step.message().is_none_or(is_kept);
     };
     let is_of_term = |(_, message): &(NodeId, &Message<_>)| {
         matches!(message, Message::Appended { term, .. } | Message::Conflict { term, .. }
-            | Message::Received { term, .. } if *term == disk.term)
+            | Message::Received { term, .. } if *term == durable.term)
     };
     let leading = Leading {
         settings: step.machine.settings(),
         before: old,
         after: new,
-        log: <Variant<M>>::unwritten(&step.after.volatile).unwrap_or(&disk.log),
+        log: <Variant<M>>::unwritten(&step.after.volatile).unwrap_or(&durable.log),
         received: step.message().filter(is_of_term),
         sent: &step.sent,
     };

@@ -106,7 +106,7 @@ fn under_load(name: &str, kept_max: u32) -> Model {
         .sometimes("the log waits for a follower", |snapshot| {
             snapshot
                 .durable_states()
-                .any(|(_, disk)| disk.log.base() < disk.snapshot.position)
+                .any(|(_, durable)| durable.log.base() < durable.snapshot.position)
         })
         .sometimes("a chunk arrives early", |snapshot| {
             let mut receiving = snapshot

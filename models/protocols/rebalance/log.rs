@@ -132,9 +132,10 @@ fn world(
         .always_without_messages(TRUE, move |state| {
             (FIRST_CHANGE..).zip(&proposals).all(|(call_id, proposal)| {
                 (state.ghost.answers.get(&call_id)).is_none_or(|answer| {
-                    let disk = state.node(answer.node).and_then(NodeState::durable);
+                    let durable = state.node(answer.node).and_then(NodeState::durable);
                     answer.is_chosen
-                        == (disk.and_then(|disk| disk.changes.get(&answer.stage)) == Some(proposal))
+                        == (durable.and_then(|durable| durable.changes.get(&answer.stage))
+                            == Some(proposal))
                 })
             })
         })
@@ -143,10 +144,10 @@ fn world(
 pub(super) fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> bool {
     let disks = || nodes.iter().filter_map(|node| node.durable());
     disks()
-        .flat_map(|disk| disk.changes.iter())
+        .flat_map(|durable| durable.changes.iter())
         .all(|(stage, proposal)| {
-            disks().all(|disk| {
-                super::stage_on(disk) <= *stage || disk.changes.get(stage) == Some(proposal)
+            disks().all(|durable| {
+                super::stage_on(durable) <= *stage || durable.changes.get(stage) == Some(proposal)
             })
         })
 }

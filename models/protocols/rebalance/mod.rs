@@ -358,14 +358,16 @@ fn changing<G: Ghost<Variant<Database>>>(
 }
 
 /// The stage of a node with this disk.
-fn stage_on(disk: &Durable) -> Stage {
-    disk.view.as_ref().map_or(FIRST, View::stage)
+fn stage_on(durable: &Durable) -> Stage {
+    durable.view.as_ref().map_or(FIRST, View::stage)
 }
 
 type State<'a, G> = Snapshot<'a, Variant<Rebalance>, History<G>>;
 
 fn stages<G: Ghost<Variant<Database>>>(snapshot: &State<'_, G>) -> impl Iterator<Item = Stage> {
-    snapshot.durable_states().map(|(_, disk)| stage_on(disk))
+    snapshot
+        .durable_states()
+        .map(|(_, durable)| stage_on(durable))
 }
 
 /// True if no call or ballot is in progress, and all nodes that take part are in the same stage.
@@ -397,10 +399,10 @@ fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
     snapshot: &State<'_, G>,
     scenario: Scenario,
 ) -> bool {
-    snapshot.durable_states().all(|(node, disk)| {
-        let replicas =
-            (disk.view.as_ref()).map_or_else(|| scenario.replicas(FIRST), |view| view.readers(KEY));
-        replicas.contains(node) || disk.database.table.cells.is_empty()
+    snapshot.durable_states().all(|(node, durable)| {
+        let replicas = (durable.view.as_ref())
+            .map_or_else(|| scenario.replicas(FIRST), |view| view.readers(KEY));
+        replicas.contains(node) || durable.database.table.cells.is_empty()
     })
 }
 

@@ -86,7 +86,7 @@ fn as_database<'a>(
 ) -> (Envelope<'a, database::Message>, Replica<'a>) {
     let Envelope { to, from, .. } = *sent;
     let replica = Replica {
-        durable: node.durable().map(|disk| &disk.database),
+        durable: node.durable().map(|durable| &durable.database),
         volatile: node.up().map(|state| &state.volatile.database),
     };
     (Envelope { to, from, message }, replica)
@@ -128,7 +128,7 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &RebalanceNode, is_fen
         | Message::Accept { stage, .. }
         | Message::Ready { stage } => known > Some(*stage),
         Message::Voted { stage, vote } => {
-            let promised = to.durable().and_then(|disk| disk.vote.promised);
+            let promised = to.durable().and_then(|durable| durable.vote.promised);
             let counts = match to.up().and_then(|state| state.volatile.round) {
                 Some(Round::Prepare(agreed, _)) => !agreed.contains(sent.from),
                 Some(Round::Accept(agreed, _)) => {
@@ -146,7 +146,7 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &RebalanceNode, is_fen
             let stage = |step| Stage { epoch: *at, step };
             let announced = to
                 .durable()
-                .and_then(|disk| disk.changes.get(&stage(Step::Settled)));
+                .and_then(|durable| durable.changes.get(&stage(Step::Settled)));
             announced == Some(proposal) || known > Some(stage(Step::Announced))
         }
     }

@@ -263,8 +263,8 @@ fn logged(world: Model<Ledger>) -> Model<Ledger> {
         .always_without_messages(TRUE, move |state| {
             let mut answers = state.ghost.answers.iter();
             answers.all(|(call_id, answer)| {
-                let disk = state.node(answer.node).and_then(NodeState::durable);
-                let chosen = disk.and_then(|disk| disk.changes.get(&answer.stage));
+                let durable = state.node(answer.node).and_then(NodeState::durable);
+                let chosen = durable.and_then(|durable| durable.changes.get(&answer.stage));
                 answer.is_chosen == (chosen == proposals.get(call_id))
             })
         })
@@ -299,8 +299,12 @@ fn some_disk<G: Ghost<Variant<Database>>>(
 }
 
 fn collecting<G: Ghost<Variant<Database>>>(world: Model<G>) -> Model<G> {
-    some_disk(world, "a tombstone is gone", |disk| {
-        disk.database.fences.values().any(|it| it.swept.is_some())
+    some_disk(world, "a tombstone is gone", |durable| {
+        durable
+            .database
+            .fences
+            .values()
+            .any(|it| it.swept.is_some())
     })
 }
 
@@ -441,12 +445,12 @@ fn anti_entropy(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
         client(&[1], [delete("c", Level::One), write("d", "D", Level::One)]),
     ];
     let world = compared_once(ledgered(name, &deployment, clients, make));
-    some_disk(world, "a write has no hint", |disk| {
-        disk.database.hints.is_empty() && disk.database.table.cells.contains_key("d")
+    some_disk(world, "a write has no hint", |durable| {
+        durable.database.hints.is_empty() && durable.database.table.cells.contains_key("d")
     })
     .always_of_nodes(LIMITED, |nodes| {
         let mut disks = nodes.iter().filter_map(|node| node.durable());
-        disks.all(|disk| disk.database.hints.len() <= 1)
+        disks.all(|durable| durable.database.hints.len() <= 1)
     })
     .describe("two members, cut off, write four keys; hints expire; one comparison must repair all")
 }
@@ -471,8 +475,8 @@ fn many_keys() -> Model<Ledger> {
         Vec::new(),
         &Variant::correct,
     );
-    some_disk(compared_once(world), "a replica has all keys", |disk| {
-        disk.database.table.cells.len() == 23
+    some_disk(compared_once(world), "a replica has all keys", |durable| {
+        durable.database.table.cells.len() == 23
     })
     .describe("two members have 23 different keys, which take several messages in each direction")
 }
@@ -536,8 +540,8 @@ fn repaired_meanwhile() -> Model<Ledger> {
         clients,
         &Variant::correct,
     );
-    some_disk(world, "a fenced replica gets an older cell", |disk| {
-        let database = &disk.database;
+    some_disk(world, "a fenced replica gets an older cell", |durable| {
+        let database = &durable.database;
         !database.hints.is_empty()
             && !database.fences.is_empty()
             && database.table.cells.contains_key("y")
@@ -660,15 +664,16 @@ fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions
             matches!(timer, Timer::Database(database::Timer::Retry(_))) || *timer == COLLECT
         },
         fires_at: |me, state, timer| {
-            let disk = &state.durable.database;
+            let durable = &state.durable.database;
             let mut pending = state.volatile.database.pending.values();
             let is_preempted =
                 pending.any(|it| matches!(&it.task, Task::Transact(it) if it.is_preempted));
-            let knows_of_delete = disk.table.cell("x").is_tombstone() || !disk.fences.is_empty();
+            let knows_of_delete =
+                durable.table.cell("x").is_tombstone() || !durable.fences.is_empty();
             if *timer == COLLECT {
                 me == 1
                     && state.volatile.database.pending.is_empty()
-                    && disk.table.cell("x").is_tombstone()
+                    && durable.table.cell("x").is_tombstone()
             } else {
                 me == 0 && is_preempted && knows_of_delete
             }
@@ -916,8 +921,8 @@ fn missed_join() -> Model<Ledger> {
         clients,
         &Variant::correct,
     );
-    some_disk(logged(probed(world)), "a cell is handed over", |disk| {
-        !disk.database.hints.is_empty()
+    some_disk(logged(probed(world)), "a cell is handed over", |durable| {
+        !durable.database.hints.is_empty()
     })
     .sometimes_observed("a change comes too late", |it| !it.ghost.answers.is_empty())
     .describe("a member that missed a join learns its steps, and hands over its only copies")
@@ -934,8 +939,8 @@ fn one_member(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     some_disk(
         logged(prompt(probed(world))),
         "the first member has left",
-        |disk| {
-            let view = disk.view.as_ref();
+        |durable| {
+            let view = durable.view.as_ref();
             view.is_some_and(|view| !view.old().members().contains(NodeId(0)))
         },
     )
@@ -956,8 +961,8 @@ fn calls_during_join() -> Model<Ledger> {
     ];
     let clients = vec![client(&[1], calls)];
     let world = ledgered("served-join", &deployment, clients, &Variant::correct);
-    some_disk(logged(prompt(world)), "the spare is a member", |disk| {
-        stage_on(disk).epoch > super::FIRST.epoch
+    some_disk(logged(prompt(world)), "the spare is a member", |durable| {
+        stage_on(durable).epoch > super::FIRST.epoch
     })
     .describe("a spare joins three members, one of them cut off; a client writes and reads")
 }

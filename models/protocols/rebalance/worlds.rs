@@ -105,7 +105,8 @@ fn repairing(
             )
         })
         .sometimes("the write is at one replica alone", move |snapshot| {
-            let has_it = |(_, disk): &(NodeId, &Durable)| !disk.database.table.cells.is_empty();
+            let has_it =
+                |(_, durable): &(NodeId, &Durable)| !durable.database.table.cells.is_empty();
             snapshot.durable_states().filter(has_it).count() == 1
         })
 }
@@ -114,12 +115,12 @@ fn repairing(
 fn have_newest(snapshot: &State<'_, History>, scenario: Scenario) -> bool {
     let newest = snapshot
         .durable_states()
-        .map(|(_, disk)| disk.database.time)
+        .map(|(_, durable)| durable.database.time)
         .max();
     let replicas = scenario.replicas(scenario.last());
     let mut disks = snapshot.durable_states();
-    disks.all(|(node, disk)| {
-        let stamp = disk.database.table.cell(KEY).stamp();
+    disks.all(|(node, durable)| {
+        let stamp = durable.database.table.cell(KEY).stamp();
         let time = stamp.map(|stamp| stamp.time).unwrap_or_default();
         !replicas.contains(node) || Some(time) == newest
     })

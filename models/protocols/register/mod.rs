@@ -136,7 +136,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
         .always_observed(REGULAR, |seen| seen.ghost.regular)
         .always_one_value(
             ONE_VALUE,
-            |disk| disk.versions.values().map(tagged).collect(),
+            |durable| durable.versions.values().map(tagged).collect(),
             |message| match message {
                 Message::Answer { version, .. } | Message::Store { version, .. } => {
                     vec![tagged(version)]

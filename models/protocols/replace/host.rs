@@ -169,10 +169,10 @@ impl<M: Replica> Machine for Host<M> {
             Message::Copy(journal, copies) if self.me == LOST => {
                 state.durable.copied = journal;
                 out.cancel_timer(Timer::Replace);
-                let Some(disk) = self.rebuild(copies) else {
+                let Some(durable) = self.rebuild(copies) else {
                     return out.set_timer(Timer::Settled);
                 };
-                state.durable.store = disk;
+                state.durable.store = durable;
                 self.restart(state, out);
             }
             Message::Copy(journal, mut copies) => {
@@ -229,18 +229,18 @@ impl<M: Replica> Host<M> {
     /// True if a receiver with this disk drops the message, and always will.
     pub(super) fn ignores(
         bug: Option<Bug>,
-        disk: &HostDurable<M::Durable>,
+        durable: &HostDurable<M::Durable>,
         (from, to): (NodeId, NodeId),
         message: &<Self as Machine>::Message,
     ) -> bool {
         match *message {
             Message::Session(..) if from == LOST && bug == Some(Bug::LostJournalHeard) => false,
-            Message::Session(journal, _) if from == LOST || to == LOST => journal < disk.journal,
+            Message::Session(journal, _) if from == LOST || to == LOST => journal < durable.journal,
             // With `Bug::OneRound` there is no second round, so the sessions between the other
             // nodes never end.
-            Message::Session(journal, _) => journal < disk.copied && bug != Some(Bug::OneRound),
-            Message::Fence(journal) => journal <= disk.journal,
-            Message::Copy(journal, _) => journal <= disk.copied || journal < disk.journal,
+            Message::Session(journal, _) => journal < durable.copied && bug != Some(Bug::OneRound),
+            Message::Fence(journal) => journal <= durable.journal,
+            Message::Copy(journal, _) => journal <= durable.copied || journal < durable.journal,
         }
     }
 
@@ -259,19 +259,19 @@ impl<M: Replica> Host<M> {
         };
         copies[used..]
             .iter_mut()
-            .for_each(|(_, disk)| *disk = M::Durable::default());
-        let mut disk = self
+            .for_each(|(_, durable)| *durable = M::Durable::default());
+        let mut durable = self
             .store
             .machine()
             .rebuild(&copies)
             .ok()
             .or_else(|| (self.bug == Some(Bug::RefusalIgnored)).then(|| copies[0].1.clone()))?;
         if self.bug == Some(Bug::Forgets) {
-            M::forget(&mut disk);
+            M::forget(&mut durable);
         } else if self.bug == Some(Bug::ForgetsVote) {
-            M::forget_vote(&mut disk);
+            M::forget_vote(&mut durable);
         }
-        Some(disk)
+        Some(durable)
     }
 
     fn restart(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
@@ -293,22 +293,24 @@ impl<M: Replica> Host<M> {
         handler: impl FnOnce(&mut State<Variant<M>>, &mut Outbox<Variant<M>>),
     ) {
         let State {
-            durable: disk,
+            durable,
             volatile: memory,
         } = state;
         let Some(volatile) = memory.store.take() else {
             return;
         };
-        let durable = std::mem::take(&mut disk.store);
-        let mut inner = State { durable, volatile };
+        let mut inner = State {
+            durable: std::mem::take(&mut durable.store),
+            volatile,
+        };
         let mut outputs = Outbox::default();
         handler(&mut inner, &mut outputs);
-        disk.store = inner.durable;
+        durable.store = inner.durable;
         memory.store = Some(inner.volatile);
         for output in outputs.drain() {
             match output {
                 Output::Send { to, message } => {
-                    out.send(to, Message::Session(disk.journal, message));
+                    out.send(to, Message::Session(durable.journal, message));
                 }
                 Output::SetTimer(timer) => {
                     memory.timers.insert(timer.clone());

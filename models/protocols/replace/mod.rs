@@ -167,8 +167,8 @@ fn world<M: Replica>(
         .drop_obsolete(
             |_, _| true,
             move |sent, node| {
-                node.durable().is_some_and(|disk| {
-                    Host::<M>::ignores(bug, disk, (sent.from, sent.to), sent.message)
+                node.durable().is_some_and(|durable| {
+                    Host::<M>::ignores(bug, durable, (sent.from, sent.to), sent.message)
                 })
             },
         )
@@ -248,7 +248,7 @@ fn convergent<M: Convergent>(
     let has_converged = |state: &Snapshot<'_, Host<M>, History>| {
         let mut values: Vec<_> = state
             .durable_states()
-            .map(|(_, disk)| M::values(&disk.store))
+            .map(|(_, durable)| M::values(&durable.store))
             .collect();
         // A fourth node has no values, but may have hints.
         let is_delivered = values.drain(3..).all(|it| it.is_some());
@@ -436,7 +436,7 @@ fn hints(plan: Plan, anti_entropy: Option<Shape>) -> Model<Rebalance> {
 fn join(plan: Plan) -> Model<Rebalance> {
     ring(plan, 3).always_of_nodes(AGREE, |nodes| {
         let disks = nodes.iter().filter_map(|node| node.durable());
-        let changes = disks.flat_map(|disk| &disk.store.changes);
+        let changes = disks.flat_map(|durable| &durable.store.changes);
         is_function(&changes.collect())
     })
 }
@@ -584,7 +584,7 @@ pub fn protocol() -> Suite {
                         state
                             .durable_states()
                             .skip(3)
-                            .any(|(_, disk)| !disk.store.database.table.cells.is_empty())
+                            .any(|(_, durable)| !durable.store.database.table.cells.is_empty())
                     })
                     .describe("n1 puts, lets n3 join and gets, while n2 is cut off")
             }),

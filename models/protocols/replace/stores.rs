@@ -44,7 +44,7 @@ pub(super) trait Replica: Rebuild {
 pub(super) trait Convergent: Replica {
     /// The values on a disk, or `None` while the disk has updates to pass on or tombstones to
     /// remove.
-    fn values(disk: &Self::Durable) -> Option<Vec<String>>;
+    fn values(durable: &Self::Durable) -> Option<Vec<String>>;
 }
 
 impl Replica for register::Register {
@@ -69,12 +69,12 @@ impl Replica for register::Register {
 }
 
 impl Replica for store::Store {
-    fn forget(disk: &mut Self::Durable) {
-        disk.term.0 = 0;
+    fn forget(durable: &mut Self::Durable) {
+        durable.term.0 = 0;
     }
 
-    fn forget_vote(disk: &mut Self::Durable) {
-        disk.vote = None;
+    fn forget_vote(durable: &mut Self::Durable) {
+        durable.vote = None;
     }
 
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
@@ -101,8 +101,8 @@ impl Replica for store::Store {
 }
 
 impl Replica for cap::Cap {
-    fn forget_vote(disk: &mut Self::Durable) {
-        disk.epoch = cap::Epoch::default();
+    fn forget_vote(durable: &mut Self::Durable) {
+        durable.epoch = cap::Epoch::default();
     }
 
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
@@ -127,8 +127,8 @@ impl Replica for cap::Cap {
 }
 
 impl Convergent for cap::Cap {
-    fn values(disk: &Self::Durable) -> Option<Vec<String>> {
-        Some(Vec::from_iter(disk.version(KEY).value))
+    fn values(durable: &Self::Durable) -> Option<Vec<String>> {
+        Some(Vec::from_iter(durable.version(KEY).value))
     }
 }
 
@@ -161,8 +161,8 @@ impl Replica for gossip::Gossip {
 }
 
 impl Convergent for gossip::Gossip {
-    fn values(disk: &Self::Durable) -> Option<Vec<String>> {
-        disk.cell(KEY).values().cloned().collect()
+    fn values(durable: &Self::Durable) -> Option<Vec<String>> {
+        durable.cell(KEY).values().cloned().collect()
     }
 }
 
@@ -192,15 +192,15 @@ impl Replica for causal::Causal {
         }
     }
 
-    fn forget(disk: &mut Self::Durable) {
-        disk.known.retain(|_, _| !disk.stable.is_empty());
+    fn forget(durable: &mut Self::Durable) {
+        durable.known.retain(|_, _| !durable.stable.is_empty());
     }
 }
 
 impl Convergent for causal::Causal {
-    fn values(disk: &Self::Durable) -> Option<Vec<String>> {
-        let values = disk.store.values().map(|version| version.value.clone());
-        disk.log.is_empty().then(|| values.collect())
+    fn values(durable: &Self::Durable) -> Option<Vec<String>> {
+        let values = durable.store.values().map(|version| version.value.clone());
+        durable.log.is_empty().then(|| values.collect())
     }
 }
 
@@ -265,8 +265,8 @@ impl Replica for database::Database {
 }
 
 impl Convergent for database::Database {
-    fn values(disk: &Self::Durable) -> Option<Vec<String>> {
-        let cell = disk.table.cell(KEY);
+    fn values(durable: &Self::Durable) -> Option<Vec<String>> {
+        let cell = durable.table.cell(KEY);
         (!cell.is_tombstone()).then(|| cell.values())
     }
 }
@@ -283,8 +283,8 @@ impl Replica for rebalance::Rebalance {
         }
     }
 
-    fn forget_vote(disk: &mut Self::Durable) {
-        disk.vote = rebalance::Vote::default();
+    fn forget_vote(durable: &mut Self::Durable) {
+        durable.vote = rebalance::Vote::default();
     }
 
     fn join(&self) -> Self::Call {
@@ -301,7 +301,7 @@ impl Replica for rebalance::Rebalance {
 }
 
 impl Convergent for rebalance::Rebalance {
-    fn values(disk: &Self::Durable) -> Option<Vec<String>> {
-        database::Database::values(&disk.database).filter(|_| disk.database.hints.is_empty())
+    fn values(durable: &Self::Durable) -> Option<Vec<String>> {
+        database::Database::values(&durable.database).filter(|_| durable.database.hints.is_empty())
     }
 }

@@ -336,8 +336,8 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Ser
 /// answers it.
 fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Service>>) -> bool {
     match sent.message {
-        Message::Try { request, .. } => (to.durable()).is_some_and(|disk| {
-            disk.sessions.knows(request.request_id) && request.acknowledged == 0
+        Message::Try { request, .. } => (to.durable()).is_some_and(|durable| {
+            durable.sessions.knows(request.request_id) && request.acknowledged == 0
         }),
         Message::Tried { call_id, .. } => !is_pending(to, *call_id),
     }

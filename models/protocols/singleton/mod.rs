@@ -262,7 +262,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
     let last_token = |state: &Snapshot<'_, Variant<Singleton>, History>| {
         state
             .durable_states()
-            .map(|(_, disk)| disk.authority.epoch)
+            .map(|(_, durable)| durable.authority.epoch)
             .max()
     };
     let call_id = 100;

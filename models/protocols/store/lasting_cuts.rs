@@ -126,7 +126,10 @@ fn is_led(state: &Seen<'_>, members: NodeSet) -> bool {
 }
 
 fn terms(state: &Seen<'_>) -> Vec<Term> {
-    state.durable_states().map(|(_, disk)| disk.term).collect()
+    state
+        .durable_states()
+        .map(|(_, durable)| durable.term)
+        .collect()
 }
 
 /// The steps with which a world begins: n1 elects n0, and then follows it.

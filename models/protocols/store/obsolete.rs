@@ -14,7 +14,9 @@ use crate::prelude::*;
 type StoreNode = NodeState<Variant<Store>>;
 
 fn term_of(node: &StoreNode) -> Term {
-    node.durable().map(|disk| disk.term).unwrap_or_default()
+    node.durable()
+        .map(|durable| durable.term)
+        .unwrap_or_default()
 }
 
 /// True if the node is a candidate of `term` and has not yet counted the vote of `voter`.
@@ -44,7 +46,7 @@ fn awaits_answer(node: &StoreNode, term: Term, number: u64, key: &String, member
 /// True if the member would reject the record, or already has this record or a newer one.
 fn has(node: &StoreNode, key: &String, record: &Record) -> bool {
     record.term < term_of(node)
-        || (node.durable()).is_some_and(|disk| disk.records.get(key) >= Some(record))
+        || (node.durable()).is_some_and(|durable| durable.records.get(key) >= Some(record))
 }
 
 /// True if the sender does not need the message to arrive.
@@ -78,7 +80,7 @@ pub(super) fn obsolete_at_receiver(
     let now = term_of(to);
     match sent.message {
         Message::RequestVote { term } => {
-            let vote = to.durable().and_then(|disk| disk.vote);
+            let vote = to.durable().and_then(|durable| durable.vote);
             *term < now || (*term == now && vote.is_some())
         }
         Message::Vote { term } => *term <= now && !awaits_vote(to, *term, sent.from),

@@ -78,20 +78,24 @@ fn has_one_leader_per_term<M: Member>(state: &Seen<'_, M>) -> bool {
 fn decisions_survive<M: Member>(state: &Seen<'_, M>, majority: usize) -> bool {
     let mut decided = state.ghost.decided.iter();
     decided.all(|((key, version), (term, value))| {
-        let has = |disk: &Durable| {
-            let record = disk.records.get(key);
+        let has = |durable: &Durable| {
+            let record = durable.records.get(key);
             record.is_some_and(|record| {
                 let is_it = record.version == *version && record.value == *value;
                 *term <= record.term && (is_it || *version < record.version)
             })
         };
-        majority <= state.durable_states().filter(|(_, disk)| has(disk)).count()
+        majority
+            <= state
+                .durable_states()
+                .filter(|(_, durable)| has(durable))
+                .count()
     })
 }
 
 fn only_decisions_are_committed<M: Member>(state: &Seen<'_, M>) -> bool {
-    state.durable_states().all(|(_, disk)| {
-        disk.records.iter().all(|(key, record)| {
+    state.durable_states().all(|(_, durable)| {
+        durable.records.iter().all(|(key, record)| {
             let decided = state.ghost.decided.get(&(key.clone(), record.version));
             let is_decided = decided.is_some_and(|(_, value)| *value == record.value);
             record.status == Status::Prepared || is_decided
@@ -116,8 +120,8 @@ pub(super) fn finishes<M: Member>(state: &Seen<'_, M>) -> bool {
 
 /// True if a disk has a record of a version that was decided with another value.
 fn has_aborted<M: Member>(state: &Seen<'_, M>) -> bool {
-    state.durable_states().any(|(_, disk)| {
-        disk.records.iter().any(|(key, record)| {
+    state.durable_states().any(|(_, durable)| {
+        durable.records.iter().any(|(key, record)| {
             let decided = state.ghost.decided.get(&(key.clone(), record.version));
             decided.is_some_and(|(_, value)| *value != record.value)
         })

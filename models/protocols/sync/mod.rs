@@ -151,8 +151,8 @@ fn all_are_equal(snapshot: &Snapshot<'_, Replica, History>) -> bool {
 fn stored_entries_stay(snapshot: &Snapshot<'_, Replica, History>) -> bool {
     let mut stored = snapshot.ghost.stored.iter();
     stored.all(|((node, key), version)| {
-        let disk = snapshot.node(*node).and_then(|node| node.durable());
-        let entry = disk.and_then(|disk| disk.entries.get(key));
+        let durable = snapshot.node(*node).and_then(|node| node.durable());
+        let entry = durable.and_then(|durable| durable.entries.get(key));
         entry.is_some_and(|entry| entry.version >= *version)
     })
 }

@@ -154,7 +154,7 @@ pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
         .always_observed(AC4, |seen| seen.ghost.is_stable())
         .always_of_nodes(ONE_LOCK, move |nodes| {
             let mut disks = nodes.iter().filter_map(|node| node.durable());
-            disks.all(|disk| branches(disk).locks_are_exclusive())
+            disks.all(|durable| branches(durable).locks_are_exclusive())
         })
         .sometimes_observed("everybody commits", |seen| seen.ghost.has_commit())
         .sometimes_observed("everybody votes yes, and yet it aborts", |seen| {
@@ -189,7 +189,7 @@ fn world(
         .contacts(cluster.contacts())
         .crashes(members, crashes);
     let world = with_clients(world, cluster.participants, clients);
-    with_properties(world, clients, |disk| &disk.branches)
+    with_properties(world, clients, |durable| &durable.branches)
         .always_observed(AC3, move |seen| {
             // The adversary counts the crashes that are left. A lower count means that a node has
             // crashed, which is a cause for an abort.
@@ -204,8 +204,12 @@ fn world(
 
 /// The goal of the property *recovery*: no node counts votes, is in doubt or has a commit record.
 fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
-    (snapshot.nodes())
-        .all(|node| is_settled(node) && node.durable().is_some_and(|disk| disk.commits.is_empty()))
+    (snapshot.nodes()).all(|node| {
+        is_settled(node)
+            && node
+                .durable()
+                .is_some_and(|durable| durable.commits.is_empty())
+    })
 }
 
 /// Goal of *AC5*: no node that has never crashed counts votes or is in doubt.
@@ -262,7 +266,7 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model 
 /// in flight are lost, and a participant that has not voted is free to abort.
 fn crash_stop(name: &str) -> Model {
     world(name, THREE, &[&[Transact("A")]], 1, &|correct| {
-        Variant::correct(correct).bounded(CrashStop::<Commit>(|disk| &mut disk.incarnation))
+        Variant::correct(correct).bounded(CrashStop::<Commit>(|durable| &mut durable.incarnation))
     })
     .except(RECOVERY)
     // A client may call a node that has stopped.
@@ -581,7 +585,9 @@ fn obligations() -> Vec<Obligation> {
             refines(&world, |state| {
                 world.view(state, |snapshot| {
                     let disks = snapshot.durable_states();
-                    disks.map(|(_, disk)| Stage::of(&disk.branches)).collect()
+                    disks
+                        .map(|(_, durable)| Stage::of(&durable.branches))
+                        .collect()
                 })
             })
             .map_err(Into::into)

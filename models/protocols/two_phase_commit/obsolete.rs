@@ -23,7 +23,7 @@ fn awaits(node: &Member, transaction: Transaction, voter: NodeId, vote: Vote) ->
 /// acknowledgements in a crash, so no acknowledgement is obsolete until the last one has arrived
 /// and the record is deleted.
 fn has_record(node: &Member, transaction: Transaction) -> bool {
-    (node.durable()).is_some_and(|disk| disk.commits.contains_key(&transaction))
+    (node.durable()).is_some_and(|durable| durable.commits.contains_key(&transaction))
 }
 
 fn branch(node: &Member, transaction: Transaction) -> Option<&Branch> {

@@ -81,7 +81,7 @@ fn disks<D>(copies: &[(NodeId, D)], mut replicas: NodeSet, me: NodeId) -> Result
     if replicas.is_empty() {
         Err(Refusal::OnlyReplica)
     } else if missing.is_empty() {
-        Ok(copies.iter().map(|(_, disk)| disk).collect())
+        Ok(copies.iter().map(|(_, durable)| durable).collect())
     } else {
         Err(Refusal::Missing(missing))
     }
@@ -90,8 +90,9 @@ fn disks<D>(copies: &[(NodeId, D)], mut replicas: NodeSet, me: NodeId) -> Result
 impl Rebuild for Register {
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
         let mut new = register::Durable::default();
-        for disk in disks(copies, self.quorums.members(), self.me)? {
-            disk.versions
+        for durable in disks(copies, self.quorums.members(), self.me)? {
+            durable
+                .versions
                 .iter()
                 .for_each(|(key, version)| new.keep(key, version));
         }
@@ -107,9 +108,9 @@ impl Rebuild for Store {
             vote: Some(self.me),
             ..Default::default()
         };
-        for disk in disks(copies, self.members, self.me)? {
-            new.term = new.term.max(disk.term);
-            for (key, record) in &disk.records {
+        for durable in disks(copies, self.members, self.me)? {
+            new.term = new.term.max(durable.term);
+            for (key, record) in &durable.records {
                 new.keep(key.clone(), record.clone());
             }
         }
@@ -120,10 +121,11 @@ impl Rebuild for Store {
 impl Rebuild for Cap {
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
         let mut new = cap::Durable::default();
-        for disk in disks(copies, self.members, self.me)? {
-            new.epoch = new.epoch.max(disk.epoch);
-            new.time = new.time.max(disk.time);
-            disk.versions
+        for durable in disks(copies, self.members, self.me)? {
+            new.epoch = new.epoch.max(durable.epoch);
+            new.time = new.time.max(durable.time);
+            durable
+                .versions
                 .iter()
                 .for_each(|(key, version)| new.keep(key, version));
         }
@@ -145,11 +147,11 @@ impl Rebuild for Gossip {
         let mut new = gossip::Durable::default();
         let mut index = gossip::Index::default();
         // A tombstone is removed only once all have seen it, so no copy has what it deleted.
-        for (key, cell) in disks.iter().flat_map(|disk| &disk.cells) {
+        for (key, cell) in disks.iter().flat_map(|durable| &durable.cells) {
             new.take(self.conflicts, key, cell.versions(), &mut index);
         }
-        for disk in disks {
-            new.seen.merge(&disk.seen);
+        for durable in disks {
+            new.seen.merge(&durable.seen);
         }
         // This node's own writes that reached a peer after a gap are in no digest, so count them
         // from the cells.
@@ -164,20 +166,21 @@ impl Rebuild for Causal {
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
         let mut new = causal::Durable::default();
         let mut stable = Vector::new();
-        for disk in disks(copies, self.members, self.me)? {
-            new.clock.merge(&disk.clock);
-            stable.merge(&disk.stable);
-            disk.log
+        for durable in disks(copies, self.members, self.me)? {
+            new.clock.merge(&durable.clock);
+            stable.merge(&durable.stable);
+            durable
+                .log
                 .values()
                 .for_each(|update| new.take(update.clone()));
-            for (key, version) in &disk.store {
+            for (key, version) in &durable.store {
                 let key = key.clone();
                 let version = version.clone();
                 new.take(causal::Update { key, version });
             }
         }
-        for (node, disk) in copies {
-            new.learn(*node, &disk.clock);
+        for (node, durable) in copies {
+            new.learn(*node, &durable.clock);
             // Other copies may show that this member has delivered more: the updates that have
             // become stable, and its own updates, which it never acknowledges
             // (`replace/origin-unknown`).
@@ -202,21 +205,24 @@ impl Rebuild for Database {
             durable: database::Durable::default(),
             volatile: database::Volatile::default(),
         };
-        for disk in &disks {
-            let ballots = disk.promises.values().map(|promise| promise.promised.time);
-            new.durable.time = ballots.fold(new.durable.time.max(disk.time), Ord::max);
-            for key in disk.table.cells.keys().chain(disk.promises.keys()) {
+        for durable in &disks {
+            let ballots = durable
+                .promises
+                .values()
+                .map(|promise| promise.promised.time);
+            new.durable.time = ballots.fold(new.durable.time.max(durable.time), Ord::max);
+            for key in durable.table.cells.keys().chain(durable.promises.keys()) {
                 if self.placement.replicas(key).contains(self.me) {
                     Self::merge_streamed(
                         &mut new,
                         key,
-                        &disk.table.cell(key),
-                        disk.promises.get(key),
+                        &durable.table.cell(key),
+                        durable.promises.get(key),
                     );
                 }
             }
         }
-        let fences = disks.iter().flat_map(|disk| &disk.fences);
+        let fences = disks.iter().flat_map(|durable| &durable.fences);
         for (group, fence) in fences.filter(|(group, _)| group.contains(self.me)) {
             let own = new.durable.fences.entry_or_insert_with(*group, || *fence);
             own.upto = own.upto.max(fence.upto);
@@ -237,15 +243,15 @@ impl Rebuild for Rebalance {
         let mut new = first.clone();
         let view = self.view(first);
         let mut databases = Vec::new();
-        for (node, disk) in copies {
-            if self.view(disk) != view || view.stage().step != Step::Settled {
+        for (node, durable) in copies {
+            if self.view(durable) != view || view.stage().step != Step::Settled {
                 return Err(Refusal::RingChanges);
             }
             new.vote = rebalance::Vote {
-                promised: new.vote.promised.max(disk.vote.promised),
-                accepted: new.vote.accepted.max(disk.vote.accepted),
+                promised: new.vote.promised.max(durable.vote.promised),
+                accepted: new.vote.accepted.max(durable.vote.accepted),
             };
-            databases.push((*node, disk.database.clone()));
+            databases.push((*node, durable.database.clone()));
         }
         new.database = self.database_for(&view).rebuild(&databases)?;
         Ok(new)

@@ -86,17 +86,17 @@ fn run<M: Served>(
     let mut marks = Vec::new();
     let mut copies = Vec::new();
     for (other, bytes) in fence_and_copy(operator, node, number, others)? {
-        let (mark, disk): (Mark, M::Durable) = postcard::from_bytes(&bytes).map_err(|_| {
+        let (mark, durable): (Mark, M::Durable) = postcard::from_bytes(&bytes).map_err(|_| {
             Invalid(format!(
                 "{other} runs another version of quorate: use that one"
             ))
         })?;
         marks.push((other, mark));
-        copies.push((other, disk));
+        copies.push((other, durable));
     }
-    let disk = rebuild(&machine, &copies).map_err(refused)?;
+    let durable = rebuild(&machine, &copies).map_err(refused)?;
     let write = || -> Result<(), JournalError> {
-        Journal::create(&data, &M::identity(cluster, node))?.compact(&disk)?;
+        Journal::create(&data, &M::identity(cluster, node))?.compact(&durable)?;
         Roster::create(&data, number, marks)
     };
     write().map_err(|error| invalid(ForOperators(&error)))?;

@@ -95,11 +95,11 @@ fn disk<M: Served>(
 /// Entries that are not known to be committed are included: the commit index is not on the disk,
 /// and a leader acknowledges a write before its followers learn that it is committed.
 fn of_raft(cluster: &Cluster, local: &LocalMember) -> Result<Salvaged, OperatorError> {
-    let disk = disk::<Server>(cluster, local)?;
+    let durable = disk::<Server>(cluster, local)?;
     let clients_max = Server::machine(cluster, local.node).raft.clients_max;
-    let mut store = disk.snapshot.store;
-    let mut last = disk.snapshot.position;
-    while let Some(entry) = disk.log.get(last.index.next()) {
+    let mut store = durable.snapshot.store;
+    let mut last = durable.snapshot.position;
+    while let Some(entry) = durable.log.get(last.index.next()) {
         last.index = last.index.next();
         last.term = entry.term;
         store.apply(last.index, &entry.command, clients_max);

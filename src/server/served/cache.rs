@@ -129,10 +129,10 @@ impl Served for Cache {
         self.conflict()
     }
 
-    fn boots<'a>(&self, disk: &'a mut Self::Durable) -> Option<&'a mut u64> {
+    fn boots<'a>(&self, durable: &'a mut Self::Durable) -> Option<&'a mut u64> {
         self.caches
             .contains(self.me)
-            .then_some(&mut disk.incarnation)
+            .then_some(&mut durable.incarnation)
     }
 
     fn session(_: u64) -> Client {

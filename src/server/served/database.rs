@@ -367,16 +367,19 @@ impl Served for Rebalance {
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {
-        let disk = &state.durable.database;
+        let durable = &state.durable.database;
         let memory = &state.volatile.database;
-        let cells = || disk.table.cells.values();
+        let cells = || durable.table.cells.values();
         let tombstones = cells().filter(|cell| cell.is_tombstone()).count();
         let records = cells().filter_map(|cell| cell.version()?.completions.as_deref());
-        let open = disk
+        let open = durable
             .promises
             .values()
             .filter_map(database::Promise::open_version);
-        let with_value = disk.promises.keys().filter(|key| disk.table.has_value(key));
+        let with_value = durable
+            .promises
+            .keys()
+            .filter(|key| durable.table.has_value(key));
         let with_value = with_value.count();
         let collected = match self.database.tombstones {
             Tombstones::Collected => Stored::freed,
@@ -387,15 +390,18 @@ impl Served for Rebalance {
         let replica_sets = self.first.tokens().count();
         std::vec![
             collected("tombstones", tombstones),
-            collected("promises_without_value", disk.promises.len() - with_value),
+            collected(
+                "promises_without_value",
+                durable.promises.len() - with_value
+            ),
             Stored::per_key("promises_with_value", with_value),
             Stored::freed("open_proposals", open.count()),
-            Stored::freed("displaced_proposals", disk.displaced.len()),
+            Stored::freed("displaced_proposals", durable.displaced.len()),
             Stored::per_key("completions", records.map(kv::Records::len).sum()),
-            Stored::freed("hints", disk.hints.len()),
+            Stored::freed("hints", durable.hints.len()),
             Stored::freed("operations", memory.pending.len()),
             Stored::freed("collections", memory.sweeps.len()),
-            Stored::at_most("fences", disk.fences.len(), replica_sets),
+            Stored::at_most("fences", durable.fences.len(), replica_sets),
         ]
     }
 }

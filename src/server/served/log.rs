@@ -51,8 +51,8 @@ impl Served for Batch {
         self.timeouts_by_name()
     }
 
-    fn boots<'a>(&self, disk: &'a mut Self::Durable) -> Option<&'a mut u64> {
-        (self.me != self.server).then_some(&mut disk.incarnation)
+    fn boots<'a>(&self, durable: &'a mut Self::Durable) -> Option<&'a mut u64> {
+        (self.me != self.server).then_some(&mut durable.incarnation)
     }
 
     fn session(_: u64) {}

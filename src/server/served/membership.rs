@@ -38,8 +38,9 @@ impl Served for Membership {
         self.conflict()
     }
 
-    fn boots<'a>(&self, disk: &'a mut Self::Durable) -> Option<&'a mut u64> {
-        (self.singleton.lease.part() == lease::Part::Holder).then_some(&mut disk.lease.incarnation)
+    fn boots<'a>(&self, durable: &'a mut Self::Durable) -> Option<&'a mut u64> {
+        (self.singleton.lease.part() == lease::Part::Holder)
+            .then_some(&mut durable.lease.incarnation)
     }
 
     fn session(_: u64) {}

@@ -68,7 +68,7 @@ impl Host {
         let node = &mut self.node;
         let mut members = node.config().clone();
         match input {
-            Input::Boot => *self = Self::start(node.id().get(), self.disk.clone()),
+            Input::Boot => *self = Self::start(node.id().get(), self.durable.clone()),
             Input::Message { body, .. } => self.receive(body)?,
             Input::Timeout { .. } => node.handle_election_timeout(),
             Input::Write { add, .. } => self.write(add),
@@ -90,7 +90,7 @@ impl Host {
 
     fn state(&self, config: &Config) -> State {
         let node = &self.node;
-        let base = self.disk.log.snapshot_position();
+        let base = self.durable.log.snapshot_position();
         let log = self.log().map(|record| Entry {
             term: record.term,
             add: record.value.unwrap_or(0),
@@ -132,8 +132,8 @@ impl Driver for Noraft {
     }
 
     fn create(&self, id: Id, config: &Config) -> Self::Instance {
-        let disk = Durable::new(config.voters.iter().map(|id| *id as u64));
-        (Host::start(id as u64, disk), config.clone())
+        let durable = Durable::new(config.voters.iter().map(|id| *id as u64));
+        (Host::start(id as u64, durable), config.clone())
     }
 
     fn step(
@@ -145,10 +145,10 @@ impl Driver for Noraft {
         let sent = host.finish_step().into_iter().map(outgoing).collect();
         // The library drops conflicting entries from its memory first, and votes by what is left.
         // The kit knows only one log for each node, so the disk drops them too.
-        if host.node.log().entries().len() < host.disk.log.entries().len() {
-            host.disk.log = host.node.log().clone();
+        if host.node.log().entries().len() < host.durable.log.entries().len() {
+            host.durable.log = host.node.log().clone();
         }
-        assert_eq!(host.disk.log, *host.node.log(), "the log is on disk");
+        assert_eq!(host.durable.log, *host.node.log(), "the log is on disk");
         if config.has(Feature::Snapshots) {
             host.compact();
         }

@@ -26,7 +26,7 @@ pub(crate) struct Ours {
 pub(crate) struct Host {
     member: Variant<Raft>,
     state: machine::State<Variant<Raft>>,
-    disk: Durable,
+    durable: Durable,
     nodes: u64,
     /// The time that is left of each timer.
     timers: BTreeMap<Timer, Duration>,
@@ -105,7 +105,7 @@ impl Host {
         let call = match input {
             Input::Boot => {
                 self.timers.clear();
-                self.state.durable = self.disk.clone();
+                self.state.durable = self.durable.clone();
                 self.state.volatile = self.member.boot(&mut self.state.durable, out);
                 return;
             }
@@ -160,7 +160,7 @@ impl Host {
 
     fn state(&self) -> State {
         let memory = &self.state.volatile;
-        let log = &self.disk.log;
+        let log = &self.durable.log;
         let members = memory.members.membership;
         let mut matched = vec![0; self.nodes as usize];
         if let Role::Leader(leader) = &memory.role {
@@ -201,7 +201,7 @@ impl Driver for Ours {
         Host {
             state: machine::boot(&member, Durable::default()).state,
             member,
-            disk: Durable::default(),
+            durable: Durable::default(),
             nodes: config.nodes as u64,
             timers: BTreeMap::new(),
         }
@@ -228,7 +228,7 @@ impl Driver for Ours {
         }
         let is_last = host.member.machine().me.0 + 1 == host.nodes;
         if !(is_last && sent.iter().any(|it| Some(it.kind) == self.unflushed)) {
-            host.disk = host.state.durable.clone();
+            host.durable = host.state.durable.clone();
         }
         Ok(Output {
             state: host.state(),

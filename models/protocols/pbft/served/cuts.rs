@@ -84,7 +84,7 @@ fn under_cuts(name: &str, mut scenario: Scenario) -> Model {
                         let disks = now
                             .durable_states()
                             .filter(|(node, _)| able.contains(*node));
-                        disks.map(|(_, disk)| disk.view).collect::<Vec<_>>()
+                        disks.map(|(_, durable)| durable.view).collect::<Vec<_>>()
                     })
                     .then_reaches(able, probe.clone(), move |nodes| {
                         is_served_at(nodes, able, &probe)

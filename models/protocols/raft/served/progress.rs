@@ -91,7 +91,10 @@ pub(super) fn with_prompt_answers(world: Model) -> Model {
 /// Adds [`CATCHES_UP`], for the states in which the latest term has a leader.
 pub(super) fn with_catching_up(world: Model, within: Duration) -> Model {
     let has_leader = |state: &State<'_>| {
-        let latest = state.durable_states().map(|(_, disk)| disk.term).max();
+        let latest = state
+            .durable_states()
+            .map(|(_, durable)| durable.term)
+            .max();
         running(state).any(|node| is_leader(node.volatile) && Some(node.durable.term) == latest)
     };
     world.recovers_with(CATCHES_UP, within, is_at_rest, |it| {

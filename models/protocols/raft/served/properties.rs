@@ -195,9 +195,9 @@ pub(super) fn timers_fit<M: HasServer>(node: &NodeState<M>) -> bool {
 /// Checks [`ONE_ENTRY`]. The check is valid only in a world in which no client retries.
 pub(super) fn has_no_repeated_command(nodes: &[&NodeState<Member>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
-    disks.all(|disk| {
+    disks.all(|durable| {
         let mut seen = BTreeSet::new();
-        let mut commands = disk.log.entries().map(|entry| &entry.command);
+        let mut commands = durable.log.entries().map(|entry| &entry.command);
         commands.all(|command| *command == Command::NoOp || seen.insert(command))
     })
 }

@@ -262,8 +262,8 @@ impl Modification<Rebalance> for Bug {
 
 /// The volatile state of the database after a restart.
 fn rebuilt(correct: &Rebalance, state: &State<Rebalance>) -> database::Volatile {
-    let mut disk = state.durable.clone();
-    correct.boot(&mut disk, &mut Outbox::default()).database
+    let mut durable = state.durable.clone();
+    correct.boot(&mut durable, &mut Outbox::default()).database
 }
 
 /// The database message that this output sends, if any.

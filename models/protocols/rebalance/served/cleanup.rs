@@ -94,7 +94,7 @@ pub(super) fn orphan(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
             state.running().all(|(node, _)| node != NodeId(0))
                 && state
                     .durable_states()
-                    .all(|(_, disk)| has_open_proposal(disk))
+                    .all(|(_, durable)| has_open_proposal(durable))
         })
         .describe("three members; one crashes at any point of an increment, and another deletes")
 }
@@ -105,8 +105,8 @@ pub(super) fn orphan_of_outsider(name: &str, make: Make<'_, Rebalance>) -> Model
         ..Deployment::new(4, 0)
     };
     let world = orphaned(name, &deployment, nodes(&[0]), make);
-    some_disk(world, "a proposal is older than a tombstone", |disk| {
-        has_open_proposal(disk) && has_tombstone(disk)
+    some_disk(world, "a proposal is older than a tombstone", |durable| {
+        has_open_proposal(durable) && has_tombstone(durable)
     })
     .describe("four members; one that is no replica dies permanently at any point of an increment")
 }
@@ -165,12 +165,12 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
     let ghost = transactions::History::default();
     let world = world(name, &deployment, clients, ghost, is_right, make);
     let machine = settings(&world);
-    let world = some_disk(world, "a promise is freed", |disk| {
-        let mut fences = disk.database.fences.values();
-        fences.any(|it| it.swept.is_some()) && disk.database.promises.is_empty()
+    let world = some_disk(world, "a promise is freed", |durable| {
+        let mut fences = durable.database.fences.values();
+        fences.any(|it| it.swept.is_some()) && durable.database.promises.is_empty()
     });
-    some_disk(world, "the orphan is committed", |disk| {
-        disk.database.table.has_value("x")
+    some_disk(world, "the orphan is committed", |durable| {
+        durable.database.table.has_value("x")
     })
     .begins_after(GIVEN_UP)
     .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
@@ -266,8 +266,8 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
     };
     let ghost = transactions::History::default();
     let world = world(name, &deployment, clients, ghost, is_right, make);
-    some_disk(world, "a chosen version is displaced", |disk| {
-        !disk.database.displaced.is_empty()
+    some_disk(world, "a chosen version is displaced", |durable| {
+        !durable.database.displaced.is_empty()
     })
     .begins_after(CHOSEN_BEHIND_FENCE)
     .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
@@ -306,11 +306,11 @@ pub(super) fn hidden(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
         arrives: |route| !is_of_write(route.of_database()),
         fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(0))].contains(timer),
         fires_at: |me, state, timer| {
-            let disk = &state.durable.database;
+            let durable = &state.durable.database;
             if *timer == COLLECT {
-                me == 2 && disk.fences.is_empty()
+                me == 2 && durable.fences.is_empty()
             } else {
-                me == 0 && disk.table.cells.is_empty()
+                me == 0 && durable.table.cells.is_empty()
             }
         },
         ..Deployment::new(3, 0)

@@ -97,10 +97,10 @@ pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model<Ledge
                         .durable_states()
                         .filter(|(node, _)| able.contains(*node))
                 };
-                disks().all(|(_, disk)| {
-                    disks().all(|(_, other)| other.database.table == disk.database.table)
-                        && !has_open_proposal(disk)
-                        && (able != MEMBERS || !has_tombstone(disk))
+                disks().all(|(_, durable)| {
+                    disks().all(|(_, other)| other.database.table == durable.database.table)
+                        && !has_open_proposal(durable)
+                        && (able != MEMBERS || !has_tombstone(durable))
                 })
             },
             |recovery, _| recovery.without_history(),

@@ -59,12 +59,12 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    fn put_on(&self, node: NodeId, disk: &mut database::Durable) {
+    fn put_on(&self, node: NodeId, durable: &mut database::Durable) {
         let is_holder = self.holders.contains(node);
         if !is_holder && !self.lagging.contains(node) {
             return;
         }
-        disk.time = EARLIER.time;
+        durable.time = EARLIER.time;
         let version = self.value.is_some().then(|| Version {
             stamp: EARLIER,
             value: self.value.clone(),
@@ -72,7 +72,7 @@ impl Stored {
         });
         let ballot = match (&version, is_holder) {
             (Some(version), true) => {
-                disk.table.merge(&self.key, &Cell::Last(version.clone()));
+                durable.table.merge(&self.key, &Cell::Last(version.clone()));
                 return;
             }
             (Some(_), false) | (None, true) => EARLIER,
@@ -82,7 +82,7 @@ impl Stored {
             promised: ballot,
             accepted: Some(Accepted { ballot, version }),
         };
-        disk.promises.insert(self.key.clone(), promise);
+        durable.promises.insert(self.key.clone(), promise);
     }
 }
 
@@ -210,27 +210,27 @@ impl Bound<Rebalance> for Host {
 }
 
 impl Host {
-    fn fill(&self, disk: &mut Durable) {
+    fn fill(&self, durable: &mut Durable) {
         let deployment = &self.deployment;
         let members = NodeSet::first(deployment.members);
         let served = Rebalance::new(self.me, members, NodeSet::EMPTY).expect("there is a member");
         for stored in &deployment.stored {
-            stored.put_on(self.me, &mut disk.database);
+            stored.put_on(self.me, &mut durable.database);
         }
         if let Some((key, upto)) = deployment.collected {
             let group = served.database.placement.replicas(key);
             if group.contains(self.me) {
                 let swept = Some(upto);
-                disk.database.fences.insert(group, Fence { upto, swept });
-                disk.database.time = upto.time;
+                durable.database.fences.insert(group, Fence { upto, swept });
+                durable.database.time = upto.time;
             }
         }
         if deployment.joined.contains(self.me) {
             let proposal = join(NodeId(members.len() as u64));
             let stage = View::Settled(served.first.clone()).stage();
-            disk.changes.insert(stage, proposal);
+            durable.changes.insert(stage, proposal);
             let ring = proposal.after(&served.first);
-            disk.view = Some(View::Settled(ring.expect("the spare is no member")));
+            durable.view = Some(View::Settled(ring.expect("the spare is no member")));
         }
     }
 }

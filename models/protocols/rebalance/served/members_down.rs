@@ -113,7 +113,7 @@ pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     world(name, proposal, fate, make)
         .sometimes_without_messages("a hint waits for the member that will leave", |state| {
             let mut hints =
-                (state.durable_states()).flat_map(|(_, disk)| disk.database.hints.values());
+                (state.durable_states()).flat_map(|(_, durable)| durable.database.hints.values());
             hints.any(|hint| hint.missing.contains(LEAVING))
         })
         .recovers_with(HINTS_FREED, RECOVERY, is_quiet, |recovery| {

@@ -453,17 +453,17 @@ pub(super) fn ignores_strays(node: Probed<'_>) -> bool {
 pub(super) fn keeps_limits(node: Probed<'_>) -> bool {
     let machine = node.machine.machine();
     let limits = machine.database.limits;
-    let disk = &node.state.durable.database;
+    let durable = &node.state.durable.database;
     let fire = |timer| node.react(Input::Timer(timer));
 
-    let expiring = disk.hints.values().filter(|hint| !hint.lasts).count();
+    let expiring = durable.hints.values().filter(|hint| !hint.lasts).count();
     let has_room =
         matches!(machine.database.hints, Hints::Kept { max } if expiring <= max as usize);
 
     let delivered = fire(Timer::Database(database::Timer::Deliver)).outputs;
     let gets_its_share = |replica| {
         let is_sent = |it: &&Output<_>| matches!(it, Output::Send { to, .. } if *to == replica);
-        let missing = disk
+        let missing = durable
             .hints
             .values()
             .filter(|it| it.missing.contains(replica));
@@ -471,7 +471,7 @@ pub(super) fn keeps_limits(node: Probed<'_>) -> bool {
     };
 
     let expired = fire(Timer::Database(database::Timer::Expire)).state;
-    let expires_rightly = disk.hints.iter().all(|(operation, hint)| {
+    let expires_rightly = durable.hints.iter().all(|(operation, hint)| {
         let stays = expired.durable.database.hints.contains_key(operation);
         // A batch never expires. If there are spares, the hint of a single write may last too,
         // because it may be a cell that is being handed over.
@@ -479,8 +479,8 @@ pub(super) fn keeps_limits(node: Probed<'_>) -> bool {
     });
 
     let polled = fire(Timer::Poll).state;
-    let handed_over = disk.table.cells.len() - polled.durable.database.table.cells.len();
-    let is_waiting = disk.hints.len() >= limits.pending_max / 2;
+    let handed_over = durable.table.cells.len() - polled.durable.database.table.cells.len();
+    let is_waiting = durable.hints.len() >= limits.pending_max / 2;
 
     has_room
         && machine.database.nearby.iter().all(gets_its_share)

@@ -45,7 +45,7 @@ pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, ledger: &Ledger) -
         // After a ring change a hint may be the only copy. Where tombstones are collected a hint
         // does not count as a copy, because a fence may reject it.
         if machine.database.tombstones == Tombstones::Kept {
-            let hints = disks().flat_map(|disk| disk.hints.values());
+            let hints = disks().flat_map(|durable| durable.hints.values());
             let writes = hints.filter(|it| it.lasts).flat_map(|hint| &hint.writes);
             cells.extend(writes.filter(|(other, _)| other == key).map(|(_, it)| it));
         }
@@ -92,9 +92,9 @@ pub(super) fn is_visible(
         let is_stale = |id: &NodeId| {
             node(*id)
                 .and_then(|node| node.durable())
-                .is_none_or(|disk| {
-                    let promise = disk.database.promises.get(key);
-                    !values.contains(&value_of(&disk.database.table.cell(key)))
+                .is_none_or(|durable| {
+                    let promise = durable.database.promises.get(key);
+                    !values.contains(&value_of(&durable.database.table.cell(key)))
                         || (had_ballot && !promise.is_some_and(knows_the_ballot))
                 })
         };
@@ -160,27 +160,33 @@ pub(super) fn have_converged(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
             .map(NodeId)
             .zip(nodes.iter().filter_map(|it| it.durable()))
     };
-    disks().all(|(_, disk)| {
-        let view = machine.view(disk);
+    disks().all(|(_, durable)| {
+        let view = machine.view(durable);
         let is_placed = |(key, cell): (&Key, &Cell)| {
             let replicas = view.readers(key);
             disks().all(|(id, other)| {
                 other.database.table.cells.get(key) == replicas.contains(id).then_some(cell)
             })
         };
-        disk.database.table.cells.iter().all(is_placed)
+        durable.database.table.cells.iter().all(is_placed)
     })
 }
 
 /// True if the disk has accepted a version without knowing whether that version was chosen. This
 /// includes a version that a later proposal has since replaced.
-pub(super) fn has_open_proposal(disk: &Durable) -> bool {
-    let mut promises = disk.database.promises.values();
-    promises.any(|promise| promise.open_version().is_some()) || !disk.database.displaced.is_empty()
+pub(super) fn has_open_proposal(durable: &Durable) -> bool {
+    let mut promises = durable.database.promises.values();
+    promises.any(|promise| promise.open_version().is_some())
+        || !durable.database.displaced.is_empty()
 }
 
-pub(super) fn has_tombstone(disk: &Durable) -> bool {
-    disk.database.table.cells.values().any(Cell::is_tombstone)
+pub(super) fn has_tombstone(durable: &Durable) -> bool {
+    durable
+        .database
+        .table
+        .cells
+        .values()
+        .any(Cell::is_tombstone)
 }
 
 /// True if no node keeps a needless Paxos promise: each promise is at a replica of its key and, if
@@ -188,10 +194,10 @@ pub(super) fn has_tombstone(disk: &Durable) -> bool {
 pub(super) fn are_promises_freed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     let collects = machine.database.tombstones == Tombstones::Collected;
     (0..).map(NodeId).zip(nodes).all(|(me, node)| {
-        node.durable().is_none_or(|disk| {
-            disk.database.promises.keys().all(|key| {
-                machine.view(disk).readers(key).contains(me)
-                    && (!collects || disk.database.table.has_value(key))
+        node.durable().is_none_or(|durable| {
+            durable.database.promises.keys().all(|key| {
+                machine.view(durable).readers(key).contains(me)
+                    && (!collects || durable.database.table.has_value(key))
             })
         })
     })

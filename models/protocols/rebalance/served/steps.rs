@@ -140,13 +140,13 @@ fn is_redirected(
     after: &Database,
     hint: &Hint,
     kept: Option<&Hint>,
-    disk: &database::Durable,
+    durable: &database::Durable,
 ) -> bool {
     let mut lacking = NodeSet::EMPTY;
     for (key, cell) in &hint.writes {
         let acknowledged = before.placement.replicas(key).difference(hint.missing);
         let mut replicas = after.placement.replicas(key);
-        if replicas.remove(after.me) && !disk.table.cell(key).covers(cell) {
+        if replicas.remove(after.me) && !durable.table.cell(key).covers(cell) {
             return false;
         }
         lacking = lacking.union(replicas.difference(acknowledged));
@@ -178,16 +178,17 @@ fn begins_anew(me: NodeId, state: &State<Rebalance>) -> bool {
 }
 
 /// True unless the message reports a fence or a collection that the disk does not have.
-fn is_backed(disk: &database::Durable, message: &Message) -> bool {
+fn is_backed(durable: &database::Durable, message: &Message) -> bool {
     let Message::Database { message, .. } = message else {
         return true;
     };
     if let database::Message::Fence { group, upto }
     | database::Message::Fenced { group, upto, .. } = message
     {
-        disk.fences.get(group).is_some_and(|it| *upto <= it.upto)
+        durable.fences.get(group).is_some_and(|it| *upto <= it.upto)
     } else if let database::Message::Swept { group, upto } = message {
-        disk.fences
+        durable
+            .fences
             .get(group)
             .is_some_and(|it| Some(*upto) <= it.swept)
     } else {
@@ -222,23 +223,23 @@ fn only_advances(
 
 /// True if the clock is at or after the stamps of all cells and fences, and the disk keeps no
 /// collected tombstone and no superseded proposal.
-fn is_tidy(database: &Database, disk: &database::Durable) -> bool {
+fn is_tidy(database: &Database, durable: &database::Durable) -> bool {
     let swept = |key: &str| {
-        let fence = disk.fences.get(&database.placement.replicas(key));
+        let fence = durable.fences.get(&database.placement.replicas(key));
         fence.and_then(|fence| fence.swept)
     };
-    let mut fences = disk.fences.values();
-    let mut cells = disk.table.cells.iter();
-    let mut promises = disk.promises.iter();
-    fences.all(|fence| fence.upto.time <= disk.time && fence.swept <= Some(fence.upto))
+    let mut fences = durable.fences.values();
+    let mut cells = durable.table.cells.iter();
+    let mut promises = durable.promises.iter();
+    fences.all(|fence| fence.upto.time <= durable.time && fence.swept <= Some(fence.upto))
         && cells.all(|(key, cell)| {
-            cell.stamp().is_some_and(|stamp| stamp.time <= disk.time)
+            cell.stamp().is_some_and(|stamp| stamp.time <= durable.time)
                 && (!cell.is_tombstone() || swept(key) < cell.stamp())
         })
         && promises.all(|(key, promise)| {
             let accepted = promise.accepted.as_ref();
             let open = accepted.and_then(|it| it.version.as_ref());
-            open.is_none_or(|it| disk.table.cell(key).stamp().max(swept(key)) < Some(it.stamp))
+            open.is_none_or(|it| durable.table.cell(key).stamp().max(swept(key)) < Some(it.stamp))
         })
 }
 
@@ -288,8 +289,8 @@ fn leaves_nothing_out(
             && old.contains(machine.database.me)
             && new.difference(old).contains(to)
     };
-    let disk = &state.durable.database;
-    let keys = disk.table.cells.keys().chain(disk.promises.keys());
+    let durable = &state.durable.database;
+    let keys = durable.table.cells.keys().chain(durable.promises.keys());
     keys.filter(is_due)
         .all(|key| items.iter().any(|it| it.key == *key))
 }

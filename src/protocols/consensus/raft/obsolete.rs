@@ -88,7 +88,7 @@ impl Rules {
         from: NodeId,
         to: View<'_, A>,
     ) -> bool {
-        let now = to.0.map(|disk| disk.term).unwrap_or_default();
+        let now = to.0.map(|durable| durable.term).unwrap_or_default();
         match message {
             Message::RequestPreVote { .. }
             | Message::Forward(_)
@@ -96,7 +96,7 @@ impl Rules {
             | Message::RequestVoteAsTransferee { .. } => false,
             Message::PreVote { term } | Message::Stale { term } => *term <= now,
             Message::RequestVote { term, .. } => {
-                let has_voted = to.0.is_some_and(|disk| disk.vote.is_some());
+                let has_voted = to.0.is_some_and(|durable| durable.vote.is_some());
                 self.only_counts && (*term < now || (*term == now && has_voted))
             }
             Message::Vote { term } => *term <= now && !awaits_vote(to, *term, from),
@@ -159,12 +159,12 @@ impl Rules {
         terms: &[Term],
         commit: Index,
     ) -> bool {
-        let Some(disk) = node.0 else {
+        let Some(durable) = node.0 else {
             return false;
         };
         // Compacted entries are committed, so they are the same on every node.
-        let base = disk.log.base().index;
-        let has = |position: Position| position.index < base || disk.log.contains(position);
+        let base = durable.log.base().index;
+        let has = |position: Position| position.index < base || durable.log.contains(position);
         let mut entries = (previous.index.0 + 1..).map(Index).zip(terms);
         has(previous)
             && entries.all(|(index, term)| has(Position { term: *term, index }))
@@ -177,7 +177,7 @@ impl Rules {
         match node.1 {
             Some(state) if self.no_crashes => state.commit,
             Some(_) | None => {
-                let snapshot = node.0.map(|disk| disk.snapshot.position.index);
+                let snapshot = node.0.map(|durable| durable.snapshot.position.index);
                 snapshot.unwrap_or_default()
             }
         }
@@ -192,7 +192,7 @@ fn last_index(previous: Position, entries: usize) -> Index {
 fn leader_of<A: Application>(node: View<'_, A>, term: Term) -> Option<&Leader<A>> {
     let state = node.1?;
     match &state.role {
-        Role::Leader(leader) if node.0.is_some_and(|disk| disk.term == term) => Some(leader),
+        Role::Leader(leader) if node.0.is_some_and(|durable| durable.term == term) => Some(leader),
         Role::Leader(_)
         | Role::Follower { .. }
         | Role::PreCandidate { .. }
@@ -210,7 +210,7 @@ fn follows<A: Application>(node: View<'_, A>) -> bool {
 fn awaits_vote<A: Application>(node: View<'_, A>, term: Term, voter: NodeId) -> bool {
     node.1.is_some_and(|state| match &state.role {
         Role::Candidate { votes } => {
-            node.0.is_some_and(|disk| disk.term == term) && !votes.contains(voter)
+            node.0.is_some_and(|durable| durable.term == term) && !votes.contains(voter)
         }
         Role::Follower { .. } | Role::PreCandidate { .. } | Role::Leader(_) => false,
     })

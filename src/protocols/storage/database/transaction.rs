@@ -371,10 +371,10 @@ impl Database {
     /// The caller must know that, for every version up to `decided` that was or can still be
     /// chosen, this replica has that version, has a newer cell, or has collected it.
     fn forget_displaced(state: &mut State<Self>, key: &str, decided: Stamp) {
-        let disk = &mut state.durable;
+        let durable = &mut state.durable;
         let is_decided = |it: &Promise| ballot_of(it.accepted.as_ref()) <= Some(decided);
-        if disk.displaced.contains_key(key) && disk.promises.get(key).is_none_or(is_decided) {
-            disk.displaced.remove(&key.into());
+        if durable.displaced.contains_key(key) && durable.promises.get(key).is_none_or(is_decided) {
+            durable.displaced.remove(&key.into());
         }
     }
 

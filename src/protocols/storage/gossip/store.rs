@@ -250,7 +250,7 @@ impl core::fmt::Debug for Index {
 
 impl Index {
     /// Builds the index of a node's durable state.
-    pub fn of(gossip: &Gossip, disk: &Durable) -> Self {
+    pub fn of(gossip: &Gossip, durable: &Durable) -> Self {
         let mut index = Self::default();
         let blocks = gossip
             .members
@@ -258,11 +258,11 @@ impl Index {
             .len()
             .div_ceil(gossip.block_size.max(1));
         index.hashes.resize(blocks, 0);
-        for (origin, time) in disk.seen.iter() {
+        for (origin, time) in durable.seen.iter() {
             index.rehash(gossip, origin, 0, time);
         }
-        for (key, cell) in &disk.cells {
-            index.replace(key, &Vector::new(), &cell.context(), &disk.seen);
+        for (key, cell) in &durable.cells {
+            index.replace(key, &Vector::new(), &cell.context(), &durable.seen);
         }
         index
     }
