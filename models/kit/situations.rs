@@ -262,7 +262,7 @@ const SITUATIONS: &[Situation] = &[
     },
     Situation {
         bugs: &["in-flight-never-reset"],
-        description: "a leader goes on after the entries in flight were lost",
+        description: "a leader continues after the entries in flight were lost",
         arises: |m| {
             Some(
                 m.state.leads
@@ -331,7 +331,7 @@ const SITUATIONS: &[Situation] = &[
     },
     Situation {
         bugs: &["mixes-snapshots"],
-        description: "a transfer goes on after the leader has taken a newer snapshot",
+        description: "a transfer continues after the leader has taken a newer snapshot",
         arises: |m| {
             m.message(Kind::Snapshot).map(|new| {
                 m.received(Kind::Snapshot)

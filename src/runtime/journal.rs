@@ -258,7 +258,7 @@ impl fmt::Display for JournalError {
             }
             Problem::Exists => write!(
                 f,
-                "there is a journal in {path} already: start with `Start::Recover` to go on from it"
+                "there is a journal in {path} already: start with `Start::Recover` to use it"
             ),
             Problem::Locked => write!(
                 f,

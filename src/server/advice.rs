@@ -35,7 +35,7 @@ impl Display for ForOperators<'_, JournalError> {
             }
             Problem::Exists => write!(
                 f,
-                "there is a journal in {path} already: start without --bootstrap to go on from it"
+                "there is a journal in {path} already: start without --bootstrap to use it"
             ),
             Problem::NotAJournal => write!(f, "{path} is no journal of quorate: {OWN_DIRECTORY}"),
             Problem::OlderFormat => write!(

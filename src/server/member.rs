@@ -558,8 +558,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         // views are checked too.
         let views = roster.reachable_from_others();
         let machine = self.event_loop.machine();
-        let goes_on = |view: &NodeSet| machine.is_quorum(self.state(), view.difference(me));
-        self.has_quorum_without(me) && (views.is_empty() || views.values().any(goes_on))
+        let stays_active = |view: &NodeSet| machine.is_quorum(self.state(), view.difference(me));
+        self.has_quorum_without(me) && (views.is_empty() || views.values().any(stays_active))
     }
 
     /// True if the links to and from `node` have lately worked.

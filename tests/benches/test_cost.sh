@@ -20,7 +20,7 @@ measure() { # name, commit
     git checkout -q --detach "$(git -C "$root" rev-parse "$2")"
     cargo fetch -q
     { time cargo test --no-run >"../$1.log" 2>&1; } 2>"../$1.time"
-    # A failed test has cost its time too, so the run goes on, and the failure is reported.
+    # A failed test has cost its time too, so the run continues, and the failure is reported.
     { time cargo test --no-fail-fast >>"../$1.log" 2>&1; } 2>>"../$1.time" ||
         echo "$2: some tests FAILED"
 }

@@ -23,8 +23,8 @@ const EXCEPTIONS: &[(&str, &str)] = &[
     ),
     (
         "split_brain",
-        "Its model has a common clock and cuts the links itself. The property *a side goes on* is \
-         checked under those cuts.",
+        "Its model has a common clock and cuts the links itself. The property \
+         *a side stays active* is checked under those cuts.",
     ),
     (
         "singleton",

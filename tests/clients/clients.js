@@ -1,4 +1,4 @@
-// node-redis and ioredis as they come, at a follower. Transfers go on until the key `stop` exists.
+// node-redis and ioredis as they come, at a follower. Transfers continue until the key `stop` exists.
 const assert = require("assert/strict");
 const { createClient, RESP_TYPES, WatchError } = require("redis");
 const Redis = require("ioredis");

@@ -93,7 +93,7 @@ fn a_heartbeat_of_an_earlier_run_does_not_count() {
 }
 
 #[test]
-fn a_node_that_lost_its_disk_goes_on_above_its_known_incarnation() {
+fn a_node_that_lost_its_disk_continues_above_its_known_incarnation() {
     let mut state = booted();
     for known in [5, 6, 2] {
         let from = NodeId(1);

@@ -352,7 +352,7 @@ fn converges(conflicts: Conflicts, moves: Vec<RandomStep>) {
         assert_eq!(stored.map(|it| it.dot).collect::<BTreeSet<_>>(), left);
         assert!(machine.holds(state));
     }
-    assert_eq!(cluster.timers.len(), 6, "only anti-entropy goes on");
+    assert_eq!(cluster.timers.len(), 6, "only anti-entropy continues");
 }
 
 fn time() -> impl Strategy<Value = u64> {

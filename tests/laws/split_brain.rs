@@ -28,7 +28,7 @@ fn strategies() -> Vec<(&'static str, Rules)> {
     ]
 }
 
-/// The number of cases in which no side goes on, for each strategy. In no case may two.
+/// The number of cases in which no side stays active, for each strategy. In no case may two.
 fn without_survivor(
     cases: u64,
     all: impl Fn(&[Rule<'_>]) -> Vec<Tally>,
@@ -47,14 +47,14 @@ fn without_survivor(
 
 /// The comments say what [`Rules`] documents of each strategy.
 #[test]
-fn in_all_partitions_of_five_members_one_side_goes_on_or_none_where_documented() {
+fn in_all_partitions_of_five_members_one_side_stays_active_or_none_where_documented() {
     let none = without_survivor(52, |rules| views::partitions(5, 0, rules));
     let expected = [
         ("quorum of 1", 52),         // There are more than 1.
         ("quorum of 2", 52),         // There are more than 3.
         ("quorum of 3", 26),         // No side has 3.
         ("majority", 26),            // No side has more than half.
-        ("oldest", 0),               // The oldest always goes on.
+        ("oldest", 0),               // The oldest always stays active.
         ("oldest unless alone", 14), // It is alone, and the others are not on one side.
         ("none", 51),                // All but the complete one.
     ];
@@ -62,7 +62,7 @@ fn in_all_partitions_of_five_members_one_side_goes_on_or_none_where_documented()
 }
 
 #[test]
-fn in_all_partitions_of_five_members_while_two_join_or_leave_at_most_one_side_goes_on() {
+fn in_all_partitions_of_five_members_while_two_join_or_leave_at_most_one_side_stays_active() {
     let none = without_survivor(877_612, |rules| views::partitions(5, 2, rules));
     let expected = [
         ("quorum of 1", 877_612),
@@ -77,14 +77,14 @@ fn in_all_partitions_of_five_members_while_two_join_or_leave_at_most_one_side_go
 }
 
 #[test]
-fn in_all_partitions_of_fewer_members_at_most_one_side_goes_on() {
+fn in_all_partitions_of_fewer_members_at_most_one_side_stays_active() {
     for (count, changes, cases) in [(1, 1, 9), (2, 2, 370), (3, 3, 51_405), (4, 2, 74_095)] {
         without_survivor(cases, |rules| views::partitions(count, changes, rules));
     }
 }
 
 #[test]
-fn in_all_graphs_of_five_nodes_at_most_one_side_goes_on() {
+fn in_all_graphs_of_five_nodes_at_most_one_side_stays_active() {
     for (count, cases) in [(1, 1), (2, 4), (3, 64), (4, 4_096)] {
         without_survivor(cases, |rules| views::graphs(count, rules));
     }
@@ -112,8 +112,8 @@ fn at_most_one_side_may_ask_first_for_a_lease() {
     }
 }
 
-/// The least number of members of which two sides go on: in all partitions, in those while one
-/// member joins or leaves, and in all graphs.
+/// The least number of members of which two sides stay active: in all partitions, in those while
+/// one member joins or leaves, and in all graphs.
 fn violated_from(rule: Rule<'_>) -> [Option<usize>; 3] {
     [
         least(6, rule, |count, rules| views::partitions(count, 0, rules)),
@@ -154,9 +154,9 @@ fn without_the_settling_time_most_strategies_keep_two_sides_of_three() {
         .map(|(name, rules)| (*name, from(rules)))
         .collect();
     let expected = [
-        ("quorum of 1", None), // With one member there is one side, with more none goes on.
+        ("quorum of 1", None), // With one member there is one side, with more none stays active.
         ("quorum of 2", Some(3)),
-        ("quorum of 3", Some(4)), // Of three members only the complete side goes on.
+        ("quorum of 3", Some(4)), // Of three members only the complete side stays active.
         ("majority", Some(3)),
         ("oldest", Some(3)),
         ("oldest unless alone", Some(3)),
@@ -215,7 +215,7 @@ fn the_lowest_member_has_the_lowest_number_and_not_the_first_string() {
     );
 }
 
-/// Nodes 0 and 1 reach all but each other: neither is on a side, and the others go on.
+/// Nodes 0 and 1 reach all but each other: neither is on a side, and the others stay active.
 #[test]
 fn a_node_that_reaches_some_only_through_others_leaves() {
     let reachable = |node: u64| match node {

@@ -71,7 +71,7 @@ fn operators_have_places_when_clients_have_none() {
 }
 
 #[test]
-fn a_member_goes_on_after_a_failed_snapshot() {
+fn a_member_keeps_running_after_a_failed_snapshot() {
     let mut members = Members::start("register", 1, "");
     let journal = members.settings[0].with_extension("");
     // The snapshot is written, and cannot get its name.

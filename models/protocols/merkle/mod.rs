@@ -78,7 +78,7 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
     let machines = roles.map(|role| Follower { role, rules });
     World::new(name, machines.collect(), Followed::default())
         .always_observed(APPEND_ONLY, |seen| !seen.ghost.violations.of(APPEND_ONLY))
-        .sometimes_observed("a client goes on to another head", |seen| {
+        .sometimes_observed("a client advances to another head", |seen| {
             seen.ghost.has_accepted_twice
         })
         .always_observed(AGREEMENT, |seen| !seen.ghost.violations.of(AGREEMENT))

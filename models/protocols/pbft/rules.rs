@@ -370,7 +370,7 @@ impl Step<'_> {
         });
         found.require(
             PROMPT,
-            "a transfer goes on until it is overtaken",
+            "a transfer continues until it is overtaken",
             continues,
         );
     }

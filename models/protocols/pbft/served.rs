@@ -998,7 +998,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 "transfer-never-abandoned",
                 Some(Bug::TransferNeverAbandoned),
             )
-            .describe("a replica goes on fetching a state that it has reached by execution")
+            .describe("a replica keeps fetching a state that it has reached by execution")
         }),
         Check::violates(TIMERS, 1, || {
             false_views("timer-before-quorum", Some(Bug::TimesOutAlone)).describe(

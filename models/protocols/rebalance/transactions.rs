@@ -97,7 +97,7 @@ const OVERTAKEN: Contention = Contention {
 
 /// A node that knows of no change continues its transaction, while the new replicas run another
 /// transaction.
-const GOES_ON: Contention = Contention {
+const CONTINUES: Contention = Contention {
     clients: &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
     contacts: [1, 2],
     prefix: &[PREPARED, &["n2 receives from n1: Propose"], STREAMED],
@@ -172,7 +172,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .describe("one old replica has accepted a superseded proposal, and a client reads")
         }),
         Check::holds(27_737, 94_414, || {
-            GOES_ON
+            CONTINUES
                 .correct("continued-transaction")
                 .describe("an old replica continues a transaction, and the new ones get another")
         }),
@@ -192,7 +192,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 .describe("a pending replica gets the cell of each key, and no acceptor state")
         }),
         Check::violates(LINEARIZABLE, 16, || {
-            GOES_ON
+            CONTINUES
                 .buggy("unfenced-ballots", Bug::UnfencedBallots)
                 .describe(
                     "a replica that knows of the change takes part in ballots of an earlier stage",

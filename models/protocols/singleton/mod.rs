@@ -314,20 +314,20 @@ fn strategy_worlds() -> Vec<Check> {
             world("lease-majority", Strategy::LeaseMajority, summary)
         }),
         Check::holds(173, 508, move || {
-            let summary = "any view of four workers; the majority goes on";
+            let summary = "any view of four workers; the majority stays active";
             world("keep-majority", Strategy::KeepMajority, summary)
         }),
         Check::holds(173, 508, move || {
-            let summary = "any view of four workers; a side of three goes on";
+            let summary = "any view of four workers; a side of three stays active";
             world("static-quorum", Strategy::StaticQuorum(3), summary)
         }),
         Check::holds(173, 508, move || {
             let summary =
-                "any view of four workers; the side of the oldest goes on, unless it is alone";
+                "any view of four workers; the side of the oldest stays active, unless it is alone";
             world("keep-oldest", oldest(Alone::Leaves), summary)
         }),
         Check::holds(933, 2_975, move || {
-            let summary = "any view of four workers; no side goes on without all of them";
+            let summary = "any view of four workers; no side stays active without all of them";
             world("down-all", Strategy::DownAll, summary)
         }),
     ]

@@ -109,7 +109,7 @@ fn subsets(nodes: NodeSet) -> Vec<NodeSet> {
 
 /// True if `side` stays active under this strategy, as [`Strategy`] describes it. For the strategy
 /// with a lease, true if `side` may ask for the lease before the other sides.
-fn goes_on(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
+fn stays_active(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     let ours = members.intersection(side);
     match strategy {
         Strategy::StaticQuorum(size) => {
@@ -147,7 +147,7 @@ pub(crate) fn role_in(
     }
     // Other sides may or may not count the members that are joining or leaving.
     let changing = roster.joining.union(roster.leaving);
-    let stays_with = |counted| goes_on(&singleton.strategy, roster.up.union(counted), side);
+    let stays_with = |counted| stays_active(&singleton.strategy, roster.up.union(counted), side);
     if changing.len() <= CHANGES_MAX && subsets(changing).into_iter().all(stays_with) {
         Role::Runs
     } else if singleton.strategy == Strategy::LeaseMajority {

@@ -29,7 +29,7 @@ const ONE_SIDE: &str = "one side";
 /// A node that has stepped aside does not serve.
 const ASIDE: &str = "no service after stepping aside";
 /// If a cut lasts, the side that the strategy selects takes over, and all other nodes step aside.
-const GOES_ON: &str = "a side goes on";
+const STAYS_ACTIVE: &str = "a side stays active";
 /// Once all nodes reach each other, every member serves.
 const REJOIN: &str = "rejoin";
 
@@ -149,7 +149,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     let world = World::new(name, vec![machine], History::default())
         .always_observed(ONE_SIDE, |seen| seen.ghost.has_one_side())
         .always_observed(ASIDE, |seen| !seen.ghost.aside_serves)
-        .recovers(GOES_ON, ROUNDS_WHILE_CUT, move |snapshot| {
+        .recovers(STAYS_ACTIVE, ROUNDS_WHILE_CUT, move |snapshot| {
             cluster(snapshot).is_some_and(|cluster| has_settled(&model, &strategy, cluster))
         })
         .recovers(REJOIN, ROUNDS, |snapshot| {
@@ -165,7 +165,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     }
     // The side that stays active depends on which nodes know of the change, so the property that
     // predicts this side is left out.
-    (world.except(GOES_ON))
+    (world.except(STAYS_ACTIVE))
         .sometimes_observed("a member joins or leaves", |seen| seen.ghost.has_changed)
         .sometimes("two nodes know different members", |snapshot| {
             let nodes = cluster(snapshot)
@@ -200,8 +200,8 @@ fn has_rejoined(cluster: &Cluster) -> bool {
         && (0..).map(NodeId).zip(&cluster.nodes).all(is_right)
 }
 
-/// The goal of *a side goes on*: every node has the status that the resolver prescribes for the
-/// links that currently work.
+/// The goal of *a side stays active*: every node has the status that the resolver prescribes for
+/// the links that currently work.
 fn has_settled(model: &Synchronous, strategy: &Strategy, cluster: &Cluster) -> bool {
     (0..).map(NodeId).zip(&cluster.nodes).all(|(id, node)| {
         let view = model.settled_view(cluster, id);
@@ -235,11 +235,12 @@ fn worlds() -> Vec<Check> {
     vec![
         Check::holds(100_593, 554_260, || {
             correct("two", majority(2, 6))
-                .describe("two nodes, of which the lower one goes on; six cuts of any shape")
+                .describe("two nodes, of which the lower one stays active; six cuts of any shape")
         }),
         Check::holds(24_497, 131_862, || {
             correct("two-crash", majority(2, 2).crashing()).describe(
-                "two nodes, of which the lower one goes on; two cuts of any shape, and one crash",
+                "two nodes, of which the lower one stays active; two cuts of any shape, \
+                 and one crash",
             )
         })
         .cross_checked(),
@@ -250,17 +251,18 @@ fn worlds() -> Vec<Check> {
         }),
         Check::holds(25_222, 134_292, || {
             correct("three", majority(3, 1))
-                .describe("three nodes, of which a majority goes on; one cut of any shape")
+                .describe("three nodes, of which a majority stays active; one cut of any shape")
         }),
         Check::holds(161_092, 970_440, || {
             correct("three-crash", majority(3, 1).crashing()).describe(
-                "three nodes, of which a majority goes on; one cut of any shape, and one crash",
+                "three nodes, of which a majority stays active; one cut of any shape, \
+                 and one crash",
             )
         })
         .deep(),
         Check::holds(681_084, 4_347_201, || {
             correct("three-two-cuts", majority(3, 2))
-                .describe("three nodes, of which a majority goes on; two cuts of any shape")
+                .describe("three nodes, of which a majority stays active; two cuts of any shape")
         })
         .deep(),
         Check::holds(25_222, 134_292, || {
@@ -271,7 +273,7 @@ fn worlds() -> Vec<Check> {
             let seniority = [2, 0, 1].map(NodeId).to_vec();
             let oldest = Strategy::KeepOldest(seniority, Alone::Stays);
             correct("three-oldest", bounds(3, oldest, 1)).describe(
-                "three nodes, of which the oldest one's side goes on; one cut of any shape",
+                "three nodes, of which the oldest one's side stays active; one cut of any shape",
             )
         }),
         Check::holds(49_358, 273_876, || {
@@ -290,7 +292,7 @@ fn worlds() -> Vec<Check> {
         .deep(),
         Check::holds(481_224, 3_386_917, || {
             correct("four", majority(4, 1))
-                .describe("four nodes, of which a majority goes on; one cut of any shape")
+                .describe("four nodes, of which a majority stays active; one cut of any shape")
         })
         .deep(),
     ]
@@ -316,13 +318,13 @@ fn bugs_of_sides() -> Vec<Check> {
                 .describe("a side is a majority of the reachable nodes, not of the members")
         }),
         Check::violates(ONE_SIDE, 12, || {
-            buggy(Bug::TieUndecided, majority(2, 1)).describe("each of two halves goes on")
+            buggy(Bug::TieUndecided, majority(2, 1)).describe("each of two halves stays active")
         }),
         Check::violates(ONE_SIDE, 13, || {
             buggy(Bug::AssumesSymmetricLinks, majority(3, 1))
                 .describe("a node that sends heartbeats counts as one that receives them")
         }),
-        Check::violates(GOES_ON, 1, || {
+        Check::violates(STAYS_ACTIVE, 1, || {
             buggy(Bug::MajorityStepsAside, majority(3, 1))
                 .describe("a node with an incomplete view steps aside, even in a majority")
         }),

@@ -239,9 +239,9 @@ fn changes(count: usize, sides: usize, changes_max: usize) -> Vec<Vec<Change>> {
 fn tally_all(tallies: &mut [Tally], rules: &[Rule<'_>], views: &[View]) {
     let mut survivors = Vec::new();
     for (tally, rule) in tallies.iter_mut().zip(rules) {
-        let goes_on = |view: &View| rule(view).map(|side| (view.me, side));
+        let stays_active = |view: &View| rule(view).map(|side| (view.me, side));
         survivors.clear();
-        survivors.extend(views.iter().filter_map(goes_on));
+        survivors.extend(views.iter().filter_map(stays_active));
         tally.count(&survivors);
         if tally.several > 0 && tally.example.is_empty() {
             tally.example = views.to_vec();

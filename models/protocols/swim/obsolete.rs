@@ -27,7 +27,7 @@ fn obsolete_at_sender(
     setting: Setting,
 ) -> bool {
     let remembers = setting.remembers(sent.from, from);
-    is_stopped_for_good(from, setting)
+    is_stopped_permanently(from, setting)
         || match sent.message {
             Message::Ping { origin, number, .. } if *origin == sent.from => is_over(from, *number),
             Message::Ping { origin, number, .. } => remembers && is_relayed(from, *origin, *number),
@@ -47,7 +47,7 @@ fn obsolete_at_receiver(
     setting: Setting,
 ) -> bool {
     let remembers = setting.remembers(sent.to, to);
-    is_stopped_for_good(to, setting)
+    is_stopped_permanently(to, setting)
         || match sent.message {
             Message::Ack { origin, number, .. } if *origin == sent.to => is_over(to, *number),
             Message::Ack { origin, number, .. } => remembers && is_relayed(to, *origin, *number),
@@ -75,7 +75,7 @@ impl Setting {
     }
 }
 
-fn is_stopped_for_good(node: &NodeState<Member>, setting: Setting) -> bool {
+fn is_stopped_permanently(node: &NodeState<Member>, setting: Setting) -> bool {
     let is_stopped = node.up().is_none_or(|state| is_stopped(&state.volatile));
     setting.crash == Crash::Stop && is_stopped
 }

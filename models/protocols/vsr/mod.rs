@@ -287,7 +287,7 @@ pub fn protocol() -> Suite {
                     "keeps-stale-votes",
                     Bug::KeepsStaleVotes,
                     five,
-                    "a replica goes on counting the StartViewChange of one that has restarted \
+                    "a replica keeps counting the StartViewChange of one that has restarted \
                      since",
                 ),
             ),

@@ -29,9 +29,9 @@
 //!   sides that cannot reach each other, at most one stays active, and all of them stop only where
 //!   [`Strategy`] says so. The machine has the following properties. *one side*: once a node has
 //!   taken over, no node outside its side serves. *no service after stepping aside*: a node that
-//!   has stepped aside does not serve. *a side goes on*: if a partition lasts, the side that the
-//!   strategy selects takes over. *rejoin*: once all nodes reach each other, every member serves,
-//!   and no member is joining or leaving any more.
+//!   has stepped aside does not serve. *a side stays active*: if a partition lasts, the side that
+//!   the strategy selects takes over. *rejoin*: once all nodes reach each other, every member
+//!   serves, and no member is joining or leaving any more.
 //! - **Assumes.** Synchrony: a heartbeat arrives within one heartbeat interval or never, clocks
 //!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the margin is long
 //!   enough under these assumptions. Where time cannot be trusted, a takeover needs a

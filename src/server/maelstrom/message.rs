@@ -134,7 +134,7 @@ impl Message {
     /// # Errors
     ///
     /// The reason why the message cannot be answered. Such a message must not be executed either. A
-    /// message that is itself a reply gets no answer, because replies to replies could go on
+    /// message that is itself a reply gets no answer, because replies to replies could continue
     /// forever.
     pub(super) fn requester(&self) -> Result<Requester, &'static str> {
         if self.body.contains_key("in_reply_to") {

@@ -620,7 +620,7 @@ impl Connection {
                 },
             ),
             None if origin == own => self.request(RequestKind::Resume(session.into())).await,
-            None => error("ERR that is no session of this cluster: go on without it"),
+            None => error("ERR that is no session of this cluster: continue without it"),
         };
         if reply == done() {
             self.foreign = foreign;

@@ -109,7 +109,7 @@ impl SplitBrain {
         if stage == Stage::Leaving && state.durable.roster().up == NodeSet::from(node) {
             return Answer::IsLastMember;
         }
-        if stage == Stage::Joining && !self.goes_on_without(state, node) {
+        if stage == Stage::Joining && !self.stays_active_without(state, node) {
             return Answer::WouldStopService;
         }
         self.set_stage(state, node, stage, out);
@@ -118,7 +118,7 @@ impl SplitBrain {
 
     /// True if the current members would stay active even if the joining node never answered. A
     /// join cannot be withdrawn, so a mistyped id would otherwise stop the cluster permanently.
-    fn goes_on_without(&self, state: &State<Self>, joining: NodeId) -> bool {
+    fn stays_active_without(&self, state: &State<Self>, joining: NodeId) -> bool {
         let mut view = self.view(state);
         view.roster.joining.insert(joining);
         // These strategies stop whenever a member is missing, so the test would reject every join.

@@ -235,7 +235,7 @@ impl Connection {
             self.shared.metrics.observe(label, code, since.elapsed());
             self.link.write(reply, self.version).await;
         }
-        // The caller may go on to execute the command that was parsed last.
+        // The caller may still execute the command that was parsed last.
         self.waits_since = self.link.start_of_wait(self.link.arrived);
     }
 
