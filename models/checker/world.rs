@@ -544,9 +544,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Makes `nodes` Byzantine. They may send any of `messages` to any correct node at any time.
     ///
-    /// In a protocol without signatures, this is all that a Byzantine node can do, provided that
-    /// `messages` lists every possible message. If the forged messages depend on what the node has
-    /// received, use [`World::byzantine`].
+    /// In a protocol without signatures, this covers every behaviour of a Byzantine node, provided
+    /// that `messages` lists every possible message. If the forged messages depend on what the node
+    /// has received, use [`World::byzantine`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

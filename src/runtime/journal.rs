@@ -671,7 +671,7 @@ impl<S: Storage> Journal<S> {
         Ok(())
     }
 
-    /// Appends the encoded record to the segment, durably.
+    /// Appends the encoded record to the segment, and flushes the segment to disk.
     fn append(&mut self) -> io::Result<()> {
         let name = FileName::Segment(self.segment);
         let end = self.end + self.record.len() as u64;
@@ -837,7 +837,7 @@ fn no_record(_: &mut dyn Write, offset: usize) -> io::Result<usize> {
     Ok(offset)
 }
 
-/// Overwrites `count` bytes of a torn record with zeros, durably.
+/// Overwrites `count` bytes of a torn record with zeros, and flushes the file to disk.
 fn erase<S: Storage>(
     storage: &mut S,
     name: FileName,

@@ -126,7 +126,7 @@ pub(crate) struct Delivery {
 struct Running {
     transport: SimulatedTransport,
     started_at: Duration,
-    /// The time at which the node's link has sent all that waits for it.
+    /// The time at which the node's link has sent all queued packets.
     link_free_at: Duration,
 }
 

@@ -35,7 +35,7 @@ enum Command {
 /// The code to measure, and the worlds to measure it with.
 #[derive(Args)]
 struct Scope {
-    /// Names of files in tests/adequacy/subjects, such as `raft` [default: all that are served]
+    /// Names of files in tests/adequacy/subjects, such as `raft` [default: all served subjects]
     subjects: Vec<String>,
     /// Leave out the worlds with more states than this. Faster, and can only lower the result
     #[arg(long, value_name = "STATES")]

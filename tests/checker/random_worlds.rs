@@ -299,8 +299,8 @@ impl Plan {
         Self::with_recoveries(world, |state| state.messages().count() != 0)
     }
 
-    /// The world with all that subsumption allows: no condition reads the messages but that of
-    /// `always_one_value`, and the forger need not be monotone.
+    /// The world with every feature that subsumption allows: no condition reads the messages but
+    /// that of `always_one_value`, and the forger need not be monotone.
     pub(crate) fn monotone(&self) -> World<RandomMachine, Digest> {
         let world = self.bare(self.messages_max.is_multiple_of(2));
         let world = if self.messages_max == 5 {

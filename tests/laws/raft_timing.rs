@@ -328,7 +328,7 @@ impl Cluster {
         follower
     }
 
-    /// The time until a follower has applied all that the leader has now.
+    /// The time until a follower has applied every entry that the leader has now.
     fn catch_up(&mut self, follower: usize, limit: Duration) -> Option<Duration> {
         let commit = self.state(self.leader()?).volatile.raft.commit;
         self.time_until(limit, |it| {

@@ -17,9 +17,10 @@ pub use crate::world::input::{AnyEnvelope, Envelope};
 pub use crate::world::node::{AnyNode, Failure, FailureKind, NodeState};
 use crate::world::value::Shared;
 
-/// The messages in flight. On the default [network](crate::Network) these are all that were ever
-/// sent and are not obsolete. Any of them may be delivered any number of times, which models loss,
-/// duplication and reordering. On the other networks, a message is removed when it arrives.
+/// The messages in flight. On the default [network](crate::Network) these are all messages that
+/// were ever sent and are not obsolete. Any of them may be delivered any number of times, which
+/// models loss, duplication and reordering. On the other networks, a message is removed when it
+/// arrives.
 pub type Messages = Shared<Vec<Shared<AnyEnvelope>>>;
 
 /// The progress of a scripted client.

@@ -23,7 +23,7 @@ pub struct Host {
     pub(crate) reads: BTreeMap<u64, u64>,
 }
 
-/// A copy of all that a node has persisted.
+/// A copy of the state that a node has persisted.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Durable {
     pub(crate) state: HardState,

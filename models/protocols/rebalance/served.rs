@@ -206,7 +206,7 @@ fn prompt(world: Model<Ledger>) -> Model<Ledger> {
 }
 
 /// Adds a property that must hold at each running node. `holds` is slow, so its result is cached by
-/// the hash of `relevant`, which must return all that `holds` depends on.
+/// the hash of `relevant`, which must return every value that `holds` depends on.
 fn of_each_node<T: Hash>(
     world: Model<Ledger>,
     name: &'static str,

@@ -6,7 +6,7 @@
 //! exchange the newer entries at the bottom.
 //!
 //! - **Source.** DeCandia et al., *Dynamo*, SOSP 2007, §4.7, and Riak's hash trees for the
-//!   comparison, here with messages that carry all that is needed to answer them. The tree is a
+//!   comparison, here with messages that carry all the data needed to answer them. The tree is a
 //!   prefix tree over hashed keys and so independent of history, like Merkle search trees (Auvolat
 //!   and Taïani, SRDS 2019).
 //! - **Guarantees.** *converged*: once faults end all replicas become equal, from every state.
@@ -121,7 +121,7 @@ impl fmt::Debug for Entry {
     }
 }
 
-/// Messages between replicas. Each carries all that is needed to answer it, so any may be lost or
+/// Messages between replicas. Each carries all the data needed to answer it, so any may be lost or
 /// delayed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]

@@ -86,7 +86,7 @@ pub trait Storage: Clone {
     /// If the writes may not be durable.
     fn sync(&mut self, name: FileName) -> io::Result<()>;
 
-    /// Extends a file with zeros from the length `from` to `to`, durably.
+    /// Extends a file with zeros from the length `from` to `to`, and makes the zeros durable.
     ///
     /// # Errors
     ///
@@ -105,9 +105,13 @@ pub trait Storage: Clone {
         fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
     ) -> io::Result<()>;
 
-    /// Cuts the zeros after `length` off a segment that has a successor, durably. This lets
-    /// recovery notice that the successor is missing. A storage that cannot lose a single file may
-    /// keep the default, which does nothing.
+    /// Truncates a segment to `length`, the end of its last record, and makes the new length
+    /// durable.
+    ///
+    /// The journal calls this once the next segment exists. The newest segment always ends in
+    /// preallocated zeros. So if the last segment that recovery finds has no such zeros, data was
+    /// lost, and recovery refuses the journal. A storage that cannot lose a single file may keep
+    /// the default, which does nothing.
     ///
     /// # Errors
     ///

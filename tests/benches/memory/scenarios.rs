@@ -47,7 +47,8 @@ fn write_large(server: &mut Server, key: u32) -> Outcome<()> {
     Ok(())
 }
 
-/// Waits until `member` has applied all that `other` has, and has written any snapshot that is due.
+/// Waits until `member` has applied every entry that `other` has, and has written any snapshot that
+/// is due.
 fn catch_up(
     cluster: &Cluster<'_>,
     id: usize,

@@ -219,8 +219,9 @@ const CHOSEN_BEHIND_FENCE: &[&str] = &[
     "n1 receives from n0: Database { stage: e1 settled, message: Accepted",
 ];
 
-/// A world in which only the open version at node 0 keeps a collection from discarding a chosen
-/// deletion. The next change displaces that version.
+/// A world in which a compare-and-set deletes a key, and the deletion is chosen. Only the open
+/// version at node 0 keeps garbage collection from discarding the deletion. The next
+/// compare-and-set displaces that open version.
 pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
     use database::Message::{Prepare, Propose, Read};
     let deployment = Deployment {
@@ -228,8 +229,8 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
             retries_max: Some(1),
             ..database
         },
-        // Node 0 prepares the deletion at node 2, and runs its other changes with node 1. The read
-        // of the other key reaches nobody, and the plain read does not hear from node 1.
+        // Node 0 prepares the deletion at node 2, and runs its other compare-and-sets with node 1.
+        // The read of the other key reaches nobody, and the plain read does not hear from node 1.
         arrives: |route| match (route.from, route.to, route.of_database()) {
             (0, to, Some(Prepare { ballot, .. })) => (*ballot == stamp(20)) == (to == 2),
             (0, to, Some(Propose { ballot, .. })) => *ballot != stamp(20) && to == 1,

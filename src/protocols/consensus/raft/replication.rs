@@ -238,7 +238,7 @@ impl<A: Application> Raft<A> {
     }
 
     /// Appends `entries` after the index `previous` (§5.3). An existing entry that conflicts with a
-    /// new one is deleted, with all that follow it. Without a conflict nothing is deleted, because
+    /// new one is deleted, with all later entries. Without a conflict nothing is deleted, because
     /// the message may be an old one that arrived late.
     ///
     /// Returns false and changes nothing if a committed entry would be deleted, which no correct

@@ -38,7 +38,7 @@ impl<A: Application> Progress<A> {
     /// True if a conflict at index `at` in `round` rejects a message that was sent before the
     /// current probe. The probe is the single message that the leader sends after a conflict.
     ///
-    /// A follower that misses one message rejects all that follow it. The first of these conflicts
+    /// A follower that misses one message rejects all later messages. The first of these conflicts
     /// makes the leader retransmit the entries, and the others must not do so again. Two conflicts
     /// do concern the probe. If the follower rejects the probe, `at` is the index before the
     /// probe's first entry. If the probe is lost, the follower rejects the next heartbeat, and `at`

@@ -169,7 +169,7 @@ impl Durable {
         }
     }
 
-    /// Creates a version with a later tag than all that this node has seen.
+    /// Creates a version with a later tag than any tag that this node has seen.
     pub(super) fn mint(
         &mut self,
         me: NodeId,

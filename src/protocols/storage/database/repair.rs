@@ -7,8 +7,8 @@
 //! root. Where digests differ, the two nodes descend in turn, one level per message, until one of
 //! them reaches a bucket and sends its cells.
 //!
-//! Every message carries all that is needed to answer it, and no node remembers a walk. Any message
-//! may thus be lost, repeated or delayed: the next comparison finds whatever still differs.
+//! Every message carries all the data needed to answer it, and no node remembers a walk. Any
+//! message may thus be lost, repeated or delayed: the next comparison finds whatever still differs.
 
 use alloc::string::String;
 use alloc::vec::Vec;

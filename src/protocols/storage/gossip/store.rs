@@ -25,7 +25,7 @@ pub type Cell = Siblings<Value>;
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Durable {
-    /// The digest: for each origin, the time up to which this node has seen all that origin's
+    /// The digest: for each origin, the time up to which this node has seen all of that origin's
     /// writes. Each such write is in `cells`, was superseded, or was deleted by a tombstone that
     /// every member had seen. Only writes change the digest.
     pub seen: Vector,
@@ -74,8 +74,8 @@ impl quorate_machine::Durable for Durable {
     }
 }
 
-/// Position of a write in the total order, by time and then by node. A write is later than all that
-/// its node had seen, so effects come after their causes.
+/// Position of a write in the total order, by time and then by node. A write is later than every
+/// write that its node had seen, so effects come after their causes.
 pub fn stamp(dot: Dot) -> Stamp {
     Stamp {
         time: dot.counter,
@@ -120,8 +120,8 @@ impl Durable {
         cell.flat_map(Siblings::values).flatten().cloned().collect()
     }
 
-    /// The next version of a key at `me`, later than all that the node has seen and its client has
-    /// read.
+    /// The next version of a key at `me`, later than every version that the node has seen or its
+    /// client has read.
     pub(super) fn next_version(
         &self,
         me: NodeId,

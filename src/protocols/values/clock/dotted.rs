@@ -58,7 +58,7 @@ impl<T> Version<T> {
 /// empty if the key has never been written.
 ///
 /// Replicas must exchange the whole set. A [context](Self::context) has only one count per node,
-/// and so claims knowledge of all that node's writes up to the count.
+/// and so claims knowledge of all of that node's writes up to the count.
 ///
 /// ```
 /// use quorate_protocols::values::clock::{Siblings, Vector};

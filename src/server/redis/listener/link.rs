@@ -38,7 +38,7 @@ pub(super) struct Link {
     unread_since: Option<Instant>,
     /// The last time at which a command of this connection was executed.
     progressed: Instant,
-    /// True if the last read took all that the client had sent.
+    /// True if the last read took all the bytes that the client had sent.
     pub(super) is_drained: bool,
     /// The bytes read so far.
     pub(super) received: usize,
