@@ -15,9 +15,11 @@ use std::error::Error;
 use std::fs;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use quorate_server::local_cluster::Process;
 
 #[path = "links/namespace.rs"]
 mod namespace;
@@ -28,21 +30,18 @@ const USAGE: &str = "usage: cargo bench --bench large -- gossip|membership MEMBE
 const SETTLING: Duration = Duration::from_secs(30);
 const MEASURED_SECONDS: u32 = 20;
 
-/// A process that is killed when this value is dropped.
-struct Member(Child);
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        // Killing and waiting fail only if the process is gone already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+/// A running member, whose use of resources is read from `/proc`.
+struct Member(Process);
 
 impl Member {
+    fn process_id(&self) -> u32 {
+        let Process(child) = &self.0;
+        child.id()
+    }
+
     /// The numbers after `label` in one of the files in which Linux describes the process.
     fn numbers(&self, file: &str, label: &str) -> io::Result<Vec<f64>> {
-        let text = fs::read_to_string(format!("/proc/{}/{file}", self.0.id()))?;
+        let text = fs::read_to_string(format!("/proc/{}/{file}", self.process_id()))?;
         let found = text.split_once(label).and_then(|it| it.1.lines().next());
         let line = found.ok_or_else(|| io::Error::other("a member has ended"))?;
         Ok(line.split_whitespace().flat_map(str::parse).collect())
@@ -51,7 +50,7 @@ impl Member {
     /// The processor time of all threads so far, in seconds.
     fn processor_seconds(&self) -> io::Result<f64> {
         let mut nanoseconds = 0.0;
-        for task in fs::read_dir(format!("/proc/{}/task", self.0.id()))? {
+        for task in fs::read_dir(format!("/proc/{}/task", self.process_id()))? {
             let file = format!("task/{}/schedstat", task?.file_name().display());
             // A thread may end at any time.
             nanoseconds += self.numbers(&file, "").map_or(0.0, |numbers| numbers[0]);
@@ -111,7 +110,7 @@ fn measure(program: &str, protocol: &str, count: u32) -> Result<(), Box<dyn Erro
             .arg(cluster.join(format!("n{id}.toml")))
             .stdin(Stdio::null());
         serve.stdout(Stdio::null()).stderr(Stdio::null());
-        members.push(Member(namespace.enter(|| serve.spawn())?));
+        members.push(Member(Process(namespace.enter(|| serve.spawn())?)));
     }
     thread::sleep(SETTLING);
 

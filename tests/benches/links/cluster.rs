@@ -4,10 +4,11 @@ use std::fs::{self, File};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_server::local_cluster::Process;
 use tempfile::TempDir;
 
 use crate::client::{Redis, Status, Writer};
@@ -68,17 +69,6 @@ impl<'a> Hosts<'a> {
             first_port + u16::try_from(10 * id).expect("three members"),
         )
             .into()
-    }
-}
-
-/// A process that is killed when this value is dropped.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Killing and waiting fail only if the process is gone already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
