@@ -337,7 +337,21 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.premises.push(premise.into()))
     }
 
-    /// Changes the initial ghost.
+    /// Changes the initial [`Ghost`], for example to configure a world that a shared function
+    /// built.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    /// struct History {
+    ///     allows_stale_reads: bool,
+    /// }
+    ///
+    /// # fn example<M: Machine>(world: World<M, History>) -> World<M, History>
+    /// # where History: Ghost<M> {
+    /// world.with_ghost(|history| history.allows_stale_reads = true)
+    /// # }
+    /// ```
     #[must_use]
     pub fn with_ghost(self, change: impl FnOnce(&mut G)) -> Self {
         self.with(|world| {
@@ -1140,6 +1154,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// As [`World::eventually`], for a goal that reads only the clients. This is cheaper to check.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.eventually_for_clients("no client waits forever", |clients| {
+    ///     clients.iter().all(|client| client.waiting.is_none())
+    /// })
+    /// # }
+    /// ```
     #[must_use]
     pub fn eventually_for_clients(
         self,
