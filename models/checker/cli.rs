@@ -1069,11 +1069,15 @@ fn audit(protocols: &[&Suite], only: Option<&str>, states_max: usize) -> Result<
 /// Formats `count` as a multiple of `base`, or as a question mark if the search for `base` stopped
 /// at its limit.
 fn factor(count: Option<Count>, base: Count) -> String {
-    let (sign, count, reduced) = match (count, base) {
-        (None, _) => return String::new(),
-        (Some(_), Count::MoreThan(_)) => return "?".to_owned(),
-        (Some(Count::Exactly(count)), Count::Exactly(base)) => ("", count, base),
-        (Some(Count::MoreThan(count)), Count::Exactly(base)) => (">", count, base),
+    let Some(count) = count else {
+        return String::new();
+    };
+    let Count::Exactly(reduced) = base else {
+        return "?".to_owned();
+    };
+    let (sign, count) = match count {
+        Count::Exactly(count) => ("", count),
+        Count::MoreThan(count) => (">", count),
     };
     #[expect(clippy::cast_precision_loss, reason = "a ratio for people")]
     let times = count as f64 / reduced.max(1) as f64;

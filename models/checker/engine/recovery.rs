@@ -818,16 +818,25 @@ impl Schedule<'_> {
         };
         let mut idle = (space.clients(clients).iter().enumerate())
             .filter(|(client, at)| at.waiting.is_none() && at.next < space.rules.scripts[*client]);
-        let (client, call, place) = idle.find_map(|(client, at)| {
+        struct NextCall {
+            client: usize,
+            call: u32,
+            place: usize,
+        }
+        let NextCall {
+            client,
+            call,
+            place,
+        } = idle.find_map(|(client, at)| {
             let contacts = places(space.rules.contacts[client], space.node_count)
                 .filter(|place| space.is_up(self.nodes[*place]))
                 .map(|at| NodeId(at as u64));
             let node = self.attempts.choose(client, *at, contacts.collect())?;
-            Some((
+            Some(NextCall {
                 client,
-                space.call_number(client, *at),
-                usize::try_from(node.0).ok()?,
-            ))
+                call: space.call_number(client, *at),
+                place: usize::try_from(node.0).ok()?,
+            })
         })?;
         self.history = if let History::Environment(environment) = self.history {
             History::Environment(

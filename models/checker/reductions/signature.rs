@@ -99,28 +99,31 @@ pub(crate) struct Signature<'a> {
 impl Signature<'_> {
     /// The signature of `node`, whose id is `place`.
     fn of_node<M: Machine>(&self, place: NodeId, node: &NodeState<M>) -> u64 {
-        let (kind, state, timers, unflushed) = match node {
+        let id = self.of_id(place);
+        // The first number in each hash tells the variants apart.
+        match node {
             NodeState::Up {
                 state,
                 timers,
                 unflushed,
-            } => (0, Some(state), &**timers, &**unflushed),
-            NodeState::Down { durable, unflushed } => {
-                let looks = (1, self.of_id(place), self.of(durable));
-                return fingerprint(&(looks, self.of_all(unflushed)));
+            } => {
+                let state = Some((self.of(&state.durable), self.of(&state.volatile)));
+                // A permutation may reorder the timers, so combine them by a sum, which ignores
+                // order.
+                let timers = timers.iter().map(|timer| self.of(timer));
+                let timers = timers.fold(0, u64::wrapping_add);
+                fingerprint(&(0, id, state, timers, self.of_all(unflushed)))
             }
-            NodeState::Byzantine => (2, None, &[][..], &[][..]),
-        };
-        let state = state.map(|state| (self.of(&state.durable), self.of(&state.volatile)));
-        // A permutation may reorder the timers, so combine them by a sum, which ignores order.
-        let timers = (timers.iter()).fold(0, |sum: u64, timer| sum.wrapping_add(self.of(timer)));
-        fingerprint(&(
-            kind,
-            self.of_id(place),
-            state,
-            timers,
-            self.of_all(unflushed),
-        ))
+            NodeState::Down { durable, unflushed } => {
+                fingerprint(&(1, id, self.of(durable), self.of_all(unflushed)))
+            }
+            NodeState::Byzantine => {
+                let state: Option<(u64, u64)> = None;
+                let timers = 0_u64;
+                let unflushed: &[M::Durable] = &[];
+                fingerprint(&(2, id, state, timers, self.of_all(unflushed)))
+            }
+        }
     }
 
     /// The signature of an environment. Only the nodes that clients wait for and the node that

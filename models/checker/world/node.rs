@@ -538,20 +538,24 @@ fn compute<M: Machine>(
     detail: Detail,
 ) -> Option<Effect> {
     // Collect the durable state before the step, the earlier ones, and the timers that stay set.
-    let (durable, mut unflushed, timers, begin) = match (before.typed(), input) {
+    let mut unflushed;
+    let mut timers;
+    let (durable, begin) = match (before.typed(), input) {
         (node @ NodeState::Down { .. }, NodeInput::Boot { lost }) => {
             let durable = node.durable_without(*lost)?;
-            (durable, Vec::new(), Vec::new(), Begin::Boot)
+            unflushed = Vec::new();
+            timers = Vec::new();
+            (durable, Begin::Boot)
         }
         (
             NodeState::Up {
                 state,
-                timers,
-                unflushed,
+                timers: timers_before,
+                unflushed: unflushed_before,
             },
             input,
         ) => {
-            let mut timers = timers.clone();
+            timers = timers_before.clone();
             let input = match input {
                 NodeInput::Boot { .. } => return None,
                 NodeInput::Call(call) => Input::Call(call.typed::<M::Call>().clone()),
@@ -564,8 +568,8 @@ fn compute<M: Machine>(
                     Input::Timer(timers.remove(timers.binary_search(timer).ok()?))
                 }
             };
-            let begin = Begin::Step(state, input);
-            (&state.durable, unflushed.clone(), timers, begin)
+            unflushed = unflushed_before.clone();
+            (&state.durable, Begin::Step(state, input))
         }
         (NodeState::Down { .. } | NodeState::Byzantine, _) => return None,
     };

@@ -156,24 +156,23 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
         if matches!(call, Call::Put { key, .. } if key != KEY) {
             return;
         }
-        let (call_id, write, overwrites) = match call {
-            Call::Put {
-                call_id,
-                value,
-                overwrites,
-                ..
-            } => (call_id, Some(Some(value.clone())), overwrites),
-            Call::Delete {
-                call_id,
-                overwrites,
-                ..
-            } => (call_id, Some(None), overwrites),
-            Call::Get { call_id, .. } => (call_id, None, &Overwrites::Local),
+        let (Call::Put { call_id, .. } | Call::Delete { call_id, .. } | Call::Get { call_id, .. }) =
+            call;
+        let write = match call {
+            Call::Put { value, .. } => Some(Some(value.clone())),
+            Call::Delete { .. } => Some(None),
+            Call::Get { .. } => None,
+        };
+        let is_blind = match call {
+            Call::Put { overwrites, .. } | Call::Delete { overwrites, .. } => {
+                *overwrites != Overwrites::Local
+            }
+            Call::Get { .. } => false,
         };
         let pending = Pending {
             client: client as u64,
             write,
-            is_blind: *overwrites != Overwrites::Local,
+            is_blind,
         };
         self.pending.insert(*call_id, pending);
     }

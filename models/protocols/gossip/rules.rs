@@ -312,7 +312,7 @@ fn answers_truthfully(step: &Step<'_>) -> bool {
     let Input::Call(call) = &step.input else {
         return step.events.is_empty();
     };
-    let (call_id, key, value, overwrites) = match call.clone() {
+    match call.clone() {
         Call::Get { call_id, key } => {
             let cell = step.before.durable.cell(&key);
             let answer = Event::Got {
@@ -320,21 +320,32 @@ fn answers_truthfully(step: &Step<'_>) -> bool {
                 values: cell.values().flatten().cloned().collect(),
                 context: cell.context(),
             };
-            return step.events == [answer] && step.has_no_effect();
+            step.events == [answer] && step.has_no_effect()
         }
         Call::Put {
             call_id,
             key,
             value,
             overwrites,
-        } => (call_id, key, Some(value), overwrites),
+        } => writes_truthfully(step, call_id, &key, Some(value), overwrites),
         Call::Delete {
             call_id,
             key,
             overwrites,
-        } => (call_id, key, None, overwrites),
-    };
-    let old = step.before.durable.cell(&key);
+        } => writes_truthfully(step, call_id, &key, None, overwrites),
+    }
+}
+
+/// True if the step refuses the write for the right reason, or else stores and acknowledges it. A
+/// `value` of `None` is a deletion.
+fn writes_truthfully(
+    step: &Step<'_>,
+    call_id: CallId,
+    key: &Key,
+    value: Option<String>,
+    overwrites: Overwrites,
+) -> bool {
+    let old = step.before.durable.cell(key);
     let past = match overwrites {
         Overwrites::Local => old.context(),
         Overwrites::Read(context) => context,
@@ -369,7 +380,7 @@ fn answers_truthfully(step: &Step<'_>) -> bool {
     versions.push(Version { dot, past, value });
     versions.sort_by_key(|version| version.dot);
     step.events == [answer]
-        && step.after.durable.cell(&key).versions() == versions
+        && step.after.durable.cell(key).versions() == versions
         && step.after.durable.seen.get(dot.node) == dot.counter
 }
 

@@ -53,15 +53,28 @@ impl Members<'_> {
         let swapped = self
             .last_segment(other)
             .filter(|_| other != id && self.rng.bool());
-        let (fault, bytes, refusal) = if let Some((_, bytes)) = &swapped {
-            ("swapped files", bytes.as_slice(), "is of another node")
+        struct Damage<'a> {
+            fault: &'static str,
+            bytes: &'a [u8],
+            refusal: &'static str,
+        }
+        let Damage {
+            fault,
+            bytes,
+            refusal,
+        } = if let Some((_, bytes)) = &swapped {
+            Damage {
+                fault: "swapped files",
+                bytes,
+                refusal: "is of another node",
+            }
         } else {
             let written = whole.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-            (
-                "truncated files",
-                &whole[..self.rng.usize(..=written)],
-                "is damaged",
-            )
+            Damage {
+                fault: "truncated files",
+                bytes: &whole[..self.rng.usize(..=written)],
+                refusal: "is damaged",
+            }
         };
         tally.fault(fault);
         fs::write(&path, bytes).map_err(text)?;

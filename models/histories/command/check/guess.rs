@@ -184,27 +184,39 @@ fn unwritten_value(report: &Report<'_>, has_lists: bool) -> Option<Initial> {
         steps.filter_map(|step| step.tuple::<3>("").ok())
     };
     let refuted = report.findings.iter().flat_map(|one| &one.operations);
+    struct ReadStep<'a> {
+        record: usize,
+        key: &'a Value,
+        value: &'a Value,
+    }
     let mut reads = Vec::new();
     for &read in refuted.filter(|&&read| records[read].result().is_some()) {
         let found = accesses(read).filter(|[function, ..]| function.names_read_step());
-        reads.extend(found.map(|[_, key, value]| (read, key, value)));
+        reads.extend(found.map(|[_, key, value]| ReadStep {
+            record: read,
+            key,
+            value,
+        }));
     }
-    let keys: HashSet<&Value> = reads.iter().map(|(_, key, _)| *key).collect();
+    let keys: HashSet<&Value> = reads.iter().map(|step| step.key).collect();
     let written: HashSet<[&Value; 2]> = (0..records.len())
         .flat_map(accesses)
         .filter(|[function, key, _]| !function.names_read_step() && keys.contains(key))
         .map(|[_, key, value]| [key, value])
         .collect();
-    reads.into_iter().find_map(|(read, key, value)| {
-        let is_unwritten = |value: &&Value| !written.contains(&[key, value]);
+    reads.into_iter().find_map(|step| {
+        let is_unwritten = |value: &&Value| !written.contains(&[step.key, value]);
         let value = if has_lists {
-            let prefix = value.items("").ok()?.iter().take_while(is_unwritten);
+            let prefix = step.value.items("").ok()?.iter().take_while(is_unwritten);
             let prefix: Vec<Value> = prefix.cloned().collect();
             (!prefix.is_empty()).then(|| Value::List(prefix.into_iter().collect()))?
         } else {
-            value.present().filter(is_unwritten)?.clone()
+            step.value.present().filter(is_unwritten)?.clone()
         };
-        Some(Initial { value, read })
+        Some(Initial {
+            value,
+            read: step.record,
+        })
     })
 }
 

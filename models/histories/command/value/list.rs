@@ -151,6 +151,12 @@ impl Spares {
 pub(crate) fn pack(values: &mut [Value], spares: &mut Spares) {
     let mut storage: Vec<Value> = Vec::new();
     let mut prefixes = Prefixes::default();
+    /// A list, and the range of `storage` that now holds its items.
+    struct Moved<'a> {
+        list: &'a mut List,
+        start: u32,
+        length: u16,
+    }
     let mut moved = Vec::new();
     for value in values.iter_mut().rev() {
         // A list that is too long for these fields gains nothing from sharing an allocation.
@@ -166,7 +172,11 @@ pub(crate) fn pack(values: &mut [Value], spares: &mut Spares) {
                 }
                 end
             });
-            moved.push((list, start, length));
+            moved.push(Moved {
+                list,
+                start,
+                length,
+            });
         }
     }
     if moved.is_empty() {
@@ -175,7 +185,12 @@ pub(crate) fn pack(values: &mut [Value], spares: &mut Spares) {
     storage.shrink_to_fit();
     pack(&mut storage, spares);
     let storage = Arc::new(storage);
-    for (list, start, length) in moved {
+    for Moved {
+        list,
+        start,
+        length,
+    } in moved
+    {
         let packed = List {
             storage: Arc::clone(&storage),
             is_part: true,

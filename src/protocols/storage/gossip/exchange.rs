@@ -190,9 +190,11 @@ impl Gossip {
         let origin = after.node;
         let after = after.counter;
         let seen = state.durable.seen.get(origin);
-        let (upto, mut until, mut batch) = match cursor {
-            Some(Cursor { upto, until }) => (upto, until, Batch::Last),
-            None => (seen, after, Batch::Only),
+        let upto = cursor.as_ref().map_or(seen, |cursor| cursor.upto);
+        let mut until = cursor.as_ref().map_or(after, |cursor| cursor.until);
+        let mut batch = match cursor {
+            Some(_) => Batch::Last,
+            None => Batch::Only,
         };
         if (upto <= after && cursor.is_none()) || seen < upto {
             return; // This node has nothing new, or the cursor cannot have come from this node.
