@@ -32,7 +32,7 @@
 //! # Liveness
 //!
 //! [`Kind::Eventually`] is about infinite runs. Once every state is known, `cycles.rs` builds the
-//! whole state graph without reductions and looks for a fair cycle that misses the goal. The graph
+//! whole state graph without symmetry and looks for a fair cycle that misses the goal. The graph
 //! stores every transition, which limits this check to a few million transitions.
 
 mod antichains;

@@ -115,6 +115,7 @@ impl Key {
 
     /// The slot at which the search for this key begins.
     fn home(self, slots: usize) -> usize {
+        // `scale` reads the upper bits. The first word has chosen the shard, so use the second.
         scale(u64::from(self.0[1]) << 32, slots)
     }
 }
@@ -218,6 +219,7 @@ impl Shard {
     #[inline]
     fn find(&self, key: Key) -> usize {
         let mut at = key.home(self.slots.len());
+        // The loop ends, because `reserve` always leaves some slots empty.
         while self.slots[at].key != key && self.slots[at].key != Key::default() {
             at = if at + 1 == self.slots.len() {
                 0
@@ -281,6 +283,7 @@ impl Shard {
         } else if smaller.is_empty() {
             self.slots[at].value = self.add_chain(&[value, set]);
         } else {
+            // The core had only one set, so that set is the one in `smaller`.
             self.slots[at].value = set;
         }
         self.maximal = self.maximal + 1 - smaller.len();
@@ -335,6 +338,7 @@ impl Comparer {
                 continue;
             }
             let mut shard = lock(shard);
+            // Growing moves the slots, so it must come before the prefetches.
             shard.reserve(states.len());
             for state in &*states {
                 prefetch_index(&shard.slots, cores[*state].home(shard.slots.len()));
@@ -363,6 +367,8 @@ impl Comparer {
         }
         let known = shard.antichain(&shard.slots[at]);
         let mut smaller = SmallVec::new();
+        // Each known set is stored in only one of its images, so every image of the new state must
+        // be compared with it.
         for image in 0..images.count(state) {
             self.fill(images.numbers(state, image));
             let standing = self.compare(shared, known, &mut smaller);
@@ -409,9 +415,12 @@ impl Comparer {
                 covered_words += usize::from(own != 0 && own & !word.bits == 0);
                 has_more |= word.bits & !own != 0;
             }
+            // The loop has seen only the nonzero words of the known set. If `dense` has a message
+            // in any other word, `covered_words` falls short of `own_words`.
             match (covered_words == own_words, has_more) {
                 (true, true) => return Some(Standing::Subsumed),
                 (true, false) => return Some(Standing::Present),
+                // An earlier image of the same state may have listed this set already.
                 (false, false) if !smaller.contains(number) => smaller.push(*number),
                 (false, _) => {}
             }

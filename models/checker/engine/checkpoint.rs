@@ -262,6 +262,7 @@ impl Checkpoint {
             search.tally = tally;
             search.tally.is_halted = false;
         }
+        // `commit` deletes the keys and states of a finished search, so only its tally is left.
         if is_finished {
             return Ok(());
         }
@@ -344,6 +345,8 @@ impl Checkpoint {
         search: &Search<'_>,
     ) -> Result<(), SearchError> {
         self.writing(|| {
+            // A breadth-first search needs the keys of all earlier levels. With subsumption each
+            // checkpoint is complete, so the earlier levels are listed with zero workers.
             let last = self.manifest(COMMITTED)?.filter(|_| !self.subsumes);
             let mut workers = last.map(|last| last.workers).unwrap_or_default();
             let depth = tally.depth;

@@ -140,6 +140,8 @@ impl Graph {
                     numbers.insert(fingerprint, next);
                     next
                 });
+                // An edge to `OUTSIDE` is kept, so that its action still counts as enabled.
+                // Otherwise a run that stops at the boundary would look fair.
                 graph.edges.push((action, next));
             }
 
@@ -219,6 +221,8 @@ impl Graph {
                         for state in &component {
                             is_open[*state as usize] = false;
                         }
+                        // A single state without a loop counts too: a run may stop there if no
+                        // enabled action requires fairness.
                         found.push(component);
                     }
                     continue;
@@ -243,6 +247,8 @@ impl Graph {
             return false;
         };
         let members: BTreeSet<u32> = component.iter().copied().collect();
+        // Weak fairness is violated only by an action that is enabled in every state of the
+        // component, so the actions of any one state include all candidates.
         let mut postponed = self.enabled(*first);
         for state in component {
             if postponed.is_empty() {
@@ -323,6 +329,8 @@ impl Graph {
                 if !members.contains(to) {
                     continue;
                 }
+                // Test the edge even if `to` was seen before, because `arrives` may be waiting for
+                // this particular action.
                 if arrives(*to, Some(*action)) {
                     let mut steps = vec![(*action, *to)];
                     let mut at = state;

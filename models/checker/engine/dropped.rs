@@ -110,6 +110,8 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, Obliga
             let dropped = space.dropped_after(&vector, &dropped, step, next.get(index).0);
             reached.add(next.get(index), &dropped);
         }
+        // `advance` may have added messages. They have been audited here and passed on to the
+        // successors, so they are no reason to queue this state again.
         reached.dropped[at].merge(&dropped);
     }
     let mut rng = Rng::with_seed(1);
@@ -231,9 +233,13 @@ impl Space<'_> {
                     return Err(self.refutation(vector, envelope, "has an effect"));
                 }
                 let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
+                // A world that keeps all messages would also have the replies to a dropped message,
+                // so those replies must meet the obligations too.
                 open.extend(sent.filter(|it| dropped.insert(**it)));
             }
         }
+        // A Byzantine node forges from what it has received. Giving it back the dropped messages
+        // must not let it forge anything new.
         for &before in &source.forgeries {
             let Forgeries {
                 byzantine,

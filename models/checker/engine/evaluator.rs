@@ -160,6 +160,9 @@ impl<'w> Evaluator<'w> {
             || self.recovering.is_some() && self.open != 0
         {
             let mut is_new = false;
+            // Skipping a known core is sound even for a property that could read messages. If the
+            // property did not read them in one state of this core, it does not in any other. If it
+            // did, it is in `of_state` by now.
             let sorting = self.cores.get(hash).unwrap_or_else(|| {
                 let sorting = symmetry.sorting(space, core);
                 let (key, permutation) =
@@ -167,7 +170,8 @@ impl<'w> Evaluator<'w> {
                 is_new = symmetry.is_trivial() || self.classes.is_new(low(key));
                 if is_new {
                     asked |= self.of_core;
-                    // With one environment, a new core has new nodes.
+                    // While only one environment is known, a core can be new only in its nodes, so
+                    // the nodes need no lookup of their own.
                     let is_alone = space.environments.len() == 1;
                     if self.of_nodes != 0
                         && (is_alone
@@ -187,6 +191,7 @@ impl<'w> Evaluator<'w> {
         }
         asked &= self.open;
         if asked != 0 {
+            // A view sorts its messages, which is wasted if the properties read only the nodes.
             let parts = space.view(if asked & !self.of_nodes == 0 {
                 core
             } else {
@@ -241,6 +246,8 @@ impl<'w> Evaluator<'w> {
                 continue;
             }
             let core = &vector[..=space.node_count];
+            // The recovery that loses all messages depends on the core alone, so once per core is
+            // enough. But `when` may read messages, and may have rejected the core's first state.
             if is_new_core || plan.when.is_some() {
                 let mut start = Start::new(space, symmetry, core, sorting);
                 failed |= u64::from(!recoveries.succeed(recovering, &mut start)) << *place;

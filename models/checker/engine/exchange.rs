@@ -136,6 +136,8 @@ impl Encoder {
             return;
         }
         let after = part;
+        // An origin refers only to parts that were found earlier, so the recursion ends. Their
+        // definitions are pushed first, which is the order that the receiver needs.
         let definition = match space.origin(kind, part) {
             Origin::Initial => unreachable!("the initial state is defined first"),
             Origin::Step(step) => return self.step(space, step),
@@ -259,6 +261,7 @@ impl Decoder {
                 let stepped = *space.stepped(step);
                 put(&mut self.parts[NODE], *after, stepped.after);
                 let ours: Vec<u32> = space.sent(step).to_vec();
+                // Both lists are in the order of sending, which does not depend on numbering.
                 self.put_all(ENVELOPE, sent, &ours)?;
                 if (*observation == NONE) != (stepped.observation == NONE) {
                     return Err(Mismatch);
@@ -363,6 +366,7 @@ impl Decoder {
         for (kind, part) in each_part(node_count, theirs) {
             ours.push(self.ours(kind, part)?);
         }
+        // A valid state has at least its nodes and its environment.
         (node_count < theirs.len()).then_some(()).ok_or(Mismatch)
     }
 

@@ -64,6 +64,7 @@ impl Space<'_> {
             self.forge(vector, &mut sink.source);
         }
         let before = sink.len;
+        // Validation rejects a world that has queues and drops obsolete messages.
         if !DROPS && self.rules.network.has_queues() {
             self.make_queued_moves(vector, sink);
         } else {
@@ -134,6 +135,9 @@ impl Space<'_> {
             };
             let view = &mut views[usize::from(place)];
             *keeper = place;
+            // `read` adds the lower half for a message that the node can receive. Adding the upper
+            // half here tells keeping from receiving. `NOBODY` has a view too, which is never
+            // looked up, so no branch is needed.
             *view = view.wrapping_add(low(entry.fingerprint >> 64));
         }
     }
@@ -148,6 +152,8 @@ impl Space<'_> {
             source.forgeries.push(forgeries);
         }
         for forgeries in &source.forgeries {
+            // This needs a loop of its own: the loop above looks forgeries up by view, so the views
+            // must not yet include what other Byzantine nodes forge.
             let inboxes = &self.forgeries.get(*forgeries).inboxes;
             for (view, forged) in source.views.iter_mut().zip(inboxes) {
                 *view = view.wrapping_add(*forged);
@@ -208,6 +214,10 @@ impl Space<'_> {
             for &marked in moves.sent(made) {
                 let envelope = if DROPS { marked & !DONE_WITH } else { marked };
                 let entry = &entries[envelope as usize];
+                // The mark says that the sender considers the message obsolete. The receiver is not
+                // in the sender's view, so its answer cannot be cached with the move. `vector` has
+                // the receiver's state after the move too, because `may_be_added` leaves out marked
+                // messages from a node to itself.
                 let is_obsolete = marked != envelope
                     && (self.obsolete).get(&self.interner, vector[usize::from(entry.to)], envelope);
                 let is_added = (entry.seen != now) & !is_obsolete;
@@ -245,6 +255,7 @@ impl Space<'_> {
             let made = &list[difference.made as usize];
             let after = self.environment_after(before, made);
             if after != before && self.is_excluded(after) {
+                // The move was counted for the coverage when its difference was added.
                 self.fired[made.input as usize] -= 1;
             } else {
                 sink.differences[sink.len] = difference;

@@ -60,6 +60,7 @@ impl Space<'_> {
             let (from, to) = self.ends(*envelope);
             to == place && !self.blocks(cut, from, to)
         });
+        // The messages of a state are in any order. Sorting gives equal inboxes one cache key.
         self.interner.sort(&mut inbox);
         inbox.dedup();
         let node = nodes[place];
@@ -99,12 +100,16 @@ impl Space<'_> {
                     distances.push(distances[at] + 1);
                     short(nodes.len() - 1)
                 });
+                // `could_follow` discards a step in favour of one from the source of an edge. Edges
+                // must therefore lead away from the first node: on a cycle, steps could be
+                // discarded in favour of each other until none is left.
                 if distances[at] < distances[to as usize] {
                     edges.push(InvisibleStep { to, step });
                 }
             }
             at += 1;
         }
+        // `could_follow` finds the edges into a state by binary search.
         edges.sort_by_key(|edge| edge.to);
         let reach = short(self.fusion.reaches.len());
         self.fusion.reaches.push(Reach {
@@ -181,6 +186,7 @@ impl Space<'_> {
                 return false;
             }
             let earlier = *self.stepped(earlier);
+            // The invisible step makes no difference to the result, so it need not be taken at all.
             if earlier.after == after {
                 return true;
             }

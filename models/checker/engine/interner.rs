@@ -172,6 +172,7 @@ impl<'w> Interner<'w> {
         let at = self
             .ranked
             .partition_point(|other| content(other) < content(&envelope));
+        // Later ranks shift, but keep their order, so lists that were sorted before stay sorted.
         self.ranked.insert(at, envelope);
         for (rank, envelope) in (0..).zip(&self.ranked).skip(at) {
             self.ranks[*envelope as usize] = rank;
@@ -512,6 +513,7 @@ impl<'w> Interner<'w> {
                 let Some(permutation) = permutation else {
                     return self.number_node(*place, content);
                 };
+                // Trusting the 64-bit hash saves permuting a node whose image is already known.
                 self.nodes.find(hash, |_| true).unwrap_or_else(|| {
                     self.number_node(
                         place_of(permutation.node(NodeId(*place as u64))),

@@ -34,6 +34,8 @@ impl Chunk {
     /// Packs the numbers into byte planes: the lowest byte of every number, then the second byte,
     /// and so on. High planes that are all zero are omitted.
     fn pack(&self) -> Vec<u8> {
+        // The OR has the same highest bit as the maximum. It starts at 1 because `ilog2` panics on
+        // 0.
         let width = self.0.iter().fold(1, |bits, number| bits | number).ilog2() as usize / 8 + 1;
         let mut bytes = Vec::with_capacity(width * self.0.len());
         for byte in 0..width {

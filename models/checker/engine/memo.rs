@@ -131,6 +131,7 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
         // Zero marks an empty slot, so the hash 0 is stored as 1.
         let key = hash.max(1);
         let found = |found, at| select_unpredictable(keys[at] == key, at, found);
+        // If no other slot matches, `at` is 0, so the final comparison also tests the first slot.
         let at = (1..WAYS).fold(0, found);
         (keys[at] == key).then_some(values[at])
     }
@@ -156,6 +157,7 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
     fn grow(&mut self) {
         let old = std::mem::replace(self, Self::new(self.buckets.len() * 2));
         for Bucket(keys, values) in old.buckets {
+            // `put` inserts at the front, so taking the oldest entry first preserves the order.
             let entries = keys.into_iter().zip(values).rev();
             (entries.filter(|(key, _)| *key != 0)).for_each(|(key, value)| self.put(key, value));
         }

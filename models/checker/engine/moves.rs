@@ -247,6 +247,8 @@ impl Space<'_> {
         let first = short(moves.list.len());
         let me = place.to_le_bytes()[0];
         self.find_steps(vector, place, source, moves);
+        // `keepers` may have stale entries at its end, but `select` stops at the last message. In a
+        // world that drops nothing, `keepers` is empty.
         let is_mine = source.keepers.iter().map(|keeper| *keeper == me);
         let kept = select(&mut moves.kept, self.parts(vector).envelopes, is_mine);
         let before = self.nodes.fingerprint(node);
@@ -267,6 +269,8 @@ impl Space<'_> {
             moves.sent_max = moves.sent_max.max(sent.len());
             let mut change = 0;
             let end = moves.messages.len();
+            // Only this node changes, so only the messages that it alone keeps can become obsolete,
+            // and only if its state differs afterwards.
             if entry.after != node {
                 change = self.nodes.fingerprint(entry.after).wrapping_sub(before);
                 (self.obsolete).append(&self.interner, entry.after, kept, &mut moves.messages);
@@ -370,6 +374,7 @@ impl Space<'_> {
 
     #[inline]
     pub(super) fn environment_after(&mut self, mut environment: u32, made: &Move) -> u32 {
+        // The call comes first, because the same step may emit the event that answers it.
         if made.action != NONE {
             environment = self.after_action(environment, made.action);
         }

@@ -93,6 +93,7 @@ pub(super) fn hash_all(seed: u64, numbers: &[u32]) -> u64 {
         .iter()
         .map(|[a, b]| u64::from(*b) << 32 | u64::from(*a));
     words
+        // Without the complement, `[a]` would hash like `[a, 0]`.
         .chain(rest.iter().map(|last| !u64::from(*last)))
         .fold(mix(0, seed), mix)
 }

@@ -50,6 +50,7 @@ impl Obsolescence {
                 .unwrap_or_default();
             let mut known = 2;
             let mut set = 0;
+            // Each round shifts `set` left, so going backwards puts `some[at]` into bit `at`.
             for envelope in some.iter().rev() {
                 let pair = row
                     .get(*envelope as usize / 32)

@@ -52,6 +52,8 @@ impl Images {
             .0
             .iter()
             .map(|sum| Fingerprint::from(mix(0, mix(0, *sum))).pow(2));
+        // The table uses the lower 72 bits. The lowest bits of a square are biased (a square is 0
+        // or 1 modulo 4), so they are rotated out of that range.
         squares.fold(0, u128::wrapping_add).rotate_right(24)
     }
 }
@@ -101,12 +103,16 @@ impl Orbits {
                 let known = self.known.get(&own).copied();
                 for (at, permutation) in self.group.iter().enumerate() {
                     images[at] = match known {
+                        // This part is `first` permuted by `from`. So its image under `at` is the
+                        // image of `first` under the product of the two.
                         Some((first, from)) => all[first as usize].0[self.products[from][at]],
                         None if at == 0 => own,
                         None => interner.image_fingerprint(kind, part, permutation),
                     };
                     self.known.entry(images[at]).or_insert((part, at));
                 }
+                // Only whole copies of the group are added. A partial copy would favour some
+                // permutations, and the images of a state would get different keys.
                 for at in size..IMAGES / size * size {
                     images[at] = mix(0, images[at - size]);
                 }

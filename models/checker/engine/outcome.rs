@@ -342,6 +342,7 @@ impl Tally {
         self.is_halted |= other.is_halted;
         self.read_messages |= other.read_messages;
         self.boundary_read_messages |= other.boundary_read_messages;
+        // The workers of a process count the same shared antichains, so these must not be added.
         self.subsumed = self.subsumed.or(other.subsumed);
         self.least_rank = self.least_rank.into_iter().chain(other.least_rank).min();
         self.wants_checkpoint |= other.wants_checkpoint;

@@ -127,6 +127,7 @@ impl Partition {
             let owner = self.owner_of_key(*key);
             let candidates = &mut self.filling;
             if owner == self.process {
+                // `new` holds increasing indices into `own`, not into `keys`.
                 own_before += 1;
                 if new.next_if_eq(&(own_before - 1)).is_none() {
                     continue;

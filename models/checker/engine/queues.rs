@@ -147,6 +147,8 @@ impl Space<'_> {
         for at in 0..self.sent(step).len() {
             let envelope = self.sent(step)[at];
             if self.is_to_byzantine(envelope) {
+                // Messages to Byzantine nodes are a set, not a queue. `read` has stamped those of
+                // the current state with the clock.
                 let is_known = self.envelopes.get(envelope).seen == self.clock;
                 if !is_known && !change.added.contains(&envelope) {
                     change.added.push(envelope);
@@ -156,10 +158,13 @@ impl Space<'_> {
             let queue = self.queue_of(envelope);
             let before = queued.iter().filter(|it| it.queue == queue).count();
             let length = short(before) - u32::from(advanced == Some(queue));
+            // `length` leaves out this step's own messages, so a link with room for one accepts
+            // them all. Otherwise a step that sends more than the capacity could never be taken.
             if is_ordered && capacity <= length {
                 return false;
             }
             let position = length + short(extended.iter().filter(|it| **it == queue).count());
+            // An unordered link loses the copies that exceed its capacity.
             if is_ordered || position < capacity {
                 extended.push(queue);
                 change.added.push(self.at_position(envelope, position));
@@ -189,6 +194,7 @@ impl Space<'_> {
                     .collect(),
                 ..Change::default()
             };
+            // Only the reset of a working link is charged to the budget.
             let made = Move::without_step(vector[0], if works { RESET } else { NONE });
             self.resets += 1;
             self.add_difference(vector, made, &change, sink);

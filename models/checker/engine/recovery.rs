@@ -177,6 +177,8 @@ impl<'w> Recovering<'w> {
                 node = now;
             }
         }
+        // With `plan.restarts`, a running node and a crashed one can lead to the same `node`, but
+        // only the crash of the running one changes the history.
         let hash = mix(hash, searched.is_up(vector[place]).into());
         self.inbox = inbox;
         Arrivals {
@@ -347,6 +349,7 @@ impl<'w> Recoveries<'w> {
             .map(|(kind, part)| recovering.import(start, kind, part))
             .collect();
         let space = &mut recovering.space;
+        // Importing has renamed the nodes, but left them at their old indices.
         image[..count].sort_unstable_by_key(|node| space.interner.place(*node));
         space.interner.sort(&mut image[count + 1..]);
         let plan = self.plan();
@@ -408,6 +411,7 @@ impl<'w> Recoveries<'w> {
         }
         let room = (searched.count(NODE) * 8).next_power_of_two().min(ARRIVALS);
         if self.arrivals.len() < room || ARRIVALS * 8 < self.steps.len() {
+            // The entries point into `steps`, so both must be cleared together.
             self.arrivals = vec![Arrivals::default(); room];
             self.steps.clear();
         }
@@ -420,6 +424,8 @@ impl<'w> Recoveries<'w> {
             if arrivals.key != key {
                 *arrivals = recovering.arrive(start, place, plan, &mut self.steps);
             }
+            // `place` is an index before the permutation. A sum ignores that order, and loses
+            // nothing, because each hash includes a node's number, which implies its new index.
             hash = arrivals.hash.wrapping_add(hash);
             *bounds = arrivals.steps;
             is_quiet &= bounds[0] == bounds[1];
@@ -454,6 +460,8 @@ impl<'w> Recoveries<'w> {
             .map(|it| self.schedule.hash_without(space, *it));
         let hashes: SmallVec<[_; 16]> = hashes.inspect(|it| self.good.prefetch(*it)).collect();
         self.schedule.begin(space, NodeSet::EMPTY);
+        // Messages are sorted by receiver first, and replies queue behind all of them. So applying
+        // the arrivals node by node gives the order of the reference schedule.
         for step in arrivals.iter().flat_map(|it| &self.steps[it.clone()]) {
             self.schedule.apply(space, *step);
         }
@@ -478,6 +486,7 @@ impl<'w> Recoveries<'w> {
     /// Runs the schedule from its current state. Returns true if it reaches the goal within the
     /// limit and, where the plan asks for it, the goal stays true and the probe succeeds.
     fn follow(&mut self, space: &mut Space<'_>) -> bool {
+        // `serves` calls this function again. The entries before `first` belong to the outer call.
         let first = self.path.len();
         let budget = self.limit.budget();
         let mut spent = 0;
@@ -492,6 +501,9 @@ impl<'w> Recoveries<'w> {
                 .due
                 .iter()
                 .map(|due| mix(mix(0, due.left), pair(due.place, due.timer)));
+            // `due` is in no particular order, so its hashes are summed. They include the time that
+            // is left, not the time of firing, so recoveries that get here at different times
+            // match.
             let mut hash = mix(state, timers.fold(0, u64::wrapping_add));
             for Attempt { client, call, node } in &refused {
                 hash = mix(mix(hash, pair(short(*client), *call)), node.0);
@@ -527,6 +539,8 @@ impl<'w> Recoveries<'w> {
             };
             spent += self.limit.cost(Duration::from_nanos(waited));
         };
+        // The cache holds costs instead of verdicts, because another recovery may reach the same
+        // state with a different part of its budget spent.
         for (spent, hash) in self.path.drain(first..) {
             self.known.insert(hash, total - spent);
         }
@@ -580,9 +594,11 @@ impl<'w> Recoveries<'w> {
     /// within the limit.
     fn serves(&mut self, space: &mut Space<'_>, probe: &Probe) -> bool {
         self.schedule.history = WAITING;
+        // The key needs no timers, because `begin` starts them all afresh.
         self.remembering(self.schedule.hash(), |this| {
             let schedule = &mut this.schedule;
             let call = space.probe_number(probe);
+            // Naming all nodes crashes none. It only keeps those that are down from restarting.
             schedule.begin(space, NodeSet::first(schedule.nodes.len()));
             for place in places(probe.contacts, space.node_count) {
                 if schedule.history == WAITING {
@@ -853,6 +869,8 @@ impl Schedule<'_> {
     /// first node and timer.
     fn fire(&mut self, space: &mut Space<'_>) -> Option<u64> {
         let (waited, place) = self.due.iter().map(|due| (due.left, due.place)).min()?;
+        // Ties follow the node's own list, which is sorted by content. Interned numbers depend on
+        // the order of the search, so they must not decide.
         let mut timers = (0..).zip(space.timers(self.nodes[place as usize]));
         let (at, index) = timers.find_map(|(at, timer)| {
             let wanted = DueTimer {

@@ -59,6 +59,7 @@ impl Search<'_> {
             .unwrap_or_default()
             .iter_mut()
             .rev()
+            // The last entry is for the level of the deciding state, which was not expanded.
             .skip(1)
         {
             level.seal();
@@ -68,6 +69,8 @@ impl Search<'_> {
                 .unwrap_or_else(|| not_replayable(self.space.interner.world));
         }
         let mut path = Vec::with_capacity(keys.len());
+        // With symmetry, a stored state may lead to a permutation of the next one. So the path is
+        // replayed from the initial state, and matched by canonical fingerprints.
         for wanted in keys.into_iter().rev() {
             let mut offers = self.space.offers(&path).into_iter();
             let leads_on = offers
@@ -129,6 +132,7 @@ impl Search<'_> {
         let mut path = Vec::new();
         let mut current = self.space.initial().0;
         for wanted in states.iter().rev() {
+            // Steps that only send were taken together, so one hop may need several actions.
             while self.space.fingerprint(&current) != self.space.fingerprint(wanted) {
                 let (action, next) = self.step_towards(&path, &current, wanted);
                 path.push(action);

@@ -82,6 +82,7 @@ impl<'w> Search<'w> {
         space.is_exact = options.exact;
         let mut symmetry = Symmetry::new(world.len(), &world.symmetric);
         space.orbits = symmetry.orbits(world.permutations());
+        // Each worker holds two levels at a time: the current one and the next.
         let room = options.memory.unwrap_or(256_000_000) / threads / 2;
         let subsumer = match options.subsumption {
             Subsumption::Never => None,
@@ -130,6 +131,8 @@ impl<'w> Search<'w> {
         self.tally.generated += self.space.expand(&sources, &mut self.successors);
         self.record(&sources);
         let has_keys = self.space.orbits.is_some() || self.symmetry.is_trivial();
+        // The boundary is tested on the built state, and before the lookup, so that every
+        // transition that it cuts off is counted. An exact search needs the built state too.
         let keeps = has_keys && self.exact.is_none() && !self.space.rules.has_boundary;
         let successors = &self.successors;
         let batch = &mut self.batch;
@@ -172,6 +175,9 @@ impl<'w> Search<'w> {
             subsumer.retain_maximal(&self.space, &mut self.symmetry, &mut sources);
         }
         let mut grown = self.saturate_or_expand(&sources);
+        // A grown state needs no test of the boundary: it has the core of its source, and a
+        // boundary that reads messages ends the search by subsumption. If `add_maximal` rejects the
+        // state, a known state subsumes it and is expanded in its place.
         while grown.len() > 0 {
             let sources = self.add_maximal((0..grown.len()).map(|at| grown.get(at).0).collect());
             grown = self.saturate_or_expand(&sources);
@@ -185,6 +191,7 @@ impl<'w> Search<'w> {
     fn saturate_or_expand(&mut self, sources: &[&StateVector]) -> StateVectors {
         self.tally.generated += self.space.expand(sources, &mut self.successors);
         self.record(sources);
+        // `grew` is sorted, because the sources are expanded in order.
         let grew = &self.successors.grew;
         let saturated = (0..)
             .zip(sources)
@@ -396,6 +403,7 @@ impl<'w> Search<'w> {
         self.table = Arc::default();
         self.exact = None;
         self.expanded = Some(Vec::new());
+        // The old buffer would skip the successors that it has seen, and may hold fused moves.
         self.successors = successors(false, &self.space);
         self.tally.depth = 0;
         self.begin();

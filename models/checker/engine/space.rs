@@ -223,9 +223,8 @@ pub(super) struct Space<'w> {
     pub(super) causes: Vec<(u32, Input)>,
     /// The distinct inputs. Here a timer is identified by its interned number, not by its index at
     /// a node.
-    ///
-    /// The next field, `fired`, counts how often each of these inputs changed a state.
     pub(super) inputs: Interned<Input>,
+    /// How often each of the `inputs` changed a state.
     pub(super) fired: Vec<u64>,
     /// Maps a message and a position in its queue to the number of the message at that position.
     moved: Memo,
@@ -399,6 +398,8 @@ impl<'w> Space<'w> {
             crashes, cuts, cut, ..
         } = facts.adversary;
         EnvironmentEntry {
+            // Cached moves are keyed by this hash, so it must cover all that `find_steps` reads
+            // from the environment. `cuts > 0` decides whether steps are fused.
             offers: fingerprint(&(&calls, crashes > 0, cuts > 0, cut)),
             calls,
             clients: self.clients.put(fingerprint(&facts.clients), facts.clients),
@@ -541,6 +542,7 @@ impl<'w> Space<'w> {
         } = self.parts(vector);
         let interner = &self.interner;
         let mut envelopes = SmallVec::<[u32; 32]>::from_slice(envelopes);
+        // The order in a vector depends on the path to the state, which a property must not see.
         interner.sort(&mut envelopes);
         Parts::new(
             interner.node_contents(nodes),
@@ -624,6 +626,8 @@ impl<'w> Space<'w> {
     #[inline]
     pub(super) fn busy_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
         let step = self.marked_step(node, Input::Message(envelope));
+        // Setting a timer again changes no state, but restarts the timer's delay in a recovery.
+        // NONE has the IDLE bit set, so an impossible step is rejected too.
         (step & IDLE == 0).then_some(step & !STUTTERS)
     }
 
@@ -656,6 +660,7 @@ impl<'w> Space<'w> {
 
     fn add_step(&mut self, before: u32, input: Input, effects: Effects) -> u32 {
         let step = short(self.stepped.len());
+        // The upper two bits of a step's number are reserved for STUTTERS and IDLE.
         assert!(step < IDLE, "fewer than 2^30 steps");
         self.register(Origin::Step(step));
         let Effects {
@@ -671,12 +676,15 @@ impl<'w> Space<'w> {
         }
         timers.sort_unstable();
         timers.dedup();
+        // `try_moves` compares a sent message only with those of the source state. A duplicate in
+        // this list would be added to the successor, and to its fingerprint, twice.
         let mut unique = sent.clone();
         unique.sort_unstable();
         unique.dedup();
         if self.rules.drops_obsolete {
             unique.retain_mut(|envelope| self.may_be_added(after, envelope));
         }
+        // Observations are numbered consecutively, so this is true only for a new one.
         if observation as usize == self.observations.len() {
             self.observations.push(step);
         }
@@ -825,6 +833,8 @@ impl<'w> Space<'w> {
     /// The key of a call by `client` to the node at `place`, or of that node's crash if `client` is
     /// `None`.
     pub(super) fn action(client: Option<u32>, place: usize) -> u32 {
+        // The lowest byte is the node. The bits above it hold the client plus one, or 0 for a
+        // crash.
         client.map_or(0, |client| client + 1) << 8 | short(place)
     }
 

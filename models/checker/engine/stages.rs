@@ -75,10 +75,14 @@ impl Stages<'_, '_> {
             first = Some(outcome);
         }
         let outcome = self.by_subsumption()?;
+        // An obstacle means that skipped states may matter. A violation that was found is real all
+        // the same, because the search visits only reachable states.
         if outcome.obstacle.is_some() && !self.is_settled(&outcome) {
             let all = self.all_states_because(outcome.obstacle)?;
             return Ok(unless_refutation_is_lost(all, outcome));
         }
+        // The first search has the shortest trace, and may have found a failing recovery from a
+        // state that subsumption skips.
         if let Some(first) = first.filter(|first| violated(first).is_some()) {
             return Ok(with_violations_of(first, outcome));
         }
@@ -202,6 +206,7 @@ fn violated(outcome: &Outcome) -> Option<usize> {
         return None;
     };
     let mut findings = outcome.findings.iter();
+    // A `sometimes` without an example is refuted too, but has no state to trace.
     findings.position(|finding| finding.property == property && finding.steps.is_some())
 }
 

@@ -90,6 +90,8 @@ impl Subsumer {
             (self.antichains).may_have_shrunk(symmetry.class_of_core(space, vector))
         };
         let in_doubt: Vec<_> = vectors.extract_if(.., is_in_doubt).collect();
+        // These states were added when they were queued, so offering them again is only a lookup:
+        // each is either still present or subsumed.
         let standings = self.offer(space, symmetry, &in_doubt);
         for (vector, standing) in in_doubt.into_iter().zip(standings) {
             if standing != Standing::Subsumed {
@@ -112,6 +114,7 @@ impl<'a> Batch<'a, '_> {
         let (own, mut messages) = vector.split_at(space.node_count + 1);
         own.clone_into(core);
         if !space.rules.byzantine.is_empty() && bug != Some(SubsumptionBug::TrustsForgers) {
+            // A forger may forge less after receiving more, so these messages must match exactly.
             core.extend(messages.iter().filter(|it| space.is_to_byzantine(**it)));
         }
         if bug == Some(SubsumptionBug::IgnoresEnvironment) {

@@ -143,6 +143,7 @@ impl Successors {
     /// Ends the batch of `sources`: fills in the environments that are still unknown, and computes
     /// the successors' keys. Returns the number of transitions.
     pub(super) fn end(&mut self, space: &mut Space<'_>, sources: &[&StateVector]) -> usize {
+        // This comes first, because `find_fresh` needs the final fingerprints.
         self.add_environments(space, sources);
         self.find_fresh();
         self.keys.clear();
@@ -199,6 +200,7 @@ impl Successors {
     /// each successor changes. `count` is the number of nodes.
     #[inline(never)]
     fn find_orbits(&mut self, orbits: &Orbits, count: usize, sources: &[&StateVector]) {
+        // A batch has fewer than 2^16 states, so no source has this index.
         let mut last = u16::MAX;
         let mut before = Images::default();
         let [nodes, envelopes, environments] =

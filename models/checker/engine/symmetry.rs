@@ -122,6 +122,8 @@ impl Symmetry {
                 .zip(self.ends.clone());
             let classes: Vec<_> = classes.filter(|(start, end)| start < end).collect();
             self.order = (0..self.members.len()).collect();
+            // Treating each class as one tie numbers every permutation. The group then has the same
+            // indices as `permutations`, which `learn` relies on.
             self.permute(&classes, 0, &mut |_, _| {});
             let group = self.permutations.iter().map(|it| it.permutation.clone());
             Orbits::new(group.collect(), self.count)
@@ -159,6 +161,7 @@ impl Symmetry {
             return low(space.fingerprint(core));
         }
         self.add_signatures(space, core);
+        // A permutation only reorders the members' signatures, so their sum stays the same.
         self.sums.iter().copied().fold(0, u64::wrapping_add)
     }
 
@@ -227,6 +230,8 @@ impl Symmetry {
             return self.image(space, only, vector, fingerprint);
         }
         self.sort_members();
+        // Unlike `each_candidate`, this also permutes the ties that leave `vector` unchanged. The
+        // caller passes a core, and those permutations may still change the other messages.
         let ties = self.ties();
         let mut least = Fingerprint::MAX;
         self.permute(&ties, 0, &mut |symmetry, permutation| {
@@ -251,6 +256,7 @@ impl Symmetry {
         }
         self.add_signatures(space, vector);
         let mut order = 0;
+        // `order` has one bit for each pair. With more pairs, different orders would share a key.
         let mut ties = self.pairs.len() > 64;
         for (one, other) in &self.pairs {
             order = order << 1 | u64::from(self.sums[*one] < self.sums[*other]);
@@ -260,6 +266,7 @@ impl Symmetry {
             return None;
         }
         self.sortings.get(&order).copied().or_else(|| {
+            // Without ties there is one candidate, and the fingerprint is not read, so 0 will do.
             self.each_candidate(space, vector, 0, &mut |symmetry, only| {
                 symmetry.sortings.insert(order, only);
             });
@@ -387,6 +394,7 @@ impl Symmetry {
         fingerprint: Fingerprint,
         (start, end): (usize, usize),
     ) -> bool {
+        // Swaps of neighbours generate every order of the tie, so no others need testing.
         (start + 1..end).all(|at| {
             let one = self.order[at - 1];
             let other = self.order[at];
@@ -408,7 +416,8 @@ impl Symmetry {
         visit: &mut dyn FnMut(&mut Self, u32),
     ) {
         let Some((start, end)) = open.first().copied() else {
-            // The member at an index of the order is mapped to the node at that index of the class.
+            // All ties are resolved. The n-th member in `order` is renamed to the n-th node in
+            // `members`, which belongs to the same class.
             self.places.clear();
             self.places.resize(self.members.len(), 0);
             for (place, member) in self.order.iter().enumerate() {

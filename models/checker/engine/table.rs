@@ -172,6 +172,8 @@ impl Lines {
         let word = low(fingerprint).max(1);
         for _ in 0..self.width {
             for slot in self.slots(first + at) {
+                // Relaxed ordering is enough: a slot guards no other data, and under the read lock
+                // it changes only once, from zero. A stale zero just makes the exchange fail.
                 let mut found = slot.load(Relaxed);
                 if found == 0 {
                     // Another thread may take the slot first, perhaps for the same word.

@@ -324,6 +324,8 @@ impl Worker<'_, '_> {
             self.save()?;
         }
         let properties = self.search.space.interner.world.properties();
+        // This condition reads only the joint tally, so all workers leave after the same level. A
+        // worker that left alone would keep the others waiting at the next barrier.
         while all.waiting > 0
             && !all.is_halted
             && (options.stop == Stop::Never || all.violation(properties).is_none())
@@ -391,6 +393,7 @@ impl Worker<'_, '_> {
         if self.me == team.first {
             let world = self.search.space.interner.world;
             let options = Options {
+                // Processes may have different amounts of memory, which changes no result.
                 memory: None,
                 ..team.options
             };
@@ -452,6 +455,8 @@ impl Worker<'_, '_> {
                 self.is_asking = true;
                 self.team.send(me, other, Message::Idle);
                 self.wait_for(|this| !this.is_asking)?;
+                // Keep asking the same peer until it has nothing to spare. Giving up on a peer
+                // loses no state, because each worker expands whatever it keeps.
                 others.next_if(|_| self.search.level.states() == 0);
             } else if self.team.halts.load(Relaxed) || halts() {
                 self.team.halts.store(true, Relaxed);
@@ -500,6 +505,8 @@ impl Worker<'_, '_> {
         }
         self.keep_answered();
         let most = if ends { 0 } else { OPEN_MAX };
+        // `wait_for` answers queries and offers, so two workers can wait for each other here
+        // without a deadlock.
         self.wait_for(|this| this.peers.iter().all(|peer| peer.open <= most))
     }
 
@@ -545,7 +552,8 @@ impl Worker<'_, '_> {
             own.coverage = coverage::join(own.coverage, self.search.space.coverage());
             own.unknown_receivers
                 .extend(&self.search.space.interner.unknown_receivers);
-            // A finished search that is resumed has its counts, and no antichains.
+            // Resuming a finished search restores its counts but loads no antichains. The empty
+            // antichains must not overwrite those counts.
             if let Some(shared) = self.team.antichains.as_ref().filter(|it| it.cores() > 0) {
                 own.sizes.message_sets = shared.sets();
                 own.subsumed = Some(Subsumed {
@@ -607,6 +615,7 @@ impl Worker<'_, '_> {
     ) -> Result<(), SearchError> {
         let search = &mut *self.search;
         let decoder = &mut self.peers[from].decoder;
+        // Each part is defined only once, so the definitions are needed even if no state is new.
         decoder.learn(&mut search.space, parcel)?;
         let keys = fingerprints_of(keys);
         let vectors: Vec<_> = parcel.states.vectors().collect();
@@ -660,12 +669,15 @@ impl Worker<'_, '_> {
             }
             Message::Idle => {
                 let chunks = search.level.chunks().len();
+                // A halted worker may have counted its states as waiting, so it must keep them.
                 let spare = if search.tally.is_halted {
                     0
                 } else {
                     (chunks / 2).min(CHUNKS_MAX)
                 };
                 let mut parcels = Vec::new();
+                // Each removal moves the next chunk to this index, so this takes the last `spare`
+                // chunks.
                 while let Some(chunk) = search.level.take(chunks - spare)? {
                     let encoder = peer
                         .encoder

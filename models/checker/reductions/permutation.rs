@@ -120,6 +120,7 @@ impl Permutation {
                     moved |= self.permute(key);
                     changed |= self.permute(value);
                 }
+                // The decoder of `Map` refuses keys that do not increase.
                 if moved {
                     let by_key = |a: &(Content, Content), b: &(Content, Content)| {
                         a.0.partial_cmp(&b.0).expect("keys have an order")

@@ -46,6 +46,8 @@ impl<M: Machine> Permute for Typed<M> {
             } => {
                 let timers = timers.iter().map(|timer| permutation.value(timer));
                 let mut timers: Vec<M::Timer> = timers.collect();
+                // A node keeps its timers sorted, and renaming the ids in them may change their
+                // order.
                 timers.sort_unstable();
                 NodeState::Up {
                     state: State {
@@ -157,6 +159,8 @@ impl Signature<'_> {
     }
 
     fn of_set(&self, set: NodeSet) -> u64 {
+        // A permutation changes which symmetric nodes are in the set, but not how many of each
+        // kind.
         let counts = self.kinds.iter().map(|kind| {
             let here: NodeSet = kind.iter().filter(|id| set.contains(*id)).collect();
             here.len()

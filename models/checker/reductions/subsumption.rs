@@ -152,6 +152,7 @@ pub fn compare(
         }
         (all, count)
     };
+    // The reference search ran without symmetry, so compare with all images of the states in `met`.
     let (found, _) = classes(&mut met.iter());
     let antichains = antichains(world, states);
     let expected: HashSet<_> =
