@@ -212,6 +212,8 @@ impl From<NodeId> for NodeSet {
 
 impl From<core::ops::Range<u64>> for NodeSet {
     fn from(ids: core::ops::Range<u64>) -> Self {
+        // Every id after the first 64 is at least 64 and would be ignored, so a huge range ends
+        // early.
         ids.take(64).map(NodeId).collect()
     }
 }

@@ -79,6 +79,7 @@ macro_rules! state {
             yourself");
     };
     ($(#[$meta:meta])* $vis:vis $kind:ident $name:ident $($rest:tt)*) => {
+        // The name is passed separately, because a macro cannot look inside a parsed `item`.
         $crate::state! { @one $name $(#[$meta])* $vis $kind $name $($rest)* }
     };
 }

@@ -163,6 +163,7 @@ impl<'de> Deserialize<'de> for Quorums {
             write: u32,
         }
         let sizes = Sizes::deserialize(deserializer)?;
+        // A derived decoder would skip this validation, and accept quorums that do not intersect.
         Self::new(sizes.members, sizes.read as usize, sizes.write as usize)
             .map_err(serde::de::Error::custom)
     }

@@ -190,6 +190,8 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         };
         let shared = shared.into_iter().flatten().filter_map(|item| match item {
             DiffItem::Add(key, value) => Some(typed((key, value))),
+            // `im` compares the erased values by address, so it also reports a value that was
+            // replaced by an equal one.
             DiffItem::Update {
                 old: (_, old),
                 new: (key, value),
@@ -526,6 +528,7 @@ impl<'a, K: Element + Ord, V: Element> Cursor<'a, K, V> {
                 (Some((least, _)), Some((greatest, _))) => Self::Many {
                     entries,
                     forwards: range(),
+                    // The caller's bounds may not live as long as the iterator; the map's keys do.
                     start: Bound::Included(least.get()),
                     end: Bound::Included(greatest.get()),
                 },
@@ -549,6 +552,7 @@ impl<'a, K: Element + Ord, V: Element> Iterator for MapIter<'a, K, V> {
             } => {
                 let (key, value) = typed(forwards.next()?);
                 *start = Bound::Excluded(key);
+                // `forwards` does not know which entries `next_back` has returned, but `end` does.
                 (Bound::Unbounded, *end)
                     .contains(key)
                     .then_some((key, value))

@@ -132,6 +132,9 @@ impl<T: Element + Eq> Seq<T> {
         let mut back = 1;
         while back <= both {
             if is_one(both - back) {
+                // An element is pushed only once, and those before it can then only be removed from
+                // the front. At equal indices, both versions have removed equally many, so their
+                // prefixes are equal.
                 from = both - back + 1;
                 break;
             }
