@@ -182,7 +182,7 @@ impl<'a> Explanation<'a> {
     fn shrink(&mut self, stands_without: fn(&mut Self, usize, usize) -> bool) {
         let is_located = self.is_minimal;
         let count = self.conflict.len();
-        // Most conflicts are among the last few operations.
+        // Most conflicts involve only the last few operations, so first try to drop all the others.
         if let Some(kept) = [16, 128]
             .into_iter()
             .find(|&kept| kept < count && stands_without(self, 0, count - kept))
@@ -192,6 +192,8 @@ impl<'a> Explanation<'a> {
         let mut size = self.conflict.len();
         while size > 1 {
             size /= 2;
+            // Minimality depends on the last pass, which tries to remove each single operation. So
+            // searches that gave up in earlier passes do not count against it.
             self.is_minimal = is_located;
             let mut start = 0;
             while start + 1 < self.conflict.len() {

@@ -49,8 +49,8 @@ impl<C, R> Event<C, R> {
         (self.id(), matches!(self, Event::Returned(..)))
     }
 
-    /// True if the events may change places when adjacent: two calls or two returns. That does not
-    /// affect which operations precede each other.
+    /// True if both events are calls, or both are returns. Swapping two such adjacent events does
+    /// not change which operations precede which.
     fn commutes_with(&self, other: &Self) -> bool {
         mem::discriminant(self) == mem::discriminant(other)
     }
@@ -247,7 +247,8 @@ impl<C: Display, R: Display> Display for History<C, R> {
     }
 }
 
-/// Records the events again, since stored ones may be impossible or not canonical.
+/// Passes each decoded event through [`History::record`], because the input may be an impossible
+/// sequence of events, or may not be in canonical order.
 #[cfg(feature = "serde")]
 impl<'de, C: serde::Deserialize<'de>, R: serde::Deserialize<'de>> serde::Deserialize<'de>
     for History<C, R>

@@ -211,7 +211,7 @@ struct Paused {
     /// The index of the part.
     at: usize,
     portfolio: Portfolio,
-    /// The memory that the search holds meanwhile.
+    /// The memory that the search holds while it is paused.
     bytes: usize,
 }
 
@@ -221,7 +221,8 @@ fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
     let mut verdict = Verdict::Valid;
     let mut unstarted = 0..parts.len();
     let mut held = 0;
-    // Parts that run out of memory beside others are deferred, and then searched alone.
+    // A part that runs out of memory while paused searches hold some of it is deferred. Its search
+    // starts again when the others have ended, with the whole memory budget.
     let mut waiting = VecDeque::new();
     let mut deferred = Vec::new();
     loop {

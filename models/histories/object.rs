@@ -12,15 +12,15 @@ use crate::specification::{Effect, OperationOf, Specification};
 /// The index of a state. Interned states are equal if and only if their indices are.
 pub(crate) type State = usize;
 
-/// The slot of the state after the operation that is being tried.
+/// The slot that holds the state which results from the operation being tried.
 pub(crate) const NEXT: State = 0;
-/// The slot of any other state that is not worth interning.
+/// A second slot, for temporary states that are not worth interning.
 pub(crate) const SCRATCH: State = 1;
 pub(crate) const INITIAL: State = 2;
 /// The time of return of an operation of unknown outcome.
 pub(crate) const NEVER: usize = usize::MAX;
 
-/// The facts about an operation that need no type.
+/// The id and times of an operation, which do not depend on the types of the specification.
 #[derive(Clone, Copy)]
 pub(crate) struct Span {
     pub(crate) id: OperationId,
@@ -115,7 +115,8 @@ impl<S: Specification> Object for Typed<'_, S> {
         let state = find_or_insert(&mut self.interned, hasher.finish(), new, &is_equal);
         if state == new {
             self.states.push(self.states[NEXT].clone());
-            // Pointers, spare capacity and the allocator's headers are not hashed.
+            // The hashed bytes understate the size of the state, since they leave out pointers,
+            // spare capacity and the allocator's headers.
             self.heap_bytes += 2 * hasher.1 + 32 + S::UNHASHED_BYTES;
         }
         state
@@ -197,7 +198,7 @@ fn find_or_insert(
     entry.or_insert((hash, new)).get().1
 }
 
-/// A hasher that counts its bytes, which estimates the size of a state of any type.
+/// A hasher that counts the bytes it is given. The count estimates the size of a state of any type.
 struct Counting<H>(H, usize);
 
 impl<H: Hasher> Hasher for Counting<H> {

@@ -9,7 +9,7 @@ use crate::problem::Problem;
 use crate::search::{End, Search, Strategy};
 use crate::specification::Effect;
 
-/// A valid order of operations, or none if there is none.
+/// A valid order of operations, or `None` if no valid order exists.
 pub(crate) type Answer = Option<Vec<usize>>;
 
 /// The extra work that a search is allowed for each operation by which its longest order grows, so
@@ -74,7 +74,8 @@ impl Portfolio {
     ) -> Result<Option<Answer>, Limit> {
         let count = object.len();
         if self.searches.is_empty() {
-            // Deductions cost more than the whole search of an easy history.
+            // Try a short plain search first: on an easy history, it costs less than the
+            // deductions.
             let plain = Rc::new(Problem::plain(object, &self.required));
             self.searches
                 .push(Search::new(plain, Strategy::ByCall, count));

@@ -39,9 +39,9 @@ pub(crate) struct Item {
     pub(crate) effect: Effect<State>,
     /// See [`Object::class`].
     pub(crate) class: usize,
-    /// The next pending item of the class.
+    /// The pending item of the same class that was called next.
     pub(crate) twin: Option<usize>,
-    /// A time from which no observer can see the effect.
+    /// The time from which no observer can see this item's effect, or [`NEVER`] if none is known.
     pub(crate) expires: usize,
     /// The operations that must precede this one, as a range of [`Problem::lists`].
     pub(crate) after: Range<usize>,
@@ -83,13 +83,13 @@ pub(crate) struct Problem {
     /// First the items with a deadline, sorted by deadline, and then the pending items, sorted by
     /// time of call.
     pub(crate) items: Vec<Item>,
-    /// The items with a deadline, by call.
+    /// The indices of the items with a deadline, sorted by time of call.
     pub(crate) by_call: Vec<usize>,
     /// The first pending item of each class.
     pub(crate) pending: Vec<usize>,
     /// The storage to which [`Item::after`] and [`Item::sources`] refer.
     pub(crate) lists: Vec<usize>,
-    /// The observers, by call.
+    /// The indices of the observers, sorted by time of call.
     pub(crate) observers: Vec<usize>,
     /// The items that are [`Item::is_barrier`].
     pub(crate) barriers: Vec<usize>,
@@ -99,7 +99,7 @@ pub(crate) struct Problem {
     /// The union of the kinds of all updates. None if the specification gives no hints about them,
     /// or the problem is [`Problem::plain`].
     pub(crate) kinds: Option<u8>,
-    /// True if a required operation has no place in any order.
+    /// True if the deductions show that no valid order can contain all required operations.
     pub(crate) is_refuted: bool,
     /// Pairs `(later, earlier)` of operations whose order is known. [`Self::sort`] moves them into
     /// `lists`.
@@ -107,12 +107,14 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    /// The problem as the history states it.
+    /// Builds the problem from the recorded times, without deducing any further order.
     pub(crate) fn plain(object: &mut dyn Object, required: &[bool]) -> Self {
         Self::unsorted(object, required).sort()
     }
 
-    /// The problem with all that the hints of the specification imply.
+    /// Builds the problem, and narrows it with the hints of the specification. The hints show which
+    /// operations must precede others, which writes each observer may have seen, and which
+    /// operations can be left out.
     pub(crate) fn deduced(
         object: &mut dyn Object,
         required: &[bool],
@@ -180,6 +182,7 @@ impl Problem {
                 sources: None,
             });
         }
+        // An operation that was called after all required ones had returned cannot affect them.
         let late = items.iter_mut().rev().take_while(|item| item.called > end);
         late.for_each(|item| item.is_excluded = true);
         Self {
@@ -196,10 +199,13 @@ impl Problem {
             return;
         };
         second.called = second.called.max(first.called);
+        // The precedence holds only in orders that contain `later`, so it constrains `earlier` only
+        // if `later` is required.
         if second.is_required {
             first.is_required = true;
             first.deadline = first.deadline.min(second.deadline);
         }
+        // No edge is needed if the times alone put the two operations in order.
         if first.is_required && first.deadline >= second.called {
             self.edges.push((later, earlier));
         }
@@ -228,6 +234,7 @@ impl Problem {
             let leads = |state| object.may_lead_to(state, kinds, at);
             let since = writes.overwritten_before(items[at].called);
             let Some(candidates) = writes.between(since.unwrap_or(0), end) else {
+                // There are too many writes to examine, so assume that this observer may see any.
                 all_expire = end.max(all_expire);
                 continue;
             };
@@ -266,8 +273,8 @@ impl Problem {
             }
         }
         self.expire(object, kinds, &writes, &|at| all_expire.max(expires[at]));
-        // The last observer goes first, so that a write that becomes required makes its own source
-        // required.
+        // Observers are handled from last to first. A source that becomes required may itself be an
+        // observer, such as a compare-and-swap, and then makes its own source required in turn.
         only_sources
             .into_iter()
             .rev()
@@ -354,7 +361,8 @@ fn select(items: &[Item], is_wanted: &dyn Fn(&Item) -> bool) -> Vec<usize> {
         .collect()
 }
 
-/// The indices of the items that have a key and are not excluded, sorted by key.
+/// The indices of the items, sorted by `key`. Leaves out the excluded items, and the items for
+/// which `key` returns none.
 fn sorted(items: &[Item], key: &dyn Fn(&Item) -> Option<usize>) -> Vec<usize> {
     let mut keyed = Vec::with_capacity(items.len());
     let included = items

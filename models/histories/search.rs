@@ -44,12 +44,12 @@ const LOOKAHEAD: usize = 24;
 /// pending item because too many came in a row. Beyond that it gives up, so that another strategy
 /// can be tried.
 const RETREAT_MAX: usize = 24;
-/// The number of open items from which a pass over them costs more than a step of the object.
+/// The number of open items that can be scanned for about the cost of one [`Object::step`].
 const CROWD: usize = 64;
 /// The index that stands for every state that no observer can see.
 const UNOBSERVABLE: State = usize::MAX;
 
-/// The order of a search, and its treatment of pending operations.
+/// The order in which a search tries operations, and how it treats pending ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strategy {
     /// Tries operations in the order of their calls, pending or not, as Porcupine does. All other
@@ -80,11 +80,11 @@ enum Phase {
     New,
     /// All moves of [`Strategy::ByCall`].
     ByCall,
-    /// The item with the first deadline, or one that has to precede it.
+    /// Taking the due item, or an open item that has to precede it.
     Due,
-    /// Leaving out the item with the first deadline, unless it is required.
+    /// Leaving out the due item, unless it is required.
     Omit,
-    /// Open items after which the due one is allowed.
+    /// Taking an open item that makes possible the item which was refused in [`Phase::Due`].
     OpenEnabling,
     PendingEnabling,
     Open,
@@ -101,7 +101,7 @@ struct SearchNode {
     item: usize,
     is_omitted: bool,
     state: State,
-    /// The state, or [`UNOBSERVABLE`].
+    /// The state under which a failure of this node is remembered: `state`, or [`UNOBSERVABLE`].
     key: State,
     /// The first item that is not taken.
     due: usize,
@@ -125,7 +125,8 @@ struct Failure {
     hash: u64,
     key: State,
     used: usize,
-    /// The open items, in [`Search::failed_open`]. They determine the items taken.
+    /// The node's open items, as a range of [`Search::failed_open`]. They determine which items
+    /// with a deadline were taken, so the taken items need not be stored.
     open: Range<usize>,
 }
 
@@ -139,7 +140,8 @@ pub(crate) struct Search {
     open: Vec<usize>,
     /// The first remaining pending item of each class, sorted.
     pending: Vec<usize>,
-    /// For each operation: 0 unless taken; for a pending one, its entry in `uses`.
+    /// For each operation, 0 if it is not taken. A taken operation has 1 if it has a deadline, and
+    /// the number of its entry in `uses` if it is pending.
     taken: Vec<usize>,
     /// The pending items that were taken on any path so far, as a tree. Each entry has an item and
     /// the number of the previous entry on its path. Entries are numbered from 1.
@@ -205,14 +207,15 @@ impl Search {
         *self = Self::new(Rc::clone(&self.problem), strategy, self.taken.len());
     }
 
-    /// The memory that grows with the time of the search, including the next growth of its table.
+    /// The memory of the tables that grow as the search runs. The table of failures counts twice,
+    /// to allow for its next resizing.
     pub(crate) fn bytes(&self) -> usize {
         2 * self.failures.allocation_size()
             + 4 * self.failed_open.capacity()
             + 16 * self.uses.capacity()
     }
 
-    /// The valid order of operations that reaches furthest so far.
+    /// The valid order that got furthest through the history so far.
     pub(crate) fn longest(&mut self) -> Vec<usize> {
         self.note_progress();
         self.longest
@@ -446,7 +449,8 @@ impl Search {
                 let mut earlier = open[..place].iter().map(|&other| &problem.items[other]);
                 earlier.any(|other| other.class == item.class && other.is_required)
             };
-            // The cheaper test goes first. Among many open items, that is the specification's.
+            // The cheaper test goes first. `has_twin` scans the earlier open items, so if there are
+            // many, it costs more than `allows`.
             let is_crowded = place >= CROWD;
             if is_crowded && self.remaining(&item.after).is_some() {
                 // `charge_for_scan` has paid for this test.
@@ -553,6 +557,8 @@ impl Search {
         let remains = |item: &&Item| self.taken[item.operation] == 0;
         let barriers =
             &problem.barriers[problem.barriers.partition_point(|&at| at < self.node.due)..];
+        // By the deadline of the first remaining barrier (a required write), the state has been
+        // overwritten. Observers that are called after this horizon cannot see it.
         let horizon = barriers
             .iter()
             .map(|&at| &items[at])
@@ -561,6 +567,7 @@ impl Search {
         let later = &problem.observers[problem
             .observers
             .partition_point(|&at| items[at].called <= deadline)..];
+        // Observers beyond the lookahead are not examined, so they are assumed to see the state.
         let mut is_observable = later
             .get(LOOKAHEAD)
             .is_some_and(|&at| items[at].called <= horizon);

@@ -1,4 +1,4 @@
-//! The findings of `check-history` on transactions: their names, counts and words.
+//! The findings of `check-history` on transactions: their names, counts and wording.
 
 use quorate_check_history::{ISOLATION_LEVELS, Options, check, parse, parse_value};
 use serde_json::{Value, json};
@@ -132,13 +132,14 @@ fn a_client_that_misses_its_own_write_fails_the_levels_with_sessions() {
     }
 }
 
-/// PostgreSQL does this at read committed, where no client misses a write of its own.
+/// PostgreSQL produces such fractured reads at read committed, although none of its clients misses
+/// a write of its own.
 #[test]
 fn a_fractured_read_that_only_a_session_shows_is_no_stale_session_read() {
     let history = "0: [:w 1 1]; 0: [:w 1 2] [:w 2 2]; 1: [:r 1 1] [:r 2 2]";
     assert_eq!(at("read-atomic", history).json["verdict"], "valid");
     assert_eq!(at("causal", history).names(), ["fractured-read-process"]);
-    // Here the order of the two writes follows from a read in the session of the first.
+    // Client 0 writes 1 to key 1 and later reads 2 from it, which orders the two writes of the key.
     let history = "0: [:w 1 1] [:w 2 1]; 1: [:w 1 2] [:w 3 2]; 0: [:r 1 2]; 2: [:r 1 1] [:r 3 2]";
     assert_eq!(at("causal", history).names(), ["fractured-read-process"]);
 }

@@ -21,7 +21,7 @@ pub(crate) struct Finished {
     pub(crate) folder: TempDir,
 }
 
-/// Runs the command on the file `history`, in a new folder.
+/// Writes `content` to the file `history` in a new folder, and runs `check-history` on that file.
 pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> Finished {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join("history"), content).unwrap();
@@ -39,7 +39,7 @@ pub(crate) fn run(content: impl AsRef<[u8]>, options: &str) -> Finished {
     }
 }
 
-/// A write of 1, and then a read of `?`, in each format.
+/// A write of 1 followed by a read, in each format. Tests replace `?` by the result of the read.
 const FORMATS: [&str; 6] = [
     "{:type :invoke, :f :write, :value 1, :process 0}\r\n\
      {:type :ok, :f :write, :value 1, :process 0}
@@ -98,7 +98,9 @@ fn every_format_is_told_by_its_content_with_or_without_gzip() {
     }
 }
 
-/// The log of operations in sequence, each written as `process function argument>result`.
+/// Builds a Jepsen log of operations that run one after the other. Operations are separated by `; `
+/// and written as `process function argument>result`. The result defaults to the argument, and
+/// `fail` or `info` in its place gives the operation that outcome.
 pub(crate) fn log(operations: &str) -> String {
     let lines = |operation: &str| {
         let [process, function, values] = operation.splitn(3, ' ').collect::<Vec<_>>()[..] else {

@@ -1,5 +1,6 @@
-//! The verdicts that `check-history` withholds: no pass without evidence, and no refutation by a
-//! doubtful guess.
+//! The cases in which `check-history` answers "unknown" without reaching a limit: no reply could
+//! have shown a violation, or a violation may be due to a wrong guess of the model or initial
+//! value.
 
 use quorate_check_history::MODELS;
 use serde_json::{Value, json};
@@ -213,7 +214,7 @@ fn a_violation_under_every_reading_is_no_question() {
     }
 }
 
-/// A value that is written later was read from the future, or else was there from the start.
+/// The read returns 1 before 1 is written. This is a violation unless 1 was the initial value.
 #[test]
 fn json_tells_a_question_from_a_refutation() {
     let history = log("0 read nil>1; 0 write 1");

@@ -1,4 +1,5 @@
-//! The reader of text: its EDN against `clojure-reader`, its window, and its packing of lists.
+//! Tests of the text parser: its results on EDN compared with `clojure-reader`, values that span
+//! chunks of the input, and lists that share their storage.
 
 use std::collections::BTreeSet;
 
@@ -79,12 +80,13 @@ fn compare(text: &str) -> bool {
     match (&ours, edn::read(&list)) {
         (Ok(ours), Ok((theirs, rest))) => assert_eq!((ours, ""), (&converted(&theirs), rest)),
         (Err(_), Err(_)) => {}
-        // Clojure and the specification hold `()` and `[]` to be equal, and the library does not.
+        // `()` equals `[]` in Clojure and in the EDN specification, but not in `clojure-reader`.
         (Err(why), Ok((theirs, rest))) => assert!(
             !rest.is_empty() || why.to_string().contains("twice") && has_equal_keys(&theirs),
             "{text}: {why}"
         ),
-        // The library has no patterns and no big integers, and is stricter about names of tags.
+        // `clojure-reader` lacks regular expressions and big integers, and is stricter about the
+        // names of tags.
         (Ok(_), Err(error)) => assert!(
             error.code == Code::InvalidTag
                 || error.code == Code::InvalidNumber && has_long_number(),

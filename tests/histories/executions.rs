@@ -6,17 +6,20 @@ use quorate_histories::transactions::{Access, Outcome, Transaction};
 
 use crate::generate::{Database, execute, written};
 
-/// A history, and the content of each key before the first write.
+/// Decides by brute force whether the transactions in `all` meet `level`. `initial` is the content
+/// of each key before the first write.
 pub(crate) struct Oracle<'a> {
     pub(crate) all: &'a [Transaction],
     pub(crate) initial: &'a [usize],
     pub(crate) level: Isolation,
 }
 
-/// The keys of the histories that have an initial value are below this number.
+/// The number of keys that get the initial value. A history with an initial value must use only
+/// keys below this number.
 const KEYS: usize = 5;
 
-/// A read of what other transactions wrote, and the number of commits that it saw.
+/// A version that a read may have returned: the content of `key` after the first `commits`
+/// transactions of the commit order.
 #[derive(Clone, Copy)]
 struct Source {
     key: usize,
@@ -35,7 +38,8 @@ fn values_written(accesses: &[Access], key: usize) -> Vec<usize> {
     accesses.iter().filter_map(value).collect()
 }
 
-/// The reads of a transaction: the index of the step, the key and the result.
+/// The step index, key and result of each read of a transaction. Empty unless the transaction is
+/// known to have committed.
 fn reads(transaction: &Transaction) -> impl Iterator<Item = (usize, usize, &[usize])> {
     let steps = transaction.accesses.iter().enumerate();
     steps.filter_map(|(step, access)| match access {
@@ -56,7 +60,8 @@ impl Oracle<'_> {
         (0..order.len()).all(|at| self.may_follow(&order[..at], order[at])) && self.is_whole(&order)
     }
 
-    /// The order of a session. The histories of the tests have one call of a client at a time.
+    /// True if `one` is known to have committed, and its client later ran `other`. Comparing the
+    /// times of the calls is enough, because a client in these tests makes one call at a time.
     pub(crate) fn in_session(&self, one: usize, other: usize) -> bool {
         let first = &self.all[one];
         let second = &self.all[other];
@@ -86,6 +91,7 @@ impl Oracle<'_> {
         }
     }
 
+    /// True if some order of commits that begins with `order` meets the level.
     fn extends(&self, order: &mut Vec<usize>) -> bool {
         self.is_whole(order)
             || (0..self.all.len()).any(|next| {
@@ -99,9 +105,9 @@ impl Oracle<'_> {
             })
     }
 
-    /// The states of the database after each number of commits.
+    /// The state of the database after each prefix of `order`, beginning with the empty prefix.
     fn states(&self, order: &[usize]) -> Vec<Database> {
-        // A key that the database lacks reads as empty, and most histories need no more.
+        // A missing key reads as empty, so keys need entries only if there is an initial value.
         let keys = 0..if self.initial.is_empty() { 0 } else { KEYS };
         let mut state: Database = keys.map(|key| (key, self.initial.to_vec())).collect();
         let mut states = vec![state.clone()];
@@ -121,6 +127,7 @@ impl Oracle<'_> {
         written(&self.all[at].accesses).any(|own| own == key)
     }
 
+    /// True if the transaction `next` may commit right after the transactions in `order`.
     fn may_follow(&self, order: &[usize], next: usize) -> bool {
         let transaction = &self.all[next];
         let waits = |other| !order.contains(&other) && self.must_precede(other, next);
@@ -130,6 +137,8 @@ impl Oracle<'_> {
         {
             return false;
         }
+        // The reads of a transaction of unknown outcome do not count. At read uncommitted, such a
+        // transaction stays out of the order, and `is_whole` checks the reads of the others.
         if !is_committed(transaction) || self.level == ReadUncommitted {
             return is_committed(transaction) || self.level != ReadUncommitted;
         }
@@ -142,6 +151,8 @@ impl Oracle<'_> {
                 explains(&states[order.len()])
             }
             Snapshot | StrongSessionSnapshot | StrongSnapshot => (0..=order.len()).any(|commits| {
+                // The first committer wins: a transaction that commits between the snapshot and
+                // `next` must not write any key that `next` writes.
                 let may_miss = |&other: &usize| {
                     !self.must_precede(other, next)
                         && !written(&transaction.accesses).any(|key| self.writes(other, key))
@@ -160,7 +171,9 @@ impl Oracle<'_> {
         }
     }
 
-    /// For each read that depends on others, the committed states that it may have read.
+    /// For each read of `reader`, the versions that would give its result, if `reader` commits
+    /// right after `order`. An empty list means that the read is impossible. A read that correctly
+    /// returns the reader's own write of a register needs no source, and gets no list.
     fn sources(&self, order: &[usize], states: &[Database], reader: usize) -> Vec<Vec<Source>> {
         let accesses = &self.all[reader].accesses;
         let sources = reads(&self.all[reader]).filter_map(|(step, key, _)| {
@@ -173,7 +186,8 @@ impl Oracle<'_> {
             }
             let is_version =
                 |&commits: &usize| commits == 0 || self.writes(order[commits - 1], key);
-            // An append is to the latest version, so a read after it shows that one.
+            // An append extends the latest committed version of the list. So a read that follows
+            // the reader's own append can have only the latest version as its source.
             let versions = (0..=order.len())
                 .rev()
                 .filter(is_version)
@@ -188,7 +202,9 @@ impl Oracle<'_> {
         sources.collect()
     }
 
-    /// True if the order has all that committed, and meets the rules that concern it as a whole.
+    /// True if `order` contains every transaction that is known to have committed, and passes the
+    /// checks that `may_follow` leaves out: the rules for reads at read uncommitted, and the
+    /// visibility rules of read atomic and causal consistency.
     fn is_whole(&self, order: &[usize]) -> bool {
         if (0..self.all.len()).any(|at| is_committed(&self.all[at]) && !order.contains(&at)) {
             return false;
@@ -203,9 +219,12 @@ impl Oracle<'_> {
             || self.has_visibility(order, &self.states(order), &[])
     }
 
-    /// The axioms of Biswas & Enea: for some source of each read, no transaction that the reader
-    /// sees wrote the key after the source. `seen` has, for each earlier transaction, a bit set of
-    /// the commits that it saw.
+    /// Checks the axioms of Biswas & Enea: each read can be given a source such that no transaction
+    /// which the reader sees wrote the key after that source.
+    ///
+    /// Each level of the recursion handles one transaction of `order`. For each transaction handled
+    /// so far, `seen` has a bit set of the transactions that it sees, by their positions in
+    /// `order`.
     fn has_visibility(&self, order: &[usize], states: &[Database], seen: &[u64]) -> bool {
         let Some(&reader) = order.get(seen.len()) else {
             return true;
@@ -241,7 +260,8 @@ impl Oracle<'_> {
         })
     }
 
-    /// True if read uncommitted allows a read, when the known commits have this order.
+    /// True if read uncommitted allows the read at `step` of `reader` to return `values`. `order`
+    /// is the commit order of the transactions that are known to have committed.
     fn is_dirty_read(
         &self,
         order: &[usize],
@@ -280,7 +300,9 @@ impl Oracle<'_> {
     }
 }
 
-/// True if a list is a prefix of `lasting`, or all of it, with some of `doubtful` in between.
+/// True if `list` interleaves a prefix of `lasting` (the committed appends, in order) with values
+/// from `doubtful` (the appends that may have been rolled back). Each doubtful append may appear at
+/// most once, at any position. With `needs_all`, the prefix must be the whole of `lasting`.
 fn is_merge(list: &[usize], lasting: &[usize], doubtful: &[usize], needs_all: bool) -> bool {
     let Some((first, rest)) = list.split_first() else {
         return lasting.is_empty() || !needs_all;

@@ -36,9 +36,9 @@ pub(crate) struct Size {
     pub(crate) unknown_percent: usize,
 }
 
-/// Runs clients that are nearly always busy. Of the calls of unknown outcome, a third take effect
-/// in time, a third after their client has given up, and a third never. `call` gets the number of
-/// the operation.
+/// Simulates clients that are nearly always busy. `call` makes the call of the operation with a
+/// given number, and `apply` executes a call. Of the calls of unknown outcome, a third take effect
+/// while their client waits, a third after it has given up, and a third never.
 pub(crate) fn generate<C, R>(
     rng: &mut Rng,
     Size {
@@ -78,8 +78,8 @@ pub(crate) fn generate<C, R>(
     history
 }
 
-/// Gives an operation in the second half the reply that an equal call got earlier. Usually this
-/// makes a stale read.
+/// Replaces the reply of one operation in the second half of the history by a different reply that
+/// an equal call got earlier. Usually this makes a stale read.
 pub(crate) fn make_stale<C: Eq, R: Clone + Eq>(rng: &mut Rng, history: &mut [Owned<C, R>]) {
     for _ in 0..1000 {
         let at = rng.usize(history.len() / 2..history.len());

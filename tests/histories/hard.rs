@@ -1,5 +1,5 @@
-//! Histories on which a plain search explodes. The limit is memory, so no test depends on the
-//! machine's speed.
+//! Histories on which a plain search takes exponential time. The tests bound the search by memory
+//! rather than by time, so that their results do not depend on the machine's speed.
 
 use std::time::Duration;
 
@@ -38,7 +38,8 @@ fn put(value: &str) -> Step {
     (StoreCall::Put(Some(value.into())), Some(StoreReply::Done))
 }
 
-/// The verdict of the store, which must also be that of a plain function without hints.
+/// The verdict on these steps under the specification `Store`. If they are valid, also asserts that
+/// `check_function`, which has no search hints, finds them valid.
 fn verdict(steps: impl Iterator<Item = Step>) -> Verdict {
     let history = sequence(0, steps);
     let apply = |value: &mut _, call: &_| {
@@ -98,7 +99,8 @@ fn pending_increments_are_not_tried_in_every_subset() {
     }
 }
 
-/// An instance of subset sum, after two easy operations.
+/// Two easy operations, followed by a subset-sum problem: the search must find which of 50
+/// increments of unknown outcome add up to the result of a final read.
 fn hard_key(key: u8) -> Vec<Owned<(u8, StoreCall), StoreReply>> {
     let mut rng = Rng::with_seed(1);
     let pending = (0..50).map(|_| (StoreCall::Increment(rng.i64(0..1 << 56)), None));

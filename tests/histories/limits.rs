@@ -18,7 +18,8 @@ struct Run {
 fn run(content: &[u8], memory_mib: usize, options: &str) -> Run {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join("history"), content).unwrap();
-    // The peak of a direct child would include the memory of this process before the `exec`.
+    // GNU time starts the command, because the peak memory of a direct child of this test would
+    // include the test's own memory from before the `exec`.
     let output = Command::new("time")
         .current_dir(&folder)
         .args(["-f", "%M", env!("CARGO_BIN_EXE_check-history"), "history"])
@@ -95,7 +96,7 @@ fn reading_a_recording_ends_at_the_memory_limit() {
 #[test]
 #[ignore = "needs GNU time"]
 fn checking_ends_at_the_memory_limit() {
-    // The records fit, but not together with the tables of the check.
+    // The parsed history fits within the memory limit, until the check adds its own tables.
     let writes = (0..200_000).map(|value| format!("0 :ok :write {value}\n"));
     let text: String = writes.collect();
     let run = expect_unknown(text.as_bytes(), "--format json", "checking");

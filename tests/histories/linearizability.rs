@@ -1,5 +1,5 @@
-//! Every specification, strategy and explanation against a brute-force oracle: 118,000 small
-//! histories. The oracle has sequential objects of its own.
+//! Compares the specifications, search strategies and explanations with a brute-force oracle, on
+//! 118,000 small histories. The oracle has its own implementation of each sequential object.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
@@ -9,11 +9,13 @@ use quorate_histories::*;
 
 use crate::generate::{Owned, Size, borrowed, generate};
 
-/// A sequential object: its step is false if the reply is impossible.
+/// A brute-force checker for a sequential object. The function applies a call to the object's
+/// state, and returns false if the call cannot give the recorded reply.
 struct Oracle<'a, P, C, R>(&'a dyn Fn(&mut P, &C, Option<&R>) -> bool);
 
 impl<P: Clone + Default, C, R> Oracle<'_, P, C, R> {
-    /// Tries every order of every subset that has the required operations.
+    /// True if some subset of `left` that includes its required operations has a valid order,
+    /// starting from `state`. Tries every order of every such subset.
     fn has_order(&self, state: &P, left: &[Operation<'_, C, R>], required: &[OperationId]) -> bool {
         let waiting = || left.iter().filter(|one| required.contains(&one.id));
         waiting().next().is_none()
@@ -46,7 +48,9 @@ impl<P: Clone + Default, C, R> Oracle<'_, P, C, R> {
             })
     }
 
-    /// True if the conflict has no order, is minimal, and ends the longest order.
+    /// True if the reported violation is right: its conflict has no valid order, is minimal, and
+    /// ends with the unexplained operation; and `explained` is a valid order that contains every
+    /// operation which returned before the unexplained one.
     fn confirms(
         &self,
         all: &[Operation<'_, C, R>],
@@ -72,7 +76,8 @@ impl<P: Clone + Default, C, R> Oracle<'_, P, C, R> {
     }
 }
 
-/// Swaps replies, moves operations, and rounds times so that many are equal.
+/// Copies replies between operations, moves operations in time, and sometimes rounds the times so
+/// that many are equal.
 fn disturb<C, R: Clone>(rng: &mut Rng, history: &mut [Owned<C, R>]) {
     for _ in 0..rng.usize(..4) {
         let one = rng.usize(..history.len());
@@ -118,8 +123,11 @@ fn random_size(rng: &mut Rng, is_small: bool) -> Size {
     }
 }
 
-/// `call` gets a value that is unique in half of the histories. `apply` gives the fullest reply;
-/// `vague` gives a less informative reply that is possible in the same state.
+/// Compares the checks of `specification` with the oracle on random histories.
+///
+/// `call` makes a random call from a value, which is unique in half of the histories. `apply`
+/// executes a call on the oracle's state, and returns the most informative reply. `vague` turns
+/// that reply into a less informative one that is also allowed, such as a plain acknowledgement.
 fn compare<S: Specification<Call: Debug, Reply: Clone + Debug>, P: Clone + Default>(
     specification: &S,
     call: impl Fn(&mut Rng, u8) -> S::Call,
@@ -131,7 +139,8 @@ fn compare<S: Specification<Call: Debug, Reply: Clone + Debug>, P: Clone + Defau
         reply.is_none_or(|reply| *reply == given || vague(call, &given).as_ref() == Some(reply))
     });
     let mut verdicts = BTreeMap::new();
-    // Every sixteenth history is too long for the oracle: there the strategies check each other.
+    // Every sixteenth history is too long for brute force. For those histories, the strategy that
+    // deduces nothing serves as the reference.
     for seed in crate::seeds(14_000) {
         let rng = &mut Rng::with_seed(seed);
         let mut state = P::default();

@@ -1,4 +1,5 @@
-//! One history in every accepted spelling: without processes, without invocations, in a folder.
+//! The same history must get the same verdict in every accepted input form, or *spelling*: for
+//! example without processes, without invocations, or in the folder of a Jepsen run.
 
 use std::fs;
 use std::io::Write;
@@ -39,7 +40,8 @@ fn anonymous(events: &str) -> String {
     events.split("; ").map(map).collect()
 }
 
-/// The spellings of operations that one client runs in turn, each as `function argument>result`.
+/// Writes the sequential operations of one client in eight input forms. Each operation is given as
+/// `function argument>result`.
 fn spellings(operations: &str) -> [String; 8] {
     let mut texts = [const { String::new() }; 8];
     for (index, operation) in operations.split("; ").enumerate() {
@@ -188,7 +190,7 @@ fn the_folder_of_a_jepsen_run_stands_for_its_history() {
         expect_all(2, &format!("{binary}: expected history.edn"));
     }
 
-    // Each further file is preferred to those before it.
+    // The files are added from the least to the most preferred, so the newest is always read.
     let log = ":nemesis\t:info\t:start\tnil\n0\t:invoke\t:write\t1\n\
         0\t:info\t:write\t1\tindeterminate: at jepsen.util$timeout\n\
         1\t:invoke\t:read\tnil\n1\t:ok\t:read\t1\n";

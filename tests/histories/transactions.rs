@@ -46,7 +46,8 @@ const NAMES: &[(&str, Isolation)] = &[
     ("G2-item-realtime", StrictSerializable),
 ];
 
-/// True if each edge leads to the next, between transactions that are related as it says.
+/// True if the edges form a cycle, and the two transactions of each edge have the reads, writes,
+/// session or times that its kind of dependency requires.
 fn is_cycle(oracle: &Oracle<'_>, edges: &[Dependency]) -> bool {
     let accesses = |at: usize| &oracle.all[at].accesses;
     let writes = |at: usize, key| written(accesses(at)).any(|own| own == key);
@@ -72,7 +73,8 @@ fn is_cycle(oracle: &Oracle<'_>, edges: &[Dependency]) -> bool {
     edges.len() > 1 && pairs.all(|(edge, next)| edge.to == next.from && is_true(edge))
 }
 
-/// Gives a read a part of the values that anybody wrote to its key, or changes its own.
+/// Picks a random step, and corrupts its result if it is a read. A read of a register gets any
+/// value that was written to the key, or none. A read of a list is shuffled, extended or truncated.
 fn disturb(rng: &mut Rng, all: &mut [Transaction], has_lists: bool) {
     let mut values: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
     for access in all.iter().flat_map(|one| &one.accesses) {
@@ -93,7 +95,8 @@ fn disturb(rng: &mut Rng, all: &mut [Transaction], has_lists: bool) {
 }
 
 /// The history of a store in which each transaction sees some of the earlier ones, and the order of
-/// commits has little to do with sessions or time. Such histories lie between the levels.
+/// commits has little to do with sessions or time. Such histories tend to meet some levels and
+/// violate others, so they tell the levels apart.
 fn loose(rng: &mut Rng, has_lists: bool) -> Vec<Transaction> {
     let write = if has_lists {
         Access::Append
@@ -146,8 +149,8 @@ fn loose(rng: &mut Rng, has_lists: bool) -> Vec<Transaction> {
     all
 }
 
-/// Transactions of which each precedes the next by a random kind of dependency, and the last the
-/// first. Long cycles of every class are too rare in the histories of stores.
+/// A cycle of transactions, in which each precedes the next by a random kind of dependency. The
+/// simulated stores produce long cycles too rarely to cover every class of cycle.
 fn ring(rng: &mut Rng, has_lists: bool) -> Vec<Transaction> {
     let write = if has_lists {
         Access::Append
@@ -161,7 +164,7 @@ fn ring(rng: &mut Rng, has_lists: bool) -> Vec<Transaction> {
         called_at: 0,
         outcome: Outcome::Committed(99),
     };
-    // One more transaction reads the order of writes.
+    // An extra transaction, outside the cycle, has the reads that reveal the order of writes.
     let mut all: Vec<Transaction> = (0..=length).map(concurrent).collect();
     for key in 0..length {
         let from = key;
@@ -248,7 +251,8 @@ fn small(rng: &mut Rng, repeats_values: bool) -> (Vec<Transaction>, Vec<usize>) 
     (all, initial)
 }
 
-/// Checks that the anomalies of a report are true to their names, given the levels that hold.
+/// Asserts that the name, level and cycles of each reported anomaly agree with the oracle.
+/// `holding` has the levels that the oracle found to hold.
 fn assert_names_agree(
     report: &Report,
     oracle: &Oracle<'_>,
@@ -274,7 +278,8 @@ fn assert_names_agree(
             "{context}"
         );
         if let Some((name, level)) = NAMES.iter().find(|(name, _)| *name == anomaly.name()) {
-            // A list can look wrong only by writes of unknown outcome, which may be rolled back.
+            // These anomalies normally refute read uncommitted. But that level may still hold if
+            // the read is explained by appends that may have been rolled back.
             let may_be_dirty = ["incompatible-order", "reordered-appends", "internal"]
                 .contains(name)
                 && anomaly.level == ReadCommitted
@@ -502,8 +507,9 @@ fn sessions_guide_the_search_where_times_do_not() {
     assert_eq!(report.strongest_levels(), [StrongSessionSerializable]);
 }
 
-/// Cobra's workload of blind writes: each transaction only reads or only writes, so that few reads
-/// order two writes. The level is not the requested one, and so must hold within bounded work.
+/// The blind-write workload of the checker Cobra: each transaction only reads or only writes, so
+/// few reads reveal the order of two writes. The test requests only read committed, so the check
+/// must prove serializability within the bounded work that it spends on the other levels.
 #[test]
 fn blind_writes_without_times_take_little_work() {
     let rng = &mut Rng::with_seed(1);

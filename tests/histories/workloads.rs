@@ -106,7 +106,8 @@ fn a_long_fork_is_found_exactly_if_two_reads_disagree_on_two_writes() {
     assert!((2000..18_000).contains(&forked), "{forked}");
 }
 
-/// The fate of an element by the definition, and the call of the last read that misses it.
+/// Computes the fate of an element directly from the definition. Also returns the time at which the
+/// last read that misses the element was called.
 fn naive_fate(element: usize, adds: &[Add], reads: &[Read]) -> Option<(Fate, Option<usize>)> {
     let adds: Vec<_> = adds.iter().filter(|add| add.element == element).collect();
     let (having, lacking): (Vec<&Read>, Vec<&Read>) = reads
@@ -198,7 +199,7 @@ struct QueueOperation {
     called: usize,
     /// None if the outcome is unknown.
     returned: Option<usize>,
-    /// The elements that the operation has yet to take.
+    /// The elements that the operation returned. `has_execution` removes each as it is dequeued.
     elements: VecDeque<usize>,
     /// Whether a drain returned a set, which does not tell the order.
     is_set: bool,
@@ -250,7 +251,8 @@ fn has_execution(queue: &VecDeque<usize>, left: &[QueueOperation]) -> bool {
         })
 }
 
-/// A run in which each drain is atomic, and which is then disturbed.
+/// A random history of a queue with atomic drains. Some returned elements are then moved or
+/// dropped, which may make the history invalid.
 fn queue_history(rng: &mut Rng) -> Vec<QueueOperation> {
     let size = Size {
         operations: rng.usize(2..9),
@@ -323,7 +325,8 @@ fn a_drained_queue_is_linearizable_exactly_if_brute_force_finds_an_execution() {
     assert!((500..7000).contains(&invalid), "{invalid}");
 }
 
-/// The search for an explanation relies on the hints also when operations are optional.
+/// The search for an explanation makes some completed operations optional, so the hints of the
+/// specification must be right in that case too.
 #[test]
 fn the_hints_of_a_drained_queue_change_no_answer() {
     for seed in crate::seeds(4000) {

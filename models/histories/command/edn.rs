@@ -262,7 +262,8 @@ fn is_tag(word: &str) -> bool {
 }
 
 fn is_repeated(first: &Value, second: &Value) -> bool {
-    // A set equals its sorted list here, but in EDN the two may be keys of one map.
+    // As a `Value`, a set equals its sorted list. In EDN they differ and may both be keys of one
+    // map, so their printed forms are compared too.
     first == second && first.to_string() == second.to_string()
 }
 

@@ -373,7 +373,8 @@ fn repeats_argument(completion: &Fields, argument: &Value) -> bool {
         let pairs = (value.tuple(""), argument.tuple(""));
         matches!(pairs, (Ok([key, _]), Ok([asked, Value::Nil])) if key == asked)
     } else {
-        // The sum of one increment may equal the amount of another.
+        // An increment completes with the new sum, which may happen to equal the argument of
+        // another increment. So its value does not identify the call.
         value == argument && completion.function.name() != "increment"
     }
 }

@@ -57,7 +57,7 @@ fn repeated<E: de::Error>(field: &Value) -> E {
 /// The visitor of any value.
 struct Reader<'a> {
     interner: &'a mut Interner,
-    /// The doubles so far that are beyond the range of `i64`.
+    /// The doubles parsed so far that are large enough to be rounded integers of over 64 bits.
     huge_numbers: Vec<f64>,
 }
 

@@ -85,7 +85,7 @@ struct Arguments {
     clock_error_us: usize,
     is_json: bool,
     html: Option<PathBuf>,
-    /// A text to print instead of a check.
+    /// The help or version text, if one is to be printed instead of running a check.
     message: Option<String>,
 }
 

@@ -75,7 +75,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// The next bytes of the input. Fewer than `count` only at its end.
+/// Reads `count` bytes, or fewer if the input ends first.
 fn next_bytes(input: &mut dyn Read, count: u32) -> io::Result<Vec<u8>> {
     // A damaged length must not reserve gigabytes.
     let mut bytes = Vec::with_capacity(count.min(1 << 16) as usize);

@@ -151,7 +151,7 @@ pub struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
-    /// The report on a history in which nothing was found.
+    /// A report with the verdict valid and no findings, for a check to fill in.
     pub(crate) fn new(history: &'a History, model: &'static str, criterion: &'static str) -> Self {
         Self {
             verdict: Verdict::Valid,

@@ -150,7 +150,9 @@ impl Reader<'_> {
     /// The next object, and its length in bytes.
     fn json_object(&mut self) -> Result<(Fields, usize), LineError> {
         loop {
-            // The first digits of a number can be an error by themselves, as `1e` is.
+            // The window may end inside a number, and a fragment such as `1e` can be a syntax
+            // error. Without the fragment, the parser reports the end of input, and the window is
+            // widened.
             let is_in_number = |last: char| last.is_ascii_digit() || "+-.eE".contains(last);
             let text = self.window.rest().trim_end_matches(is_in_number);
             let error = match json::fields(text, &mut self.interner) {
@@ -170,7 +172,8 @@ impl Reader<'_> {
         let malformed = || {
             Value::from(line).is_not("a map in EDN or JSON, or a line like `0 :invoke :write 1`")
         };
-        // In history.txt the line has no prefix, but an error may name a function of jepsen.util.
+        // A line of history.txt has no logger prefix, but its error text may mention jepsen.util.
+        // Such a mention comes after a tab and a keyword, and must not be taken for the prefix.
         let logged = line
             .split_once("jepsen.util")
             .filter(|(prefix, _)| !prefix.contains("\t:"))

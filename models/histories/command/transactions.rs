@@ -188,7 +188,7 @@ impl<'a> Codec<'a> {
             history
                 .push(&transaction)
                 .map_err(|error| ModelError::Transaction(error).at(record.place()))?;
-            // An entry of the table of numbers takes about this much, with the room to grow.
+            // An entry of `self.others` takes about 48 bytes, including spare capacity.
             if history.bytes_to_check() + 48 * self.others.values.len()
                 > settings.limits.memory_bytes
             {

@@ -201,7 +201,7 @@ impl Interner {
     const COUNT_MAX: usize = 1 << 14;
 
     pub(crate) fn intern(&mut self, text: &str) -> ArcStr {
-        // A literal needs neither a hash nor a count of its references.
+        // The most frequent words are static strings, which need no lookup or reference counting.
         match text {
             ":invoke" => return literal!(":invoke"),
             ":ok" => return literal!(":ok"),

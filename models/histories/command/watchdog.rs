@@ -81,7 +81,8 @@ impl Watchdog {
         let time = self.limits.time;
         Limits {
             time: time.map(|time| time.saturating_sub(self.started.elapsed())),
-            // A search only estimates its memory, and it should end before the process is ended.
+            // A search only estimates its memory use. The margin lets it stop and report its
+            // progress before the watchdog ends the process.
             memory_bytes: free / 4 * 3,
         }
     }

@@ -54,7 +54,8 @@ impl<'a> Window<'a> {
         }
         self.text.drain(..self.at);
         self.at = 0;
-        // A value that does not fit is parsed again from its start. Doubling keeps that linear.
+        // A value that does not fit the window is parsed again from its start. Doubling the window
+        // keeps the total parsing time linear in the length of the value.
         let wanted = 2 * self.text.len();
         while !self.is_exhausted && self.text.len() <= wanted {
             self.read_chunk()?;

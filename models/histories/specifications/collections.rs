@@ -169,12 +169,12 @@ impl<V: Clone + Ord + Hash> Specification for Set<V> {
                     before(remove, at);
                 }
             }
-            // The read has an element that nobody added.
+            // An element that is left over was never added, so the read is impossible.
             if reply.next().is_some() {
                 before(at, at);
             }
         }
-        // No order needs to add an element that no read has.
+        // If no required read returned an element, its optional adds can be left out.
         let unseen = elements.iter().filter(|element| element.seen == usize::MAX);
         unseen
             .flat_map(|element| element.adds)
@@ -222,7 +222,7 @@ impl<V: Clone + Ord + Hash> Specification for Queue<V> {
     type Call = QueueCall<V>;
     type Reply = Option<V>;
     type Key = ();
-    /// The number of enqueues so far, and the elements by their number.
+    /// The number of enqueues so far, and the queued elements, each with its sequence number.
     type Part = (usize, Treap<(usize, V)>);
     const UNHASHED_BYTES: usize = Treap::<(usize, V)>::CHANGE_BYTES;
 
@@ -468,8 +468,8 @@ impl<V: Clone + Ord + Hash> Specification for Log<V> {
             LogCall::Append(entry) => Some(entry),
             LogCall::ReadFrom(_) => None,
         }));
-        // The entry at each offset, with an operation that shows it; and the reads, by the length
-        // that they saw.
+        // `shown` has the entry at each offset, with an operation whose reply shows that entry.
+        // `reads` has the log length that each read saw, with the index of the read.
         let mut shown = vec![None; all.len()];
         let mut reads = Vec::new();
         for (at, operation) in all.iter().enumerate().filter(|(at, _)| required[*at]) {
@@ -511,8 +511,8 @@ impl<V: Clone + Ord + Hash> Specification for Log<V> {
             }
         }
         order_by_offset(&known, &reads, before);
-        // Other appends come after the offsets that are known without a gap, and after the reads of
-        // those offsets.
+        // The appends at the first `dense` offsets are all known. So any other append comes after
+        // them, and after the reads that saw at most `dense` entries.
         let dense = known
             .iter()
             .zip(0..)
@@ -541,6 +541,8 @@ fn order_by_offset(
     reads: &[(usize, usize)],
     before: &mut dyn FnMut(usize, usize),
 ) {
+    // The pairs are reported forwards and then backwards, because each report passes the time of a
+    // call one step forwards along the chain, and a deadline one step backwards.
     known
         .windows(2)
         .chain(known.windows(2).rev())

@@ -115,10 +115,12 @@ impl Specification for Counter {
             .filter_map(|(one, at)| Some((one.returned_at?, at)));
         let mut events: Vec<(usize, usize)> = calls.chain(returns).collect();
         events.sort_unstable();
-        // The upper bound is the lower bound of the negated counter.
+        // The loop checks lower bounds. Its second pass negates all numbers, and so checks upper
+        // bounds.
         for sign in [1, -1] {
             // The value is at least `floor + falls`, where `falls` sums the negative amounts called
-            // so far. `rises` and `fallen` sum the amounts that have certainly taken effect.
+            // so far. Of the amounts that have certainly taken effect, `fallen` sums the negative
+            // ones, and `rises` sums the positive ones and the initial value.
             let initial = sign * i128::from(self.0);
             let mut floor = initial;
             let mut rises = initial;

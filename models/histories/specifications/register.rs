@@ -21,7 +21,7 @@ pub enum RegisterCall<V> {
     Put(V),
 }
 
-/// The result of a [`RegisterCall`]. Only that of a get carries a value.
+/// The result of a [`RegisterCall`]. Only the reply to a get carries a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum RegisterReply<V> {
@@ -197,7 +197,8 @@ impl<K: Ord + Hash, V: Clone + Eq + Hash> Specification for KeyValue<K, V> {
     }
 }
 
-// Values are written in their `Debug` form: an absent one has no other, and text needs its quotes.
+// Values are written in their `Debug` form, because `Option` does not implement `Display`, and
+// strings should appear in quotes.
 
 impl<V: Debug> Display for RegisterCall<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

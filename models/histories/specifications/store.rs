@@ -265,7 +265,8 @@ impl<'a> Pieces<'a> {
         }
     }
 
-    /// The length and operation of each piece that the text begins with.
+    /// For each piece that `text` begins with, its length and the operation that wrote it. Marks
+    /// these pieces as possibly returned by a get.
     fn prefixes(&mut self, text: &'a [u8]) -> impl Iterator<Item = (usize, Option<usize>)> {
         self.lengths.iter().filter_map(|&length| {
             let known = self.known.get_mut(text.get(..length)?)?;
@@ -282,7 +283,7 @@ struct Ways {
     count: u8,
     /// The position at which the last piece begins.
     start: usize,
-    /// The operation that wrote the last piece, if exactly one can have.
+    /// The operation that wrote the last piece, if there is exactly one candidate.
     piece: Option<usize>,
 }
 
@@ -329,7 +330,7 @@ fn order_appends(
         starts
             .prefixes(value.as_bytes())
             .for_each(|(end, put)| ways[end] = Ways::single(put));
-        // Any number may be the result of an increment.
+        // If the key has increments, any numeric prefix of the value may be the result of one.
         let digits = value
             .bytes()
             .take_while(|&byte| has_increments && is_numeric(byte))
@@ -357,6 +358,7 @@ fn order_appends(
             && end > 0
         {
             if let Some(earlier) = piece {
+                // An operation takes effect once, so its piece cannot occur twice in one value.
                 is_possible &= last_reader[earlier].replace(get) != Some(get);
                 before(earlier, std::mem::replace(&mut later, earlier));
             }

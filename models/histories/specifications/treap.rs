@@ -16,7 +16,7 @@ pub struct Treap<T: Eq>(Option<Rc<TreapNode<T>>>);
 
 #[derive(Debug, PartialEq, Eq)]
 struct TreapNode<T: Eq> {
-    /// The sum of the priorities in this subtree.
+    /// The sum of the priorities in this subtree, which serves as its cached hash.
     sum: u64,
     element: T,
     left: Treap<T>,

@@ -122,7 +122,7 @@ impl Shape {
 /// isolation levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AnomalyKind {
-    /// A read has a value that nobody wrote, or lacks the initial one.
+    /// A read returns a value that nobody wrote, or lacks the key's initial value.
     GarbageRead,
     /// A list has a value more often than it was appended.
     DuplicateAppend,
@@ -135,19 +135,21 @@ pub enum AnomalyKind {
     IncompatibleOrder,
     /// A read has a value of an aborted transaction: G1a.
     AbortedRead,
-    /// A read ends with a value that is not its writer's last: G1b.
+    /// A read sees a state of a key that the writing transaction went on to change: G1b.
     IntermediateRead,
-    /// Two reads of one transaction see different writes of others.
+    /// A transaction reads a key twice, and sees different writes of other transactions.
     NonRepeatableRead,
-    /// A transaction sees one write of another, and misses a second.
+    /// A transaction sees one write of another transaction, but misses a second write of it.
     FracturedRead,
-    /// A fractured read in which only the sessions show that the missed write is the later one.
+    /// A fractured read in which only the order of sessions shows that the missed write is later
+    /// than the version that was read.
     FracturedReadBySessions,
     /// A transaction misses a write of its own session.
     StaleSessionRead,
     /// A transaction misses a write that precedes it by a chain of reads and sessions.
     CausalityViolation,
-    /// A transaction reads a key and writes it, and misses a write of another in between: P4.
+    /// A transaction reads a key and then writes it, and misses a write that another transaction
+    /// made in between: P4.
     LostUpdate,
     /// Each transaction precedes the next, and the last precedes the first.
     Cycle(Shape),
@@ -282,7 +284,8 @@ impl Tally {
         self.0.sort_by_key(|anomaly| (anomaly.level, anomaly.kind));
         let mut kinds: Vec<Anomaly> = Vec::new();
         for anomaly in self.0 {
-            // One cycle can refute two levels of which neither implies the other.
+            // The same cycle can be found at two levels, neither of which implies the other. If it
+            // is the only case of this anomaly, it is not reported a second time.
             let is_told =
                 |known: &Anomaly| !known.cycles.is_empty() && known.cycles == anomaly.cycles;
             if anomaly.count == 1 && kinds.iter().any(is_told) {

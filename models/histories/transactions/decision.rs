@@ -24,7 +24,7 @@ fn commits(all: &Observations<'_>, graph: &Graph) -> Order {
         .collect()
 }
 
-/// An order that meets the level, or None if there is none.
+/// An order of commits that meets the level, or `None` if no such order exists.
 pub(super) fn decide(
     all: &Observations<'_>,
     level: Isolation,

@@ -40,7 +40,8 @@ impl Dependencies<'_> {
         if whole.sort() {
             return Ok(whole);
         }
-        // In the order of the failed sort nearly all edges lead forwards, and are cheap to insert.
+        // The graph is rebuilt edge by edge, starting from the order that the failed sort left. In
+        // that order nearly all edges lead forwards, and such edges are cheap to insert.
         let order = std::mem::take(&mut whole.order);
         drop(whole);
         let (mut graph, fans) = self.frame();
@@ -84,6 +85,8 @@ impl Dependencies<'_> {
             let is_needed = |earlier| match order {
                 ClientOrder::None => false,
                 ClientOrder::Session => true,
+                // Real time already orders a session's transactions, unless one is called at the
+                // very time at which its predecessor returns.
                 ClientOrder::RealTime => {
                     history.header(earlier).returned_at() == Some(history.header(later).called_at)
                 }
@@ -193,7 +196,8 @@ impl Dependencies<'_> {
                     .then(|| precede(commit_of(next)))
                     .transpose()?;
             } else if next != NONE && all.version(next).writer == read.reader {
-                // The fan would lead this reader back to itself.
+                // The reader wrote one of the unplaced versions, so an edge to the fan would make
+                // it precede its own commit. It gets an edge to each of the other writers instead.
                 all.unplaced(key).map(commit_of).try_for_each(precede)?;
             } else {
                 precede(fans[read.key as usize])?;
@@ -244,7 +248,7 @@ impl Dependencies<'_> {
     }
 }
 
-/// The key of a choice of the order of two versions, and the evidence for the choice.
+/// The key for which the search chose an order of two versions, and the evidence for that order.
 pub(super) struct Chosen {
     pub(super) key: usize,
     pub(super) evidence: Evidence,
@@ -318,7 +322,8 @@ pub(super) fn shortened(cycle: Vec<Dependency>) -> Vec<Dependency> {
                 first
             }
             (WriteWrite(one), WriteRead(other)) if one == other && is_listed(first) => second,
-            // Among several anti-dependencies, this could make two adjacent and change the class.
+            // If the cycle had several anti-dependencies, this join could make two of them
+            // adjacent, which would change the class of the cycle.
             (ReadWrite(one), WriteWrite(other))
                 if one == other && is_listed(second) && anti == 1 =>
             {

@@ -44,7 +44,8 @@ impl Label {
         Some(number)
     }
 
-    /// The cost of an edge in an explanation. The cheapest cycle is the gravest, then the shortest.
+    /// The cost of an edge in an explanation. The weights favour cycles with few anti-dependencies,
+    /// which are the graver anomalies, and among those the short cycles.
     pub(super) fn cost(self) -> u64 {
         match self {
             Self::Silent => 0,
@@ -152,7 +153,7 @@ impl Graph {
         self.positions[node as usize]
     }
 
-    /// The work since the last call.
+    /// Returns the units of work done since the last call of this method.
     pub(super) fn take_work(&mut self) -> usize {
         std::mem::take(&mut self.work)
     }
@@ -161,7 +162,7 @@ impl Graph {
         self.add(Edge { from, to, label });
     }
 
-    /// Adds an edge, and leaves the order to a later [`Self::sort`].
+    /// Adds an edge without repairing the topological order. Call [`Self::sort`] afterwards.
     pub(super) fn add(&mut self, Edge { from, to, label }: Edge) {
         let head = &mut self.heads[from as usize];
         let link = Link {
@@ -238,6 +239,8 @@ impl Graph {
                 };
                 visit.link = next;
                 if std::mem::replace(&mut is_visited[to as usize], true) {
+                    // A visited node without a position is still on the path, so an edge to it
+                    // closes a cycle.
                     is_acyclic &= self.position(to) != NONE;
                 } else {
                     path.push(Visit {
@@ -257,7 +260,8 @@ impl Graph {
     /// transaction ran: a transaction is placed about midway between its last predecessor and its
     /// first successor. Returns the new position of each node.
     pub(super) fn balance(&mut self) -> &[u32] {
-        /// The time between two transactions on a longest path, with room for halving.
+        /// The estimated time between consecutive transactions on a longest path. It is large, so
+        /// that repeated integer midpoints stay distinct.
         const STEP: i64 = 1 << 20;
         const SWEEPS: usize = 4;
         let count = self.heads.len();
@@ -281,7 +285,8 @@ impl Graph {
         let mut times: Vec<i64> = (depths.iter().zip(&heights))
             .map(|(depth, height)| depth - height)
             .collect();
-        // No step lets a time decrease along an edge, so a stable sort keeps the order topological.
+        // The sweeps never give a node an earlier time than its predecessors. So the stable sort by
+        // time that follows them keeps the order topological.
         let mut latest = heights;
         let mut earliest = depths;
         for _ in 0..SWEEPS {
@@ -372,6 +377,8 @@ impl Graph {
                 self.unmark(&marked);
                 return false;
             }
+            // Moving the marked nodes to just after `edge.from` makes the new edge lead forwards.
+            // Their successors in this range are marked too, so no other edge turns backwards.
             marked.sort_unstable_by_key(|&node| self.position(node));
             let mut kept = low;
             for at in low..=high {
@@ -384,7 +391,7 @@ impl Graph {
                 self.positions[node as usize] = position;
             }
             self.unmark(&marked);
-            // Shifting a node takes far less than following an edge.
+            // Shifting a node costs far less than following an edge, which is one unit of work.
             self.work += (high - low) / 8;
         }
         self.add(edge);
@@ -398,7 +405,7 @@ impl Graph {
         cycle
     }
 
-    /// The cheapest path between two nodes, of which the first must reach the second (Dijkstra).
+    /// The cheapest path from `from` to `to`, by Dijkstra's algorithm. A path must exist.
     pub(super) fn path(&mut self, from: u32, to: u32, cost: impl Fn(Label) -> u64) -> Vec<Edge> {
         struct Arrival {
             distance: u64,
@@ -416,6 +423,7 @@ impl Graph {
             }
             for by in self.edges_from(node) {
                 work += 2;
+                // A node that comes after `to` in the topological order cannot lead to it.
                 if self.position(by.to) > self.position(to) {
                     continue;
                 }

@@ -69,7 +69,8 @@ pub(super) type Map<K, V> = HashMap<K, V, FixedState>;
 /// The index that stands for "none". Tables hold indices in 32 bits, which halves their size.
 pub(super) const NONE: u32 = u32::MAX;
 
-/// The most transactions and steps together. The nodes and edges made of them then fit 32 bits.
+/// The limit on the total number of transactions and steps. It keeps the indices of the nodes and
+/// edges of a dependency graph within 32 bits.
 const MOST_ITEMS: usize = 1 << 28;
 
 pub(super) fn narrow(index: usize) -> u32 {
@@ -107,7 +108,7 @@ impl Step {
 
 pub(super) struct Key {
     pub(super) name: usize,
-    /// None if nobody writes the key.
+    /// Whether the key holds a list rather than a register. None if no transaction writes the key.
     pub(super) is_list: Option<bool>,
     first_step: u32,
     last_step: u32,

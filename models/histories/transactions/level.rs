@@ -18,25 +18,27 @@ pub enum Isolation {
     ReadCommitted,
     /// Read committed, and the order of commits agrees with each session.
     StrongSessionReadCommitted,
-    /// Read committed, and a transaction that reads a value of another sees all writes of that
-    /// transaction, or later writes (Cerone, Bernardi & Gotsman, *A framework for transactional
-    /// consistency models with atomic visibility*, CONCUR 2015). A read of a list reads every value
-    /// in the list.
+    /// Read committed, and a transaction that reads a value from a writer sees all writes of that
+    /// writer, or later writes of the same keys (Cerone, Bernardi & Gotsman, *A framework for
+    /// transactional consistency models with atomic visibility*, CONCUR 2015). A read of a list
+    /// reads every value in the list.
     ReadAtomic,
     /// Read atomic, and a transaction sees the earlier ones of its session. This is "read atomic"
     /// in Biswas & Enea (*On the complexity of checking transactional consistency*, OOPSLA 2019)
     /// and in AWDIT (Møldrup & Pavlogiannis, PLDI 2025).
     StrongSessionReadAtomic,
-    /// Read committed, and a transaction sees all that precede it by any chain of reads and
-    /// sessions (Biswas & Enea). Known also as transactional causal consistency, or causal+.
+    /// Read committed, and a transaction sees the writes of every transaction that causally
+    /// precedes it (Biswas & Enea). A causally precedes B if B read a value that A wrote, if B
+    /// follows A in a session, or if a chain of such steps leads from A to B. This level is also
+    /// known as transactional causal consistency, or causal+.
     Causal,
-    /// Each transaction reads from one snapshot, and two that write one key do not overlap
-    /// (Berenson et al., *A critique of ANSI SQL isolation levels*, SIGMOD 1995, §4.2). The
-    /// snapshot may be of any age. PostgreSQL calls this level repeatable read.
+    /// Each transaction reads from one snapshot, and two transactions that write the same key do
+    /// not overlap (Berenson et al., *A critique of ANSI SQL isolation levels*, SIGMOD 1995, §4.2).
+    /// The snapshot may be of any age. PostgreSQL calls this level repeatable read.
     Snapshot,
-    /// Snapshot isolation, and a snapshot has the earlier transactions of its session (Daudjee &
-    /// Salem, *Lazy database replication with snapshot isolation*, VLDB 2006). This is "snapshot
-    /// isolation" in Biswas & Enea.
+    /// Snapshot isolation, and a transaction's snapshot includes the earlier transactions of its
+    /// session (Daudjee & Salem, *Lazy database replication with snapshot isolation*, VLDB 2006).
+    /// This is "snapshot isolation" in Biswas & Enea.
     StrongSessionSnapshot,
     /// Adya's PL-2.99: no cycle of dependencies on items. This level differs from serializability
     /// only for predicate reads, which these histories do not have. MySQL's level of this name is
@@ -48,15 +50,15 @@ pub enum Isolation {
     /// replication with ordering guarantees*, ICDE 2004). This is "serializability" in
     /// Biswas & Enea.
     StrongSessionSerializable,
-    /// Strong session snapshot isolation, and a snapshot has all transactions that returned before
-    /// the call (Daudjee & Salem, 2006).
+    /// Strong session snapshot isolation, and a transaction's snapshot includes every transaction
+    /// that returned before it was called (Daudjee & Salem, 2006).
     StrongSnapshot,
     /// Strong session serializable, and each transaction takes effect between its call and its
     /// return (Papadimitriou, JACM 26(4), 1979).
     StrictSerializable,
 }
 
-/// The rule of a level for the versions that reads return, from weak to strong.
+/// The part of a level that says which versions a read may return, from weak to strong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reads {
     Uncommitted,
@@ -81,7 +83,7 @@ pub enum ClientOrder {
 }
 
 impl Isolation {
-    /// All levels, in their order.
+    /// All levels, in the order of their declaration.
     pub const ALL: [Self; 13] = [
         Self::ReadUncommitted,
         Self::ReadCommitted,
@@ -134,7 +136,7 @@ impl Isolation {
         }
     }
 
-    /// The weakest level that asks for at least this much.
+    /// The weakest level whose rules are at least as strong as both `reads` and `order`.
     pub(super) fn weakest_with(reads: Reads, order: ClientOrder) -> Self {
         let suffices = |level: &Self| level.reads() >= reads && level.client_order() >= order;
         (Self::ALL.into_iter().find(suffices)).unwrap_or(Self::StrictSerializable)
@@ -150,7 +152,7 @@ impl Levels {
         self.0 & (1 << level as u16) != 0
     }
 
-    /// Adds a level, and all that imply it.
+    /// Adds `weakest`, and every level that implies it.
     pub(super) fn add_from(&mut self, weakest: Isolation) {
         for level in Isolation::ALL {
             self.0 |= u16::from(level.implies(weakest)) << level as u16;

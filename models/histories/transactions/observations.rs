@@ -123,22 +123,22 @@ pub(super) struct Question {
     pub(super) writers: Rc<[u32]>,
 }
 
-/// The writer chosen for each place.
+/// The writer that was chosen for each occurrence of a value with several possible writers.
 pub(super) type Answers = Map<Place, u32>;
 
 pub(super) struct Observations<'a> {
     pub(super) timeline: &'a Timeline<'a>,
-    /// True for read uncommitted. Only the order of the committed appends is observed then.
+    /// True in the check of read uncommitted, which records only the order of committed appends.
     pub(super) is_dirty: bool,
     pub(super) keys: Vec<KeyVersions>,
     pub(super) versions: Vec<Version>,
-    /// The reads, by version.
+    /// The reads, sorted by the version that they saw.
     pub(super) reads: Vec<Read>,
     pub(super) overwrites: Vec<Overwrite>,
     /// True for a transaction that is known to have committed, or whose write was read. The others
     /// are taken as aborted, which cannot cause an anomaly.
     pub(super) is_committed: Vec<bool>,
-    /// The anomalies that need no graph.
+    /// The anomalies that show on a single key, without a dependency graph.
     pub(super) anomalies: Tally,
     /// The values whose writer has not been chosen yet. The reads of these values are left out.
     pub(super) questions: Vec<Question>,

@@ -16,7 +16,8 @@ use super::observations::{
     Answers, Excuse, KeyVersions, Observations, Overwrite, Place, Question, Read, Timeline, Version,
 };
 
-/// Resolves all reads. `answers` tells the writers of values that were written more than once.
+/// Finds the version that each read saw. `answers` gives the chosen writers of values that were
+/// written more than once.
 pub(super) fn observe<'a>(
     timeline: &'a Timeline<'a>,
     is_dirty: bool,
@@ -67,7 +68,8 @@ struct Sighting<'a> {
     /// The index among the reads of the key.
     index: usize,
     result: &'a [usize],
-    /// The result; for a list, without the initial values and those that may be rolled back.
+    /// The values of `result` that are matched with writes. For a list, the initial values are
+    /// removed, and the dirty pass also removes the values that may have been rolled back.
     values: Cow<'a, [usize]>,
     /// The earlier writes of the reader, as indices of [`Resolver::writes`].
     own: Range<usize>,
@@ -82,7 +84,7 @@ impl Sighting<'_> {
     }
 }
 
-/// The work on one key.
+/// Matches the reads of one key with its writes.
 struct Resolver<'r, 'a> {
     all: &'r mut Observations<'a>,
     history: &'a History,
@@ -94,7 +96,7 @@ struct Resolver<'r, 'a> {
     /// The writes, by transaction and then in their order.
     writes: Vec<Write>,
     by_value: Vec<Write>,
-    /// The possible writers of each value of a register that has several.
+    /// A cache of the possible writers of each register value that has more than one.
     writers_of: Map<usize, Rc<[u32]>>,
 }
 
@@ -186,7 +188,9 @@ impl<'r, 'a> Resolver<'r, 'a> {
         found.ok().map(|at| self.writes[at].version)
     }
 
-    /// True if the write can be part of the committed state.
+    /// True if this pass may treat the write as committed. The dirty pass does not do so for a
+    /// write of unknown outcome: at read uncommitted, reading a value does not prove that it
+    /// committed.
     fn may_last(&self, write: &Write) -> bool {
         match self.history.header(write.writer).outcome {
             Outcome::Committed(_) => true,
@@ -195,8 +199,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         }
     }
 
-    /// Builds an anomaly of a read. It refutes read committed, or read uncommitted if the dirty
-    /// pass finds it.
+    /// Builds the anomaly for the wrong read `sighting`. The anomaly is recorded as a violation of
+    /// read uncommitted in the dirty pass, and as a violation of read committed otherwise.
     fn anomaly(&self, kind: AnomalyKind, sighting: &Sighting<'_>) -> Anomaly {
         let level = if self.all.is_dirty {
             Isolation::ReadUncommitted
@@ -211,7 +215,7 @@ impl<'r, 'a> Resolver<'r, 'a> {
         }
     }
 
-    /// An anomaly of a read that concerns one write.
+    /// Like [`Self::anomaly`], but also names the value and the transaction of the write concerned.
     fn anomaly_of(&self, kind: AnomalyKind, sighting: &Sighting<'_>, write: &Write) -> Anomaly {
         let mut anomaly = self.anomaly(kind, sighting);
         anomaly.value = Some(write.value);
@@ -235,7 +239,7 @@ impl<'r, 'a> Resolver<'r, 'a> {
         anomaly
     }
 
-    /// Counts an anomaly, and returns false: the read is of no further use.
+    /// Records an anomaly. Always returns false, which callers pass on to discard the wrong read.
     fn reject(&mut self, anomaly: Anomaly) -> bool {
         self.all.anomalies.add(anomaly);
         false
@@ -258,7 +262,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         answer
     }
 
-    /// Finds the version that a read of a register saw. Returns false if it constrains no order.
+    /// Finds the version that a read of a register saw. Returns false if the read is to be
+    /// discarded, because it is an anomaly or says nothing about the order of transactions.
     fn resolve_register(&mut self, sighting: &mut Sighting<'_>) -> bool {
         if let Some(own) = self.writes[sighting.own.clone()].last() {
             return sighting.result != [own.value]
@@ -330,7 +335,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
     /// Orders the versions of a list by its longest sound read, and finds the version that each
     /// read saw. A read is *sound* if it has no impossible value.
     fn resolve_list(&mut self, sightings: &mut Vec<Sighting<'a>>) {
-        // Longest first, since the prefixes of a sound read need no look at their values.
+        // The longest reads go first: a prefix of a sound read is sound too, and so need not be
+        // searched for impossible values.
         sightings.sort_by_key(|sighting| Reverse(sighting.result.len()));
         let mut sound: &[usize] = &[];
         sightings.retain_mut(|sighting| {
@@ -408,7 +414,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         })
     }
 
-    /// Drops the values that may have been rolled back from a dirty read of a list.
+    /// In the dirty pass, removes from a read of a list the values that may have been rolled back.
+    /// Returns false if the read proves to be an anomaly.
     fn keep_committed(&mut self, sighting: &mut Sighting<'_>) -> bool {
         let mut kept = Vec::new();
         let mut dropped: Map<usize, usize> = Map::default();
@@ -433,7 +440,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
                     };
                     let writers = [lasting, doubtful.writer].into();
                     let Some(writer) = self.ask(place, sighting.reader, value, writers) else {
-                        // Until the answer, the read counts as far as it is certain.
+                        // Until this value's writer is chosen, only the values before it are
+                        // checked.
                         sighting.values = kept.into();
                         sighting.own = 0..0;
                         return true;
@@ -487,6 +495,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
             placed.push(write);
         }
         if let Some(previous) = placed.last() {
+            // A list only grows, so the appends that were not placed come after the last placed
+            // one. One dependency for each transaction is enough, at its first such append.
             for at in 0..self.writes.len() {
                 let write = self.writes[at];
                 if write.ordinal == counts[(write.version - initial) as usize] {
@@ -508,6 +518,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
             .writes_of(value)
             .iter()
             .filter(|write| self.may_last(write));
+        // A transaction's appends appear in the order in which it made them, so only its next
+        // append can have supplied this value.
         let is_due =
             |write: &&Write| write.ordinal == counts[(write.version - self.initial) as usize];
         let mut due = lasting.clone().filter(is_due).copied();
@@ -542,7 +554,8 @@ impl<'r, 'a> Resolver<'r, 'a> {
         }
     }
 
-    /// The version that a prefix of the longest read saw, or [`NONE`] if it goes beyond `placed`.
+    /// The version that `sighting` saw, which must be a prefix of the longest read. `placed` is the
+    /// result of [`Self::place`]. Returns [`NONE`] if the read is longer than `placed`.
     fn version_in(&self, placed: &[Write], sighting: &Sighting<'_>) -> Result<u32, Box<Anomaly>> {
         let Some(seen) = placed.get(..sighting.values.len()) else {
             return Ok(NONE);

@@ -42,7 +42,7 @@ impl Report {
         }
     }
 
-    /// The levels that hold, without those that a stronger one among them implies. There can be
+    /// The levels that hold and are not implied by a stronger level that holds. There can be
     /// several, since the levels are only partially ordered.
     pub fn strongest_levels(&self) -> Vec<Isolation> {
         let holds = |level: &Isolation| self.levels[level] == Verdict::Valid;
@@ -142,7 +142,8 @@ impl Survey {
         self.found.add(anomaly);
     }
 
-    /// Notes the result at one level, and all that follows from it for the others.
+    /// Records the result at one level, and propagates it. If the level holds, so does every level
+    /// that it implies. If it is violated, so is every level that implies it.
     fn conclude(&mut self, level: Isolation, result: Result<Option<Order>, Limit>) {
         if let Ok(Some(order)) = &result
             && level.implies(self.asked)
@@ -209,7 +210,8 @@ impl Survey {
         let asked = self.asked;
         let with_sessions = Isolation::weakest_with(asked.reads(), ClientOrder::Session);
         let mut work = self.modest_work;
-        // Either search may be far the easier, so they take turns while both may succeed.
+        // The requested level also holds if its variant with sessions does. Either of the two may
+        // be much easier to decide, so their searches take turns while both are undecided.
         while asked.client_order() == ClientOrder::None
             && self.verdict(asked) == Verdict::Unknown(Limit::Time)
             && self.verdict(with_sessions) == Verdict::Unknown(Limit::Time)
@@ -225,8 +227,8 @@ impl Survey {
     }
 
     fn finish(mut self) -> Report {
-        // A cycle of writes that read uncommitted allows has a write that may have been rolled
-        // back. Only the weaker claim is certain then, since G1c includes G0.
+        // If the check of read uncommitted found no G0, a cycle of writes may depend on a write
+        // that was rolled back. The cycle is then reported as G1c, a weaker claim that includes G0.
         let g0 = AnomalyKind::Cycle(Shape::default());
         let mut found = Tally::default();
         let is_g0_certain = self

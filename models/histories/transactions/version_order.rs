@@ -29,7 +29,8 @@ use super::level::Isolation;
 use super::observations::Observations;
 use crate::limits::Limit;
 
-/// Unplaced versions of a key, of which each was written by a reader of the one before.
+/// A sequence of unplaced versions of a key, in which the writer of each version read the previous
+/// version.
 #[derive(Clone, Copy)]
 struct Chain {
     key: u32,
@@ -57,7 +58,8 @@ impl Pair {
     }
 }
 
-/// The premises of a conclusion.
+/// The premises from which the search concluded that an order of two chains is forced or
+/// impossible.
 #[derive(Clone, Default)]
 struct Reason {
     /// The guesses on which the conclusion rests.
@@ -82,7 +84,7 @@ struct Obstacle {
     shapeless_premise: Option<u32>,
 }
 
-/// Two chains that have no order.
+/// Two chains for which both orders lead to a cycle.
 struct Conflict {
     pair: Pair,
     anomaly: Anomaly,
@@ -180,8 +182,9 @@ impl<'a> Solver<'a> {
         }
     }
 
-    /// Searches until the order of the graph explains all reads. Two chains that prove to have no
-    /// order are reported. If `report` asks to continue, they are left out and the search goes on.
+    /// Searches until the topological order of the graph explains all reads. If both orders of two
+    /// chains fail, calls `report` with the anomaly. If `report` asks to continue, the search
+    /// resumes without those two chains.
     pub(super) fn solve(
         &mut self,
         effort: &mut Effort,
@@ -235,7 +238,7 @@ impl<'a> Solver<'a> {
             if is_valid {
                 return Ok(());
             }
-            // Guesses begin when nothing more follows without one.
+            // Guessing begins only after a whole pass has found no forced choice.
             self.may_guess |= self.next == before;
         }
     }
@@ -279,7 +282,8 @@ impl<'a> Solver<'a> {
     /// The cycle that ordering the chains as in `pair` would close, if any. Also computes the
     /// missing shapes of the choices that this cycle passes through.
     fn obstacle(&mut self, pair: Pair, effort: &mut Effort) -> Result<Option<Obstacle>, Limit> {
-        // The choices whose shape is sought. Each waits for the next, which is an earlier choice.
+        // A stack of the choices whose shapes are being computed. The shape of each entry depends
+        // on the shape of the entry above it, which is an earlier choice.
         let mut sought: Vec<u32> = Vec::new();
         loop {
             effort.spend(self.graph.take_work())?;
@@ -316,6 +320,8 @@ impl<'a> Solver<'a> {
         let is_later = |label: Label| label.choice().is_some_and(|number| number >= before);
         let cost = |label: Label| {
             let is_guessed = premise(label).is_some_and(|choice| !choice.reason.guesses.is_empty());
+            // The penalties make the path avoid later choices above all, and then choices that rest
+            // on a guess.
             label.cost() + (u64::from(is_guessed) << 44) + (u64::from(is_later(label)) << 60)
         };
         let chosen = |number| {
@@ -370,11 +376,11 @@ impl<'a> Solver<'a> {
             .any(|edge| self.graph.closes_cycle(edge))
     }
 
-    /// Orders two chains that overlap, or reverses a guess that prevents it, or else returns the
-    /// anomaly that two chains have no order.
+    /// Orders two chains that overlap. If both orders close a cycle, reverses the latest guess that
+    /// the cycles rest on instead. Returns a conflict if no guess is left to reverse.
     fn separate(&mut self, mut pair: Pair, effort: &mut Effort) -> Result<Option<Conflict>, Limit> {
-        // Before the first guess a forced order needs no reason, and the search for its best cycle
-        // would be most of the work.
+        // A choice that is forced before the first guess is never retracted, so its reason is
+        // computed only on demand. Finding the best cycle for each would be most of the work.
         if !self.may_guess {
             let is_refused = self.closes_cycle(pair);
             let is_reverse_refused = self.closes_cycle(pair.reversed());
@@ -413,6 +419,7 @@ impl<'a> Solver<'a> {
                         cycle: None,
                         shapeless_premise: None,
                     });
+                    // A guess is among its own dependents, so this retracts the guess too.
                     for dependent in self.choices[&latest].dependents.clone() {
                         self.retract(dependent);
                     }
@@ -489,9 +496,10 @@ impl<'a> Solver<'a> {
         }
     }
 
-    /// The anomaly that both orders of two chains fail.
+    /// Builds the anomaly for two chains of which both orders fail.
     fn anomaly(&self, pair: Pair, shape: Shape, cycles: [Option<Vec<Dependency>>; 2]) -> Anomaly {
-        // Versions form chains only where lost updates are forbidden, so the proof needs that much.
+        // Chains assume that no update is lost, which only snapshot isolation and stronger levels
+        // guarantee. So the anomaly is reported as G-single or milder, whatever its cycles are.
         let shape = shape.or(Shape {
             class: CycleClass::GSingle,
             ..Shape::default()
@@ -507,7 +515,8 @@ impl<'a> Solver<'a> {
                 edge.evidence = Evidence::Inferred;
             }
         }
-        // The milder cycle is the likelier one, and comes first.
+        // The order with the milder cycle is more likely the true one, so that cycle is shown
+        // first.
         cycles.sort_by_key(|cycle| Reverse(Shape::of(cycle).class));
         cycles.into_iter().fold(anomaly, Anomaly::with_cycle)
     }

@@ -25,7 +25,7 @@ struct Groups<T> {
 }
 
 impl<T: Copy + Default> Groups<T> {
-    /// Sorts by counting, which keeps the order within each group.
+    /// Groups the items with a counting sort, which keeps their order within each group.
     fn new(count: usize, items: impl DoubleEndedIterator<Item = (u32, T)> + Clone) -> Self {
         let mut starts = vec![0; count + 1];
         items
@@ -50,7 +50,7 @@ impl<T: Copy + Default> Groups<T> {
     }
 }
 
-/// A read or a version, by its index, with its key.
+/// The index of a read or of a version, together with the index of its key.
 #[derive(Clone, Copy, Default)]
 struct OnKey {
     key: u32,
@@ -85,7 +85,7 @@ struct Rivals {
 }
 
 impl Rivals {
-    /// Notes that the reader sees the writer of a version of the key that it read.
+    /// Records that the transaction of `read` sees the writer of `seen`, a version of the same key.
     fn note(&mut self, all: &Observations<'_>, read: u32, seen: u32, sight: Sight) {
         let version = all.read(read).version;
         let rival = Rival {
@@ -113,9 +113,9 @@ impl Rivals {
 pub(super) struct Visibility<'a> {
     all: &'a Observations<'a>,
     level: Isolation,
-    /// The reads of each transaction, by key.
+    /// The reads of each transaction, sorted by key.
     reads: Groups<OnKey>,
-    /// The versions of each committed transaction, by key.
+    /// The versions that each committed transaction wrote, sorted by key.
     writes: Groups<OnKey>,
     /// The graph of reads and sessions, for causal consistency.
     causes: Option<Graph>,
@@ -182,8 +182,9 @@ impl<'a> Visibility<'a> {
             report(self.anomaly(rival, Evidence::Direct), effort);
             effort.spend(self.causes.as_mut().map_or(1, Graph::take_work))?;
         }
-        // A cycle is blamed on its last edge. With the rivals by session first, a client is said to
-        // have missed its own write only if no fractured read explains the cycle.
+        // A cycle is blamed on the edge that is inserted last. The rivals that are seen through a
+        // session go first, so that a client is said to have missed its own write only if no
+        // fractured read explains the cycle.
         let place = |rival: &Rival| {
             let is_by_read = matches!(rival.sight, Sight::Read(_));
             (is_by_read, rival.read, rival.writer)
@@ -239,7 +240,8 @@ impl<'a> Visibility<'a> {
         rivals.unordered.iter().map(edge).collect()
     }
 
-    /// The anomaly that a rival's version is later than the one that was read. Excuses the read.
+    /// Builds the anomaly for a read that missed the later version of a rival, and excuses the
+    /// read.
     fn anomaly(&mut self, rival: Rival, evidence: Evidence) -> Anomaly {
         let all = self.all;
         let layout = self.layout();
@@ -413,7 +415,8 @@ impl<'a> Visibility<'a> {
         }
     }
 
-    /// The graph in which a transaction reaches those that see it at causal consistency.
+    /// The graph of causal order: a path leads from each transaction to every transaction that must
+    /// see it.
     fn causal_graph(&self) -> Graph {
         let all = self.all;
         let mut graph = Graph::new(self.layout(), &all.timeline.by_time);
@@ -422,7 +425,9 @@ impl<'a> Visibility<'a> {
                 graph.link(earlier, later, Label::Session);
             }
         }
-        // The node before the readers of each version: for a list, one after all its writers.
+        // For each version, the node that precedes its readers. For a register this is the writer.
+        // A read of a list sees every append so far, so a list gets an auxiliary node after their
+        // writers.
         let mut sources: Vec<u32> = all.versions.iter().map(|version| version.writer).collect();
         for key in all.keys.iter().filter(|key| key.is_list) {
             let mut version = key.versions.start;
@@ -465,8 +470,9 @@ impl<'a> Visibility<'a> {
             let last = &mut last_reads[read.key as usize];
             *last = causes.position(read.reader).max(*last);
         }
-        // The members of all sessions get rising *ticks*. The clock of a node is the highest tick
-        // that reaches it, so the entries left by earlier passes are below those of this one.
+        // Transactions get increasing numbers, or *ticks*, session by session. The clock of a node
+        // is the highest tick among the transactions that reach it. Clocks left by earlier passes
+        // are below every tick of the current session, so they need not be cleared.
         let mut clocks = vec![0; causes.order.len()];
         let mut ticks = vec![0; all.is_committed.len()];
         let mut tick = 0;
@@ -508,7 +514,7 @@ impl<'a> Visibility<'a> {
                         continue;
                     };
                     let read_from = all.version(all.read(read.index).version).writer;
-                    // A rival that reaches the writer precedes it already.
+                    // A rival that causally precedes `read_from` needs no further dependency.
                     if read_from == NONE || clocks[read_from as usize] < seen.tick {
                         rivals.note(all, read.index, seen.version, Sight::Causal);
                     }

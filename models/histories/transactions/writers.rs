@@ -44,13 +44,13 @@ fn answer(history: &History, level: Isolation, question: &Question, rank: usize)
         let time = header.map_or(0, Header::likely_time);
         let is_doubtful = header.is_some_and(|header| header.returned_at().is_none());
         match question.place {
-            // A register mostly has the value of a write shortly before the read.
+            // A read of a register usually returns a value that was written shortly before.
             Place::Register { .. } => {
                 let is_later =
                     header.is_some_and(|header| Some(header.called_at) > reader.returned_at());
                 (is_later, time.abs_diff(reader.called_at), Reverse(writer))
             }
-            // A list mostly grows by the earliest append that it lacks.
+            // The next value of a list usually comes from the earliest remaining append.
             Place::List { .. } | Place::DirtyList { .. } => (is_doubtful, time, Reverse(writer)),
         }
     };
@@ -66,8 +66,8 @@ fn answer(history: &History, level: Isolation, question: &Question, rank: usize)
 /// Searches for writers, and an order of commits, that meet the level. If there are none, returns
 /// an anomaly that names the read at which the search last failed.
 ///
-/// `open` must be the observations without any answers. The caller reports the anomalies that they
-/// already have.
+/// `open` must be the observations made without any answers. The caller is responsible for
+/// reporting the anomalies that `open` already contains.
 pub(super) fn search(
     open: &Observations<'_>,
     level: Isolation,
@@ -154,7 +154,8 @@ fn backtrack(
     false
 }
 
-/// The anomaly that no answer to a question is left, with its reader and its possible writers.
+/// Builds the anomaly for a question whose answers have all failed. The anomaly lists the reader,
+/// followed by the possible writers.
 fn anomaly(level: Isolation, question: Option<&Question>) -> Anomaly {
     let mut anomaly = Anomaly::new(AnomalyKind::NoPossibleWriter, level);
     if let Some(question) = question {

@@ -46,7 +46,8 @@ pub fn check(reads: &[Read]) -> Report {
     let mut first_groups = BTreeMap::new();
     for (group, (keys, members)) in groups.iter_mut().enumerate() {
         report.is_conclusive |= keys.len() > 1 && members.len() > 1;
-        // A group has no fork exactly if the sets of writes that its reads saw form a chain.
+        // A group has no fork exactly if the sets of writes that its reads saw are totally ordered
+        // by inclusion. After sorting the sets by size, it is enough to compare neighbours.
         members.sort_by_cached_key(|&read| reads[read].values().filter(|saw| **saw).count());
         members.dedup_by_key(|read| &reads[*read]);
         let neighbours = members.windows(2);

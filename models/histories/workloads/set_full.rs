@@ -137,7 +137,8 @@ pub fn check(adds: &[Add], reads: &[Read]) -> Vec<Timeline> {
     }
     let called = |read: usize| reads[read].called_at;
     let timeline = |(element, facts): (usize, Facts)| {
-        // The streak ends at the last read that lacks the element, so absences need no visit.
+        // The streak ends at the last read that lacks the element. This finds that read without
+        // testing every read for every element.
         let last_lacking = latest_first.get(facts.streak).copied();
         let last_missed =
             last_lacking.filter(|&read| facts.known.is_some_and(|known| known.time < called(read)));

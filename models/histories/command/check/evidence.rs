@@ -67,7 +67,7 @@ fn constrains(record: &Record, has_offsets: bool) -> bool {
     let is_refused = *result == Value::Bool(false);
     match record.function.name() {
         "write" | "put" | "delete" | "remove" | "enqueue" | "transfer" => false,
-        // An add repeats its argument, which may be `false` in a set.
+        // A result of `false` is no refusal if it only repeats the element that was added to a set.
         "add" => is_refused && record.outcome != Outcome::Echo,
         "increment" => !matches!(result, Value::Nil | Value::Bool(true)),
         "append" => has_offsets && *result != Value::Nil,
@@ -75,7 +75,7 @@ fn constrains(record: &Record, has_offsets: bool) -> bool {
     }
 }
 
-/// The reason why no reply constrains anything.
+/// Explains to the user why the history has no constraining reply.
 pub(super) fn reason(report: &Report<'_>) -> String {
     let history = report.history;
     let records = history.records.iter();

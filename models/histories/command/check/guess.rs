@@ -266,7 +266,7 @@ fn rivals(records: &[Record], model: Model) -> Vec<Model> {
             .iter()
             .flat_map(|one| one.result().into_iter().chain([&one.argument]))
     };
-    // A store differs from a register in that it equates "" with nil, and "1" with 1.
+    // Unlike a register, the model `kv` may equate "" with nil, and equates "1" with 1.
     let is_number_or_empty = |value: &Value| {
         let Value::Text(text) = value else {
             return false;
@@ -357,7 +357,7 @@ pub(super) fn reconsider<'a>(
         let mut flags = initial_flag(&value);
         let mut model = model;
         if model == Model::KeyValue {
-            // A store has no initial value, so the suggestion needs a model that has one.
+            // The model `kv` takes no initial value, so the suggestion must name another model.
             let adds = |one: &Record| matches!(one.function.name(), "add" | "increment");
             let has_adds = history.records.iter().any(adds);
             model = if has_adds {
@@ -420,7 +420,7 @@ fn try_other_models(retrial: &mut Retrial<'_>, history: &History, model: Model) 
     }
 }
 
-/// Replaces a refutation by the question which reading is meant.
+/// Changes the verdict from invalid to unknown, and asks the user which reading is meant.
 fn ask(report: &mut Report<'_>, model: Model, answers: &[String]) {
     let mut first = report.findings.swap_remove(0);
     if model.has_transactions() && first.remarks.is_empty() {

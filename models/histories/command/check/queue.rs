@@ -139,7 +139,7 @@ pub(super) fn check(report: &mut Report<'_>, limits: Limits) -> Result<(), Model
     }
     let found = histories::check_parts(&DrainedQueue::default(), queues, limits);
     conclude(report, &found, &|id| parts[index_of(id)].record);
-    // A drain may return thousands of elements, of which few are in the conflict.
+    // A drain may return thousands of elements, so a remark names the few that are in the conflict.
     for (finding, violation) in report.findings.iter_mut().zip(&found.violations) {
         let remark = |&record: &usize| {
             let steps = violation.conflict.iter().map(|&id| &parts[index_of(id)]);

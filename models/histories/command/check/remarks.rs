@@ -56,7 +56,7 @@ fn written(record: &Record) -> Option<&Value> {
     }
 }
 
-/// A remark on the first value in `read` that no write can have supplied, which also says why.
+/// A remark that names the first value in `read` which no write can have supplied, and says why.
 fn without_source(
     read: &Record,
     model: Model,

@@ -93,7 +93,8 @@ impl Report<'_> {
         let records = &history.records;
         let findings = &self.findings[..self.findings.len().min(FINDINGS_MAX)];
         let kept = neighbourhood(records, findings);
-        // Times since 1970 in nanoseconds do not fit the numbers of JavaScript.
+        // Times are made relative to the first event, because a JavaScript number cannot hold the
+        // nanoseconds since 1970 exactly.
         let calls = records.iter().map(|record| record.called);
         let fault_times = history.faults.iter().map(|(time, _)| *time);
         let first = calls.chain(fault_times.clone()).min().unwrap_or(0);

@@ -14,7 +14,8 @@ use super::Value;
 #[derive(Clone)]
 pub struct List {
     storage: Arc<Vec<Value>>,
-    /// If true, the items are `length` values of the storage from `start`. Otherwise all of them.
+    /// If true, the items are the `length` values of `storage` that begin at `start`. Otherwise
+    /// they are the whole of `storage`.
     is_part: bool,
     start: u32,
     length: u16,
@@ -159,7 +160,7 @@ pub(crate) fn pack(values: &mut [Value], spares: &mut Spares) {
     }
     let mut moved = Vec::new();
     for value in values.iter_mut().rev() {
-        // A list that is too long for these fields gains nothing from sharing an allocation.
+        // A list whose length does not fit 16 bits gains nothing from sharing an allocation.
         if let Value::List(list) = value
             && let Ok(length) = u16::try_from(list.len())
             && let Ok(end) = u32::try_from(storage.len())

@@ -81,8 +81,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// The accounts and the total that every read must show. They come from `--initial` as far as
-    /// it gives them, and otherwise from what most reads show.
+    /// The accounts that may exist, and the total that every read must show. `--initial` may give
+    /// the total, or both. By default the total is the most frequent one, and the accounts are
+    /// those that a transfer names or that at least half of the reads show.
     fn bank(&mut self, initial: &Value, allows_negative: bool) -> Result<Bank, UnexpectedValue> {
         let mut accounts = &bank::usual_accounts(&self.reads) | &self.named;
         let total = if let Value::Integer(total) = initial {

@@ -114,7 +114,8 @@ fn wrong_read(
     }
 }
 
-/// The finding that each of two reads saw the write of its key, and missed that of the other.
+/// The finding for a long fork: the read `first` saw the write of `x` but not the write of `y`, and
+/// the read `second` saw the opposite.
 fn fork_finding(
     [x, y]: [&Value; 2],
     [first, second]: [usize; 2],
@@ -176,7 +177,7 @@ pub(crate) fn check<'a>(history: &'a History, initial: &Value) -> Result<Report<
                     read.insert(keys.of(step.key), true);
                 }
             } else if saw_write && step.value == initial {
-                // The write left the key as it was, so the read does not tell whether it saw it.
+                // The write stored the initial value, so the read may have come before or after it.
             } else if read.insert(keys.of(step.key), saw_write) == Some(!saw_write) {
                 let finding = Finding {
                     name: "non-repeatable-read".into(),
