@@ -213,6 +213,18 @@ impl Cluster {
         }
     }
 
+    /// Runs the first `running` nodes without faults, for long enough that they converge.
+    fn run_rounds(&mut self, running: usize) {
+        for _ in 0..15 {
+            self.fire(|at| at < running);
+            self.settle(running);
+        }
+    }
+
+    fn assert_only_anti_entropy_continues(&self) {
+        assert_eq!(self.timers.len(), self.nodes.len(), "{:?}", self.timers);
+    }
+
     /// Delivers all messages to the first nodes. Returns their lengths.
     fn settle(&mut self, running: usize) -> Vec<usize> {
         let mut lengths = Vec::new();
@@ -329,15 +341,13 @@ fn converges(conflicts: Conflicts, moves: Vec<RandomStep>) {
     let mut late = std::mem::take(&mut cluster.network);
     // First without the last node.
     for running in [5, 6] {
-        for _ in 0..15 {
-            cluster.fire(|at| at < running);
-            cluster.settle(running);
-        }
+        cluster.run_rounds(running);
         let values = cluster.nodes[..running]
             .iter()
             .map(|it| ["0", "1", "2", "3"].map(|key| it.1.durable.values(key)));
         assert_eq!(values.collect::<BTreeSet<_>>().len(), 1);
     }
+    cluster.assert_only_anti_entropy_continues();
     cluster.network.append(&mut late);
     cluster.settle(6);
     let left = writes.iter().filter(|(key, old)| {
@@ -352,7 +362,10 @@ fn converges(conflicts: Conflicts, moves: Vec<RandomStep>) {
         assert_eq!(stored.map(|it| it.dot).collect::<BTreeSet<_>>(), left);
         assert!(machine.holds(state));
     }
-    assert_eq!(cluster.timers.len(), 6, "only anti-entropy continues");
+    // A node that has restarted since it removed a tombstone no longer knows that the sweep is
+    // over. A late `Sweep` message rightly makes it sweep again, and that sweep must end, too.
+    cluster.run_rounds(6);
+    cluster.assert_only_anti_entropy_continues();
 }
 
 fn time() -> impl Strategy<Value = u64> {
