@@ -1,3 +1,4 @@
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::borrow::Borrow;
@@ -7,7 +8,7 @@ use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 use core::mem;
 use core::ops::{Bound, Deref, RangeBounds};
-use core::slice;
+use core::{ptr, slice};
 
 use super::erased::{AnyElement, AnyKey, Element, Probe, Sought};
 use im::ordmap::DiffItem;
@@ -162,7 +163,7 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
     pub fn iter(&self) -> MapIter<'_, K, V> {
         MapIter(match &self.0 {
             Entries::Few(entries) => Cursor::Few(entries.iter()),
-            Entries::Many(entries) => Cursor::many(entries, Bound::Unbounded, Bound::Unbounded),
+            Entries::Many(entries) => Cursor::Many(TreeCursor::all(entries)),
         })
     }
 
@@ -228,7 +229,10 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         let end = range.end_bound();
         let entries = match &self.0 {
             Entries::Few(entries) => entries,
-            Entries::Many(entries) => return MapIter(Cursor::many(entries, start, end)),
+            Entries::Many(entries) => {
+                let cursor = with_bounds(start, end, |bounds| TreeCursor::within(entries, bounds));
+                return MapIter(Cursor::Many(cursor));
+            }
         };
         let below = |bound| entries.partition_point(|(key, _)| key < bound);
         let up_to = |bound| entries.partition_point(|(key, _)| key <= bound);
@@ -290,9 +294,11 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
                 let entries = entries.edit();
                 entries.insert(vacant, (key, value));
                 if entries.len() > FEW {
-                    let many = mem::take(entries).into_iter();
-                    let many = many.map(|(key, value)| (AnyKey::new(key), AnyElement::new(value)));
-                    self.0 = Entries::Many(many.collect());
+                    let mut many = Many::new();
+                    while let Some((key, value)) = entries.pop() {
+                        many.insert(AnyKey::new(key), AnyElement::new(value));
+                    }
+                    self.0 = Entries::Many(many);
                 }
                 None
             }
@@ -315,11 +321,11 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         }
         let value = entries.remove(key);
         if entries.len() <= FEW {
-            let few = entries.iter().map(|(key, value)| {
-                let (key, value): (&K, &V) = typed((key, value));
-                (key.clone(), value.clone())
-            });
-            self.0 = Entries::Few(Few(Some(Arc::new(few.collect()))));
+            let mut few = Vec::with_capacity(FEW);
+            for (key, value) in &*self {
+                few.push((key.clone(), value.clone()));
+            }
+            self.0 = Entries::Few(Few(Some(Arc::new(few))));
         }
         value.map(AnyElement::into_inner)
     }
@@ -496,14 +502,7 @@ pub struct MapIter<'a, K, V>(Cursor<'a, K, V>);
 
 enum Cursor<'a, K, V> {
     Few(slice::Iter<'a, (K, V)>),
-    Many {
-        entries: &'a Many,
-        /// Used for iterating forwards only.
-        forwards: im::ordmap::Iter<'a, AnyKey, AnyElement>,
-        /// The bounds of the keys that have not been returned yet.
-        start: Bound<&'a K>,
-        end: Bound<&'a K>,
-    },
+    Many(Box<TreeCursor<'a>>),
 }
 
 /// Calls `with` with the bounds in the form that `im` takes.
@@ -520,43 +519,13 @@ fn with_bounds<K: Element + Ord, T>(
     ))
 }
 
-impl<'a, K: Element + Ord, V: Element> Cursor<'a, K, V> {
-    fn many(entries: &'a Many, start: Bound<&K>, end: Bound<&K>) -> Self {
-        with_bounds(start, end, |bounds| {
-            let range = || entries.range::<_, dyn Probe>(bounds);
-            match (range().next(), range().next_back()) {
-                (Some((least, _)), Some((greatest, _))) => Self::Many {
-                    entries,
-                    forwards: range(),
-                    // The caller's bounds may not live as long as the iterator; the map's keys do.
-                    start: Bound::Included(least.get()),
-                    end: Bound::Included(greatest.get()),
-                },
-                (None, _) | (_, None) => Self::Few([].iter()),
-            }
-        })
-    }
-}
-
 impl<'a, K: Element + Ord, V: Element> Iterator for MapIter<'a, K, V> {
     type Item = (&'a K, &'a V);
 
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Cursor::Few(entries) => entries.next().map(|(key, value)| (key, value)),
-            Cursor::Many {
-                forwards,
-                start,
-                end,
-                ..
-            } => {
-                let (key, value) = typed(forwards.next()?);
-                *start = Bound::Excluded(key);
-                // `forwards` does not know which entries `next_back` has returned, but `end` does.
-                (Bound::Unbounded, *end)
-                    .contains(key)
-                    .then_some((key, value))
-            }
+            Cursor::Many(cursor) => cursor.next().map(typed),
         }
     }
 }
@@ -565,21 +534,57 @@ impl<K: Element + Ord, V: Element> DoubleEndedIterator for MapIter<'_, K, V> {
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Cursor::Few(entries) => entries.next_back().map(|(key, value)| (key, value)),
-            Cursor::Many {
-                entries,
-                start,
-                end,
-                ..
-            } => {
-                // A new iterator for each step: `im` finds the last entry of a range correctly, but
-                // skips entries when it steps back further in a tree of three levels.
-                let last = with_bounds(*start, *end, |bounds| {
-                    entries.range::<_, dyn Probe>(bounds).next_back()
-                });
-                let (key, value) = typed(last?);
-                *end = Bound::Excluded(key);
-                Some((key, value))
-            }
+            Cursor::Many(cursor) => cursor.next_back().map(typed),
         }
+    }
+}
+
+/// An iterator over a range of a tree. It is not generic, so that it is compiled only once, and it
+/// is boxed, so that the far more frequent iterator over a small map stays cheap to move.
+struct TreeCursor<'a> {
+    entries: &'a Many,
+    /// Used for iterating forwards only.
+    forwards: im::ordmap::Iter<'a, AnyKey, AnyElement>,
+    /// The lower bound of the keys that have not been returned yet.
+    start: Bound<&'a AnyKey>,
+    /// The greatest entry that has not been returned yet, or `None` at the end of the iteration.
+    last: Option<(&'a AnyKey, &'a AnyElement)>,
+}
+
+impl<'a> TreeCursor<'a> {
+    fn all(entries: &'a Many) -> Box<Self> {
+        Self::within(entries, (Bound::Unbounded, Bound::Unbounded))
+    }
+
+    fn within(entries: &'a Many, bounds: Bounds<'_>) -> Box<Self> {
+        let range = || entries.range::<_, dyn Probe>(bounds);
+        let first = range().next();
+        Box::new(Self {
+            entries,
+            forwards: range(),
+            // The caller's bounds may not live as long as the iterator; the map's keys do.
+            start: first.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key)),
+            last: first.and_then(|_| range().next_back()),
+        })
+    }
+
+    fn next(&mut self) -> Option<(&'a AnyKey, &'a AnyElement)> {
+        let (last_key, _) = self.last?;
+        let (key, value) = self.forwards.next()?;
+        self.start = Bound::Excluded(key);
+        // `forwards` does not know which entries `next_back` has returned, so it is stopped here.
+        if ptr::eq(key, last_key) {
+            self.last = None;
+        }
+        Some((key, value))
+    }
+
+    fn next_back(&mut self) -> Option<(&'a AnyKey, &'a AnyElement)> {
+        let (key, value) = self.last?;
+        // A new iterator for each step: `im` finds the last entry of a range correctly, but skips
+        // entries when it steps back further in a tree of three levels.
+        let rest = (self.start, Bound::Excluded(key));
+        self.last = self.entries.range::<_, AnyKey>(rest).next_back();
+        Some((key, value))
     }
 }
