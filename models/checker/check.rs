@@ -314,6 +314,7 @@ impl Check {
 
     /// Creates a check. The closure is boxed, so that this function is compiled once for each type
     /// of world instead of once for each check.
+    #[inline(never)] // The models have over a thousand callers, which would each get a copy.
     fn new<W: Into<AnyWorld> + 'static>(
         expected: Expected,
         make: Box<dyn Fn() -> W + Send + Sync>,

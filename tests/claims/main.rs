@@ -34,10 +34,6 @@ use quorate_checker::property::Kind;
 use quorate_checker::record;
 use similar::TextDiff;
 
-/// As in `cargo model`: searches make and drop many small values.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo model");
     let arguments = Arguments::from_args();
@@ -87,17 +83,21 @@ fn trials_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
     let protocol = &registry[at];
     let mut trials = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
+        if check.depth == Depth::Deep && !is_set("DEEP") {
+            continue;
+        }
         if place < protocol.worlds.len() {
             let name = format!("{}::{} audited", protocol.name, check.name());
             let shared = Arc::clone(registry);
             trials.push(Trial::test(name, move || {
-                let states = if is_set("DEEP") { 3_000_000 } else { 20_000 };
+                let states = if is_set("DEEP") {
+                    3_000_000
+                } else {
+                    quorate_tests::AUDITED_STATES
+                };
                 shared[at].worlds[place].audit(states)?;
                 Ok(())
             }));
-        }
-        if check.depth == Depth::Deep && !is_set("DEEP") {
-            continue;
         }
         let name = format!("{}::{}", protocol.name, check.name());
         let shared = Arc::clone(registry);

@@ -39,6 +39,9 @@ mod two_phase_commit;
 mod vsr;
 mod wall_clock;
 
+// This links the crate, and with it the allocator.
+use quorate_tests as _;
+
 /// The names that most laws need.
 mod prelude {
     pub(crate) use proptest::{collection::vec, option, prelude::*};

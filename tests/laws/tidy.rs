@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_checker::check::{Check, Expected};
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// Every Rust file under `folder`, with its text.

@@ -2,8 +2,10 @@
 //!
 //! - Brute force counts the smallest worlds again.
 //! - The search by subsumption must agree with the search of every state: see [`subsumption`].
+//! - The reductions of the deep worlds pass an audit, so that a change which breaks one is noticed
+//!   without the hours that searching those worlds takes.
 //!
-//! These tests are about the engine, not about a protocol, so they are part of `cargo test-tools`.
+//! These tests are part of `cargo test-tools`, because they add no verdict on a protocol.
 //! `DEEP=1` adds larger worlds.
 
 mod subsumption;
@@ -12,10 +14,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Trial};
-
-/// As in `cargo model`: searches make and drop many small values.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use quorate_checker::check::Depth;
+use quorate_tests::AUDITED_STATES;
 
 fn main() -> ExitCode {
     let arguments = Arguments::from_args();
@@ -24,6 +24,16 @@ fn main() -> ExitCode {
     let registry = Arc::new(registry);
     let mut trials = subsumption::trials(&registry);
     for (suite_index, suite) in registry.iter().enumerate() {
+        for (world_index, check) in suite.worlds.iter().enumerate() {
+            if check.depth == Depth::Deep {
+                let name = format!("deep::{}::{} audited", suite.name, check.name());
+                let registry = Arc::clone(&registry);
+                trials.push(Trial::test(name, move || {
+                    registry[suite_index].worlds[world_index].audit(AUDITED_STATES)?;
+                    Ok(())
+                }));
+            }
+        }
         for (check_index, check) in suite.checks().enumerate() {
             if check.is_cross_checked {
                 let name = format!("brute_force::{}::{}", suite.name, check.name());

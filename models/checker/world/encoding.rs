@@ -7,7 +7,7 @@
 use std::fmt::Debug;
 use std::hash::BuildHasher as _;
 
-use foldhash::fast::FixedState;
+use foldhash::quality::FixedState;
 use quorate_machine::{Durable, Value};
 
 /// The bytes of a value in datagrams and journals.
@@ -20,6 +20,7 @@ pub(crate) fn encoding(value: &impl serde::Serialize) -> Encoding {
 /// Encodes and decodes a value. If the result differs from the original, the error says how.
 pub(crate) fn round_trip<T: Value>(value: &T) -> Result<T, String> {
     let bytes = encoding(value).map_err(|error| failed(value, "cannot be encoded", &error))?;
+    // Fingerprints use this type of hasher too, so `T::hash` need not be compiled once more.
     let hash = |value: &T| FixedState::default().hash_one(value);
     match postcard::take_from_bytes::<T>(&bytes) {
         // Compare the hashes too, because `Eq` may ignore the very field that serde has skipped.
