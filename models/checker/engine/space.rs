@@ -224,7 +224,7 @@ pub(super) struct Space<'w> {
     /// The distinct inputs. Here a timer is identified by its interned number, not by its index at
     /// a node.
     pub(super) inputs: Interned<Input>,
-    /// How often each of the `inputs` changed a state.
+    /// The number of times that each of the `inputs` changed a state.
     pub(super) fired: Vec<u64>,
     /// Maps a message and a position in its queue to the number of the message at that position.
     moved: Memo,

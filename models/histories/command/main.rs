@@ -58,7 +58,7 @@ Options:
   --isolation LEVEL   The level for transactions [default: strict-serializable]:
                       {levels}
   --initial VALUE     The initial value of each key, in JSON or EDN [default: nil, or 0];
-                      for a bank, its total or balances [default: the total of most reads]
+                      for a bank, its total or balances [default: the most frequent total]
   --negative-balances Allow the accounts of a bank to be overdrawn
   --linearizable      Count a stale element of set-full as a violation
   --independent       Take each value as [key value] [default: if a read is called with
