@@ -424,10 +424,11 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// The machine of each node.
     pub fn machines(&self) -> impl Iterator<Item = &M> {
-        (self.machines.iter()).filter_map(|machine| (&**machine as &dyn Any).downcast_ref())
+        downcast(&self.machines)
     }
 
-    /// Sets the nodes that clients may call. Default: all nodes.
+    /// Sets the nodes that clients may call, also for the clients that were added before. Default:
+    /// all nodes. To give each client its own nodes, use [`World::client_at`].
     #[must_use]
     pub fn contacts(self, contacts: NodeSet) -> Self {
         self.with(|world| world.contacts = contacts)
@@ -644,7 +645,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// selects one action by the first words of its
     /// [sentence](crate::world::action::Action::sentence). Use this for properties that hold only
     /// once something has happened. Other orders of these actions are not checked. Traces print the
-    /// prefix.
+    /// prefix. A second call replaces the prefix of the first.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -1087,7 +1088,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Runs recoveries with these machines, one for each node, instead of the world's own. Progress
     /// must be checked without the bounds that make a world finite, such as a highest term. Use
     /// this method if such a bound is a setting of the machines, which the checker cannot lift by
-    /// itself.
+    /// itself. Call it before [`World::with_bug`], or else these machines will not have the bug.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -1180,7 +1181,16 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// checked.
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
-        *self.any = self.any.only(names);
+        // A kept property would hold vacuously without the test that its `when` is ever true.
+        let guards: Vec<String> = names.iter().map(|name| precondition_of(name)).collect();
+        let known = self.properties.iter().map(|property| property.name);
+        let mut kept = names.to_vec();
+        for name in known {
+            if guards.iter().any(|guard| guard == name) {
+                kept.push(name);
+            }
+        }
+        *self.any = self.any.only(&kept);
         self
     }
 
@@ -1290,7 +1300,14 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// ```
     #[must_use]
     pub fn with_bug(self, bug: impl Modification<M> + Clone) -> Self {
-        self.vary(|machine| machine.with_bug(bug.clone()))
+        let seed = |machine: Variant<M>| machine.with_bug(bug.clone());
+        // Recoveries that ran the correct code would hide a bug that only prevents progress.
+        let recovering = self
+            .recovery_machines
+            .as_deref()
+            .map(|machines| erase(downcast(machines).cloned().map(seed).collect()));
+        self.vary(seed)
+            .with(|world| world.recovery_machines = recovering)
     }
 
     fn vary(self, change: impl Fn(Variant<M>) -> Variant<M>) -> Self {
@@ -1303,6 +1320,10 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
 /// that its [condition](Recovery::when) is true in some state.
 fn precondition_of(recovery: &str) -> String {
     format!("some state asks that {recovery}")
+}
+
+fn downcast<M: Machine>(machines: &[Arc<dyn AnyMachine>]) -> impl Iterator<Item = &M> {
+    (machines.iter()).filter_map(|machine| (&**machine as &dyn Any).downcast_ref())
 }
 
 fn erase<M: Machine>(machines: Vec<M>) -> Vec<Arc<dyn AnyMachine>> {
@@ -1403,7 +1424,7 @@ impl AnyWorld {
                 ..Plan::default()
             },
             condition,
-            under_cuts: Vec::new(),
+            cases: Vec::new(),
         });
     }
 
@@ -1426,7 +1447,7 @@ impl AnyWorld {
                 "{name:?} lists no cut to tolerate: give it some, such as `Cut::partial(nodes)`"
             ));
         }
-        let mut under_cuts = Vec::new();
+        let mut cases = Vec::new();
         for cut in cuts {
             let plan = Plan {
                 cut: Some(cut.clone()),
@@ -1435,16 +1456,17 @@ impl AnyWorld {
             let CutRecovery { goal, plan, probes } =
                 case(cut, plan, std::mem::take(&mut self.probes));
             self.probes = probes;
-            under_cuts.push(Property {
+            let under_cut = Property {
                 name,
                 kind,
                 condition: goal,
                 plan,
-                under_cuts: Vec::new(),
-            });
+                cases: Vec::new(),
+            };
+            cases.extend(under_cut.into_cases());
         }
-        let goals = under_cuts.iter().map(|case| case.condition.clone());
-        let conditions = under_cuts.iter().filter_map(|case| case.plan.when.clone());
+        let goals = cases.iter().map(|case| case.condition.clone());
+        let conditions = cases.iter().filter_map(|case| case.plan.when.clone());
         let conditions: Vec<Condition> = conditions.collect();
         let condition = Condition::any_of(goals.collect());
         self.properties.push(Property {
@@ -1452,7 +1474,7 @@ impl AnyWorld {
             kind,
             condition,
             plan: common,
-            under_cuts,
+            cases,
         });
         if !conditions.is_empty() {
             let name = precondition_of(name).leak();
@@ -1466,6 +1488,7 @@ impl AnyWorld {
         let when = plan.when.clone();
         let property = self.properties.last_mut().expect("a recovery");
         property.plan = plan;
+        property.cases = property.clone().into_cases();
         // If the `when` condition were never true, the property would hold vacuously.
         if let Some(when) = when {
             let name = precondition_of(property.name).leak();

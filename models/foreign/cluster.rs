@@ -162,12 +162,14 @@ impl<L: Library> Cluster<L> {
     }
 
     /// Seeds a bug that changes the disk from which a node restarts, such as a forgotten vote.
+    /// A second call replaces the bug of the first.
     pub fn bug_at_restart(mut self, bug: fn(&mut L::Durable)) -> Self {
         self.seeded.at_restart = bug;
         self
     }
 
-    /// Seeds a bug that changes the core or its input before each step.
+    /// Seeds a bug that changes the core or its input before each step. A second call replaces the
+    /// bug of the first.
     pub fn bug_before_step(mut self, bug: fn(&mut L::Core, &mut Input<L>)) -> Self {
         self.seeded.before_step = bug;
         self

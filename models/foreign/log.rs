@@ -191,7 +191,8 @@ fn has_committed_probe<L: Library>(node: &NodeState<Hosted<L>>) -> bool {
 impl<L: Library<Call = Call, View = View>> Cluster<L> {
     /// Builds a world with the properties of [this module](self). So that they cannot hold
     /// vacuously, each write and read of the clients must also succeed in some run, and so must a
-    /// change of the membership if one is requested.
+    /// change of the membership if one is requested. Add all clients before this call, because
+    /// these properties are derived from their scripts.
     ///
     /// `election_timeout` is the longest time for which a node waits before it campaigns.
     /// [`PROGRESS`] and [`SURVIVAL`] allow 20 times as long for each of their goals.

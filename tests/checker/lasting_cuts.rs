@@ -4,7 +4,11 @@ use quorate_checker::calls::SERVES_WHILE_CUT;
 use quorate_checker::check::{Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
+use quorate_checker::state::NodeState;
+use quorate_checker::variant::Modification;
 use quorate_checker::world::AnyWorld;
+use quorate_machine::Output;
+use quorate_machine::protocol::Numbered;
 
 const SECOND: Duration = Duration::from_secs(1);
 const RESTS: &str = "the epoch comes to rest";
@@ -248,4 +252,97 @@ fn the_partial_cuts_are_distinct_and_leave_a_well_connected_node() {
         );
         assert!(cuts.iter().all(|cut| !cut.well_connected(all).is_empty()));
     }
+}
+
+/// A recovery runs from only one permutation of each state, so a question about one of two
+/// symmetric nodes would miss the states in which only the other node fails.
+#[test]
+fn a_new_client_must_treat_symmetric_nodes_alike() {
+    let symmetric = NodeSet::from(1..3);
+    let probed = |contacts: NodeSet, watched: Range<usize>| {
+        let are_up = move |nodes: &[&NodeState<_>]| {
+            nodes[watched.clone()]
+                .iter()
+                .all(|node| node.up().is_some())
+        };
+        check(
+            world(2, false)
+                .crashes(1..3, 1)
+                .symmetric(symmetric)
+                .recovers_with(
+                    "the nodes are up",
+                    SECOND,
+                    |_| true,
+                    |it| it.then_reaches(contacts, Numbered(99, ()), are_up),
+                ),
+        )
+    };
+    assert_eq!(probed(symmetric, 1..3).unwrap().refuted, None);
+    let error = probed(NodeId(1).into(), 1..3).unwrap_err();
+    assert!(error.contains("calls only one of them"), "{error}");
+    let error = probed(symmetric, 1..2).unwrap_err();
+    assert!(error.contains("another in its image"), "{error}");
+}
+
+#[test]
+fn each_of_several_new_calls_must_be_served() {
+    let calling = |nodes: &[u64]| {
+        let cuts = vec![Cut::Isolate(NodeId(0))];
+        let world = world(2, false).symmetric(NodeSet::from(1..3));
+        check(world.tolerates_cuts(
+            SERVES_WHILE_CUT,
+            SECOND,
+            cuts,
+            |_, _| true,
+            |mut recovery, _| {
+                for &node in nodes {
+                    let call = Numbered(99, ());
+                    recovery =
+                        recovery.then_serves(NodeId(node).into(), call, |event| event.0 == 99);
+                }
+                recovery
+            },
+        ))
+    };
+    assert_eq!(calling(&[1, 2]).unwrap().refuted, None);
+    // The isolated node cannot serve, wherever its call stands in the list.
+    for nodes in [[0, 1, 2], [1, 0, 2], [1, 2, 0]] {
+        assert_eq!(calling(&nodes).unwrap().refuted, Some(SERVES_WHILE_CUT));
+    }
+}
+
+#[test]
+fn a_second_watched_value_does_not_silently_replace_the_first() {
+    let world = world(2, false).recovers_with(
+        RESTS,
+        SECOND,
+        |_| true,
+        |it| it.then_keeps(SECOND, |_| 1).then_keeps(SECOND, |_| 2),
+    );
+    let error = check(world).unwrap_err();
+    assert!(error.contains("watch a tuple of both values"), "{error}");
+}
+
+#[test]
+fn a_seeded_bug_reaches_the_machines_of_recoveries() {
+    state! { struct NeverAnswers; }
+    impl<M: Machine> Modification<M> for NeverAnswers {
+        fn modify_output(
+            &self,
+            _correct: &M,
+            _before: &State<M>,
+            _state: &mut State<M>,
+            mut outputs: Vec<Output<M>>,
+        ) -> Vec<Output<M>> {
+            outputs.retain(|output| !matches!(output, Output::Event(_)));
+            outputs
+        }
+    }
+    let correct = || {
+        let machines = world(2, false).machines().cloned().collect();
+        world(2, false).recovery_machines(machines).only(&[RETURNS])
+    };
+    assert_eq!(check(correct()).unwrap().refuted, None);
+    let buggy = correct().with_bug(NeverAnswers);
+    assert_eq!(check(buggy).unwrap().refuted, Some(RETURNS));
 }

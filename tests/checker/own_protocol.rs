@@ -224,6 +224,21 @@ fn a_mistake_in_a_world_gets_one_sentence() {
             of(2).recovers_with("all is well", 1, |_| false, |it| it.when(|_| false)),
             "\"some state asks that all is well\" never happens",
         ),
+        (
+            of(2)
+                .recovers_with("all is well", 1, |_| false, |it| it.when(|_| false))
+                .only(&["all is well"]),
+            "\"some state asks that all is well\" never happens",
+        ),
+        (
+            of(2).recovers_with(
+                "all is well",
+                1,
+                |_| true,
+                |it| it.when(|_| true).when(|_| true),
+            ),
+            "join both conditions",
+        ),
         (of(2).disk(DiskModel::Lying), "only in a crash: add"),
         (of(2).cuts(Cut::all(0), 1), "the list of cuts is empty"),
         (of(2).cuts(Cut::all(64), 1), "the list of cuts is empty"),

@@ -45,8 +45,9 @@ pub struct Discharged {
 ///
 /// Two cases are checked less strictly. A Byzantine node need not be able to forge the exact image
 /// of a forged message, if it can forge another message with the same effect. For a `recovers`
-/// property, only the goal and the `when` condition are compared. The run towards the goal is not,
-/// because its schedule breaks ties by node id and so is not symmetric.
+/// property, only the goals and the `when` condition are compared. The run towards a goal is not,
+/// because its schedule breaks ties by node id and so is not symmetric. Nor is the value that
+/// `then_keeps` watches, which may rightly contain node ids.
 ///
 /// # Errors
 ///
@@ -144,15 +145,19 @@ fn commutes(
         done.permuted += 1;
     }
     for property in world.properties() {
-        // For a `recovers` property, compare its goal and its `when` condition.
+        // For a `recovers` property, compare its goal, its `when` condition, and the second goal
+        // that `then_reaches` sets.
         let values = |case: &Property, state: &WorldState| {
-            let when = case.plan.when.as_ref().map(|it| it.holds(&state.parts()));
-            (case.condition.holds(&state.parts()), when)
+            let second_goal = case.plan.probe.as_ref().and_then(|it| it.until.as_ref());
+            [Some(&case.condition), case.plan.when.as_ref(), second_goal]
+                .map(|condition| condition.map(|it| it.holds(&state.parts())))
         };
-        let mut cases = property
-            .recoveries_with_images(images.permutation)
-            .into_iter();
-        if cases.any(|(case, its_image)| values(case, state) != values(its_image, &image)) {
+        let has_equal_image = |case: &Property| {
+            let expected = values(case, state);
+            let counterparts = property.images_of(case, images.permutation);
+            counterparts.iter().any(|it| values(it, &image) == expected)
+        };
+        if !property.recoveries().iter().all(has_equal_image) {
             return Err(format!(
                 "{:?} has one value in {state:?} and another in its image",
                 property.name

@@ -262,7 +262,7 @@ fn head(
     let summary = world.summary();
     page.line("# ", &format!("{protocol}/{name}: {summary}"));
     let mut properties = world.properties().iter();
-    let is_under_cuts = properties.any(|it| it.name == property && !it.under_cuts.is_empty());
+    let is_under_cuts = properties.any(|it| it.name == property && !it.lasting_cuts().is_empty());
     let outcome = match kind {
         Kind::Always => "violated",
         Kind::Sometimes => "reached",

@@ -211,42 +211,64 @@ pub struct Property {
     pub(crate) condition: Condition,
     /// The options of the recovery, for [`Kind::Recovers`].
     pub(crate) plan: Plan,
-    /// For a property that must hold while a cut lasts, one case for each cut, with its own goal
-    /// and plan. Otherwise empty.
-    pub(crate) under_cuts: Vec<Property>,
+    /// For [`Kind::Recovers`], one case for each lasting cut and each new call, with its own goal
+    /// and plan. May be empty if the property is its own only case.
+    pub(crate) cases: Vec<Property>,
 }
 
 impl Property {
-    /// The cases of a [`Kind::Recovers`] property, all of which must succeed: one for each lasting
-    /// cut, or else the property itself.
+    /// The cases of a [`Kind::Recovers`] property, all of which must succeed.
     pub(crate) fn recoveries(&self) -> &[Property] {
-        if self.under_cuts.is_empty() {
+        if self.cases.is_empty() {
             std::slice::from_ref(self)
         } else {
-            &self.under_cuts
+            &self.cases
         }
     }
 
-    /// Pairs each of the [recoveries](Self::recoveries) with its symmetric counterpart: the
-    /// recovery whose cut results from renaming the nodes of the first one's cut by `permutation`.
-    /// A recovery without a cut is paired with itself.
-    pub(crate) fn recoveries_with_images(&self, permutation: &Permutation) -> Vec<(&Self, &Self)> {
-        let cuts = self.lasting_cuts();
-        let cases = self.recoveries().iter().filter_map(|case| {
-            let image = match &case.plan.cut {
-                Some(cut) => &self.under_cuts[permutation.find_cut(&cuts, cut)?],
-                None => case,
+    /// Splits a recovery that asks for several new calls into one case for each call.
+    pub(crate) fn into_cases(mut self) -> Vec<Self> {
+        let further_probes = std::mem::take(&mut self.plan.further_probes);
+        let mut cases = vec![self];
+        for probe in further_probes {
+            let mut case = cases[0].clone();
+            case.plan.probe = Some(probe);
+            cases.push(case);
+        }
+        cases
+    }
+
+    /// The symmetric counterparts of `case`: the [recoveries](Self::recoveries) whose cut and whose
+    /// called nodes result from renaming those of `case` by `permutation`.
+    pub(crate) fn images_of(&self, case: &Self, permutation: &Permutation) -> Vec<&Self> {
+        let is_image = |other: &&Self| {
+            let cuts_match = case.plan.cut.as_ref().is_none_or(|cut| {
+                permutation
+                    .find_cut(other.plan.cut.as_slice(), cut)
+                    .is_some()
+            });
+            let probes_match = match (&case.plan.probe, &other.plan.probe) {
+                // Under another cut, the call may name other nodes.
+                (Some(ours), Some(theirs)) => {
+                    permutation.set(ours.contacts) == theirs.contacts
+                        && ours.until.is_some() == theirs.until.is_some()
+                        && (ours.call == theirs.call || case.plan.cut != other.plan.cut)
+                }
+                (None, None) => true,
+                (Some(_), None) | (None, Some(_)) => false,
             };
-            Some((case, image))
-        });
-        cases.collect()
+            cuts_match && probes_match
+        };
+        self.recoveries().iter().filter(is_image).collect()
     }
 
     /// The cuts under which the goal must be reached:
     /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
     pub fn lasting_cuts(&self) -> Vec<Cut> {
-        let cuts = self.under_cuts.iter().map(|case| case.plan.cut.clone());
-        cuts.flatten().collect()
+        let cuts = self.cases.iter().filter_map(|case| case.plan.cut.clone());
+        let mut cuts: Vec<Cut> = cuts.collect();
+        cuts.dedup(); // A cut has one case for each new call.
+        cuts
     }
 
     /// The sets of nodes whose permanent failure must not prevent the goal: see
@@ -285,6 +307,10 @@ pub(crate) struct Plan {
     pub(crate) cut: Option<Cut>,
     pub(crate) steadiness: Option<Steadiness>,
     pub(crate) probe: Option<Probe>,
+    /// The new calls after the first, which [`Property::into_cases`] turns into cases of their own.
+    pub(crate) further_probes: Vec<Probe>,
+    /// A misuse of the builder, which the validation of the world reports.
+    pub(crate) mistake: Option<&'static str>,
     pub(crate) has_history: bool,
     pub(crate) has_calls: bool,
     pub(crate) delivers: bool,
@@ -299,6 +325,8 @@ impl Default for Plan {
             cut: None,
             steadiness: None,
             probe: None,
+            further_probes: Vec::new(),
+            mistake: None,
             has_history: true,
             has_calls: true,
             delivers: true,
@@ -351,6 +379,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// crashes, and all messages in flight are lost. On ordered links, only the messages from and
     /// to the failed nodes are lost.
     ///
+    /// A second call adds alternatives: its nodes do not fail together with those of the first.
+    ///
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
@@ -397,6 +427,9 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         period: impl Into<Within>,
         value: impl Fn(&Snapshot<'_, M, G>) -> V + Send + Sync + 'static,
     ) -> Self {
+        if self.plan.steadiness.is_some() {
+            self.plan.mistake = Some("has `.then_keeps(..)` twice: watch a tuple of both values");
+        }
         self.plan.steadiness = Some(Steadiness {
             period: period.into(),
             value: Arc::new(move |parts| fingerprint(&value(&Snapshot::new(parts)))),
@@ -410,6 +443,10 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// The call is made at one running node of `contacts` after another, until a node emits an
     /// event for which `serves` is true. The recovery's bound starts afresh for this call. The
     /// ghost records neither the call nor its events.
+    ///
+    /// This method and [`then_reaches`](Self::then_reaches) may be used several times. Each call is
+    /// then tried in a recovery of its own, so that the calls do not see each other, and all must
+    /// succeed. Use that to require that each of several nodes serves.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -497,12 +534,17 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
             self.probes.push(call);
             self.probes.len() - 1
         });
-        self.plan.probe = Some(Probe {
+        let probe = Probe {
             contacts,
             call,
             serves,
             until,
-        });
+        };
+        if self.plan.probe.is_none() {
+            self.plan.probe = Some(probe);
+        } else {
+            self.plan.further_probes.push(probe);
+        }
         self
     }
 
@@ -526,6 +568,9 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         mut self,
         condition: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
     ) -> Self {
+        if self.plan.when.is_some() {
+            self.plan.mistake = Some("has `.when(..)` twice: join both conditions into one");
+        }
         self.plan.when = Some(Condition::whole(condition));
         self
     }

@@ -138,6 +138,9 @@ impl AnyWorld {
             require(self.len() == 1 || !plan.failures.contains(&all), || {
                 format!("{name:?} lets all nodes stay down: leave one for the clients")
             })?;
+            if let Some(mistake) = plan.mistake {
+                return Err(format!("{name:?} {mistake}"));
+            }
             let contacts = plan.probe.iter().map(|probe| &probe.contacts);
             for nodes in plan.failures.iter().chain(contacts) {
                 self.require_nodes(&format!("{name:?} names"), *nodes)?;
@@ -240,7 +243,16 @@ impl AnyWorld {
 /// Checks that the options of a `recovers` property, such as the nodes that stay down, treat the
 /// two nodes of `swap` alike.
 fn validate_recoveries(property: &Property, swap: &Permutation) -> Result<(), String> {
-    for (case, image) in property.recoveries_with_images(swap) {
+    for case in property.recoveries() {
+        // A recovery runs from only one permutation of each state. A new client that called only
+        // one of two symmetric nodes would therefore never meet the other node's states.
+        let images = property.images_of(case, swap);
+        let has_equally_many =
+            |image: &&&Property| property.images_of(image, swap).len() == images.len();
+        let image = images.first().filter(has_equally_many).ok_or(
+            "has a new client that calls only one of them: add the same call at the other node, \
+             or declare fewer nodes",
+        )?;
         let has_image = |nodes: &NodeSet| image.plan.failures.contains(&swap.set(*nodes));
         require(case.plan.failures.iter().all(has_image), || {
             "lets only one of them fail: let both, or declare fewer nodes".into()

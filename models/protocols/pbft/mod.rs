@@ -326,12 +326,13 @@ impl Cluster {
                     Scope::Whole => recovery.without_messages(),
                     Scope::Safety => recovery.from_durable_states(),
                 };
-                recovery
-                    .without_history()
-                    .despite(spare, correct)
-                    .then_serves(contacts, call, |event| {
+                let mut recovery = recovery.without_history().despite(spare, correct);
+                for contacts in self.symmetric_images(contacts) {
+                    recovery = recovery.then_serves(contacts, call.clone(), |event| {
                         matches!(event, Event::Replied { .. })
-                    })
+                    });
+                }
+                recovery
             },
         )
     }
@@ -383,6 +384,17 @@ impl Cluster {
         let primaries = (0..=self.last_view.0).map(|view| self.sizes.primary(View(view)));
         let correct = self.sizes.replicas.difference(self.byzantine);
         correct.difference(primaries.collect())
+    }
+
+    /// All sets that result from permuting the symmetric replicas in `nodes`. A search keeps only
+    /// one permutation of each state, so a question about `nodes` must be asked of all these sets.
+    fn symmetric_images(&self, nodes: NodeSet) -> Vec<NodeSet> {
+        let mut sets = vec![nodes.difference(self.symmetric())];
+        for node in self.symmetric() {
+            sets.extend(sets.clone().iter().map(|set| set.union(node.into())));
+        }
+        sets.retain(|set| set.len() == nodes.len());
+        sets
     }
 }
 
