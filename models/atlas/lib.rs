@@ -221,7 +221,8 @@ fn markdown(text: &str) -> String {
             .starts_with('`')
             .then(|| ("".into(), "".into()))
     };
-    let events = Parser::new_with_broken_link_callback(text, Options::ENABLE_TABLES, Some(item));
+    let text = text.replace("[`crate::", "[`");
+    let events = Parser::new_with_broken_link_callback(&text, Options::ENABLE_TABLES, Some(item));
     let events = events.filter(|event| {
         !matches!(
             event,

@@ -4,8 +4,8 @@
 //! module combines the other membership protocols into the machine that is deployed. Each *worker*
 //! runs [SWIM](swim) and, on top of it, the [singleton service](singleton). Whenever SWIM's view of
 //! the live members changes, the service gets the new view. A [resolver](split_brain) decides which
-//! side of a partition stays active, the worker with the lowest id on that side acquires a [lease],
-//! and each write carries the lease's fencing token. Two further nodes do not take part in SWIM:
+//! side of a partition stays active, the worker with the lowest id on that side acquires a
+//! [`lease`], whose fencing token each write carries. Two further nodes do not take part in SWIM:
 //! the *authority*, which grants leases, and the *resource*, which the service writes to. A worker
 //! that cannot reach both of them *gives way*: it leaves the service to the worker with the next
 //! higher id.

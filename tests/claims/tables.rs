@@ -81,6 +81,7 @@ fn size_of_run(run: &Run) -> Size {
 /// The size of a search, in words that say what is counted.
 fn searched(size: Size) -> String {
     match size {
+        Size::States { unique: 1, .. } => "1 state".to_owned(),
         Size::States { unique, .. } => format!("{} states", thousands(unique)),
         Size::Subsumed(Subsumed { cores, maximal }) => format!(
             "{} maximal states of {} cores",

@@ -21,28 +21,6 @@
 //! The members of the ring replicate the [`Log`]. Wherever more than one next step is possible,
 //! they choose one by Paxos.
 //!
-//! # Why a replica of an old epoch cannot answer
-//!
-//! Nodes learn the steps in order, some of them late. A node's [`Stage`], which consists of an
-//! epoch and a step, says how many steps the node knows. Every message between databases carries
-//! its sender's stage, and a node drops messages of any other stage. A quorum therefore consists of
-//! nodes that agree on the rings, and two facts follow:
-//!
-//! - A replica that knows of the announcement takes no more writes and ballots from a coordinator
-//!   that does not. When a pending replica has streamed from a quorum, every write acknowledged by
-//!   the old rules is in the stream.
-//! - Step 3 waits until a quorum of the old replicas rejects reads of the earlier stage. From then
-//!   on no coordinator can read by the old ring, and writes need not reach it any more.
-//!
-//! Quorums of consecutive steps thus intersect, as in RAMBO. When a node learns a step it restarts
-//! its operations in progress and redirects its hints. A restarted write keeps its timestamp, and a
-//! restarted transaction takes a new ballot.
-//!
-//! Transactions need more. A pending replica also streams the *promises and accepted proposals* of
-//! each key (`rebalance/promises-not-streamed`): otherwise a proposal that one old replica
-//! accepted, and later ballots superseded, could be finished by a majority of nodes that know
-//! nothing of those ballots. During a change, transactions need a majority in each ring.
-//!
 //! - **Source.** Apache Cassandra, CEP-21 *Transactional Cluster Metadata*, 2022, and reports of
 //!   failures without it, ScyllaDB's issues 2308, 4208, 5252, 6126, 6305 and 20458; DeCandia et
 //!   al., *Dynamo: Amazon's Highly Available Key-value Store*, SOSP 2007, §4.9; Lynch and
@@ -91,6 +69,28 @@
 //!   every order of all messages and timers. Each explores those that concern one feature, and runs
 //!   the others only in the single fair schedule that follows each state. Most begin with cells on
 //!   their disks, and none has more than five nodes.
+//!
+//! # Why a replica of an old epoch cannot answer
+//!
+//! Nodes learn the steps in order, some of them late. A node's [`Stage`], which consists of an
+//! epoch and a step, says how many steps the node knows. Every message between databases carries
+//! its sender's stage, and a node drops messages of any other stage. A quorum therefore consists of
+//! nodes that agree on the rings, and two facts follow:
+//!
+//! - A replica that knows of the announcement takes no more writes and ballots from a coordinator
+//!   that does not. When a pending replica has streamed from a quorum, every write acknowledged by
+//!   the old rules is in the stream.
+//! - Step 3 waits until a quorum of the old replicas rejects reads of the earlier stage. From then
+//!   on no coordinator can read by the old ring, and writes need not reach it any more.
+//!
+//! Quorums of consecutive steps thus intersect, as in RAMBO. When a node learns a step it restarts
+//! its operations in progress and redirects its hints. A restarted write keeps its timestamp, and a
+//! restarted transaction takes a new ballot.
+//!
+//! Transactions need more. A pending replica also streams the *promises and accepted proposals* of
+//! each key (`rebalance/promises-not-streamed`): otherwise a proposal that one old replica
+//! accepted, and later ballots superseded, could be finished by a majority of nodes that know
+//! nothing of those ballots. During a change, transactions need a majority in each ring.
 //!
 //! # What is stored, and what frees it
 //!
