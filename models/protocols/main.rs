@@ -20,7 +20,7 @@ fn main() -> ExitCode {
         // The renderer is a separate program, so that no other command waits for a template library
         // to compile.
         let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(["run", "-q", "--bin", "quorate-atlas", "--manifest-path"]);
+        cargo.args(["run", "--bin", "quorate-atlas", "--manifest-path"]);
         cargo.args([&format!("{ROOT}/Cargo.toml"), "--"]);
         quorate_checker::export::render(cargo.arg(out).arg(ROOT))
     })

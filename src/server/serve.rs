@@ -457,7 +457,7 @@ fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Deploy
     };
     status.insert(
         status.len().min(1),
-        format!("commits {}", writer.commits().unwrap_or(0)),
+        format!("journal commits {}", writer.commits().unwrap_or(0)),
     );
     let members = if cluster.is_large() {
         format!("n0 to n{}", cluster.members.len() - 1)

@@ -301,12 +301,21 @@ fn a_journal_is_created_once_and_only_on_request() {
     single.assert_refused("", "start it once with --bootstrap");
     assert!(!single.journal.exists());
     let ready = single.run("--bootstrap");
-    assert!(ready.contains("(boot 1, commits 1, keys 0)"), "{ready}");
+    assert!(
+        ready.contains("(boot 1, journal commits 1, keys 0)"),
+        "{ready}"
+    );
     let ready = single.run("");
-    assert!(ready.contains("(boot 2, commits 2, keys 0)"), "{ready}");
+    assert!(
+        ready.contains("(boot 2, journal commits 2, keys 0)"),
+        "{ready}"
+    );
     single.assert_refused("--bootstrap", "already: start without --bootstrap");
     let ready = single.run("");
-    assert!(ready.contains("(boot 3, commits 3, keys 0)"), "{ready}");
+    assert!(
+        ready.contains("(boot 3, journal commits 3, keys 0)"),
+        "{ready}"
+    );
 }
 
 #[test]

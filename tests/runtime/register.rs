@@ -171,7 +171,10 @@ fn a_restarted_member_has_everything_that_it_acknowledged() {
     }
     members.kill(1);
     let ready = members.serve(1, "");
-    assert!(ready.contains("(boot 2, commits 22, keys 20)"), "{ready}");
+    assert!(
+        ready.contains("(boot 2, journal commits 22, keys 20)"),
+        "{ready}"
+    );
 }
 
 #[test]

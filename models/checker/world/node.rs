@@ -304,13 +304,13 @@ impl AnyNode {
         writeln!(f, "{id} durable   {durable}")?;
         match node.volatile.zip(node.timers) {
             Some((volatile, timers)) => {
-                writeln!(f, "   volatile  {volatile}")?;
-                writeln!(f, "   timers    {timers}")?;
+                writeln!(f, "{id} volatile  {volatile}")?;
+                writeln!(f, "{id} timers    {timers}")?;
             }
-            None => writeln!(f, "   down")?,
+            None => writeln!(f, "{id} down")?,
         }
         (node.unflushed).map_or(Ok(()), |earlier| {
-            writeln!(f, "   a crash may bring back {earlier}")
+            writeln!(f, "{id} may revert in a crash to {earlier}")
         })
     }
 

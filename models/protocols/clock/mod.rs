@@ -489,7 +489,7 @@ fn hybrid_bugs() -> Vec<Check> {
                 ReceiveRule::Specification,
             )
             .describe(
-                "hybrid clocks: `>` for `>=`, as in the specification that goes with the paper",
+                "hybrid clocks: > in place of >=, as in the specification that goes with the paper",
             )
         }),
         Check::violates(BOUNDED, 1, move || {

@@ -215,7 +215,7 @@ fn of_committing() -> Vec<Check> {
                 &[&[Put("A"), Put("B")]],
             )
             .begins_after(&FIGURE_8)
-            .describe("Figure 8 of the paper: an old entry counts as committed, and is overwritten")
+            .describe("Figure 8 of the paper: an old entry is committed, but a new leader lacks it")
         }),
     ]
 }
