@@ -177,7 +177,7 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
 /// Rendering fails if a real bug names no seeded bug.
 #[test]
 fn the_page_of_every_protocol_states_its_guarantees() {
-    for protocol in quorate_models::registry() {
+    for protocol in registry() {
         let html = fs::read_to_string(SITE.join(protocol.name).join("index.html")).unwrap();
         assert!(html.contains("Guarantees."), "{}", protocol.name);
     }

@@ -551,6 +551,10 @@ struct TreeCursor<'a> {
     last: Option<(&'a AnyKey, &'a AnyElement)>,
 }
 
+#[expect(
+    clippy::unnecessary_box_returns,
+    reason = "each generic caller would repeat the boxing"
+)]
 impl<'a> TreeCursor<'a> {
     fn all(entries: &'a Many) -> Box<Self> {
         Self::within(entries, (Bound::Unbounded, Bound::Unbounded))
