@@ -27,6 +27,7 @@ mod rebalance;
 mod register;
 mod ring;
 mod service;
+mod simulation;
 mod singleton;
 mod split_brain;
 mod store;
