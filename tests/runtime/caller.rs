@@ -144,6 +144,15 @@ fn policy(deduplication: Deduplication) -> Policy {
     }
 }
 
+/// A policy for tests that count retries: its attempts are long enough that a busy machine does not
+/// make them time out. Each retry waits as long, so [`patient`] would make these tests slow.
+fn unhurried(deduplication: Deduplication) -> Policy {
+    let mut policy = policy(deduplication);
+    policy.retry.wait_ms = 300;
+    policy.retry.wait_ms_max = 300;
+    policy
+}
+
 fn caller(members: &[&FakeMember], policy: Policy) -> ObservedCaller {
     let members = (0..).zip(members).map(|(id, member)| Member {
         id,
@@ -188,7 +197,7 @@ fn a_command_with_a_request_id_is_retried_with_the_same_id() {
             (increments > 1).then_some(Value::Number(1))
         })
     });
-    let caller = caller(&[&member], policy(Deduplication::PerClient));
+    let caller = caller(&[&member], unhurried(Deduplication::PerClient));
     let mut client = caller.client(Tenant(0));
     for _ in 0..2 {
         let sum = client.call(&["INCR", "n"], LONG);
@@ -248,8 +257,8 @@ fn a_command_without_a_request_id_is_sent_once() {
         (Deduplication::PerAgreedKey, "GET colour", 3),
     ] {
         let member = FakeMember::with_sessions("a0", |_| None);
-        let caller = caller(&[&member], policy(deduplication));
-        let reply = call(&caller, command, SECOND);
+        let caller = caller(&[&member], unhurried(deduplication));
+        let reply = call(&caller, command, 2 * SECOND);
         assert_eq!(reply, Err(CallError::Unknown), "{command}");
         assert_eq!(member.commands(), vec![command; times], "{deduplication:?}");
     }
@@ -276,7 +285,7 @@ fn retries_are_limited_by_a_budget() {
 fn a_command_that_was_not_executed_is_sent_to_another_member() {
     let leader = FakeMember::new(|_| Some(ok()));
     let follower = FakeMember::new(|_| Some(error("NOTLEADER n1 127.0.0.1:1")));
-    let caller = caller(&[&follower, &leader], policy(Deduplication::None));
+    let caller = caller(&[&follower, &leader], patient(Deduplication::None));
     let mut client = caller.client(Tenant(0));
     for _ in 0..2 {
         assert_eq!(client.call(&["SET", "colour", "green"], LONG), Ok(ok()));
@@ -288,8 +297,13 @@ fn a_command_that_was_not_executed_is_sent_to_another_member() {
 #[test]
 fn a_command_that_no_member_executed_fails_with_the_last_error() {
     let member = FakeMember::new(|_| Some(error("NOTLEADER nobody leads")));
-    let caller = caller(&[&member], policy(Deduplication::None));
-    let failure = call(&caller, "SET colour green", Duration::ZERO).unwrap_err();
+    // On a busy machine the attempt can outlast its timer, and the outcome is then rightly unknown.
+    let mut failure = CallError::Unknown;
+    eventually("an attempt that ends in time", || {
+        let caller = caller(&[&member], policy(Deduplication::None));
+        failure = call(&caller, "SET colour green", Duration::ZERO).unwrap_err();
+        failure != CallError::Unknown
+    });
     let expected = CallError::NotDone("NOTLEADER nobody leads".into());
     assert_eq!(failure, expected);
     assert_eq!(
@@ -361,7 +375,7 @@ fn a_request_id_that_only_one_member_knows_is_retried_there() {
         }
     });
     let other = FakeMember::new(|_| Some(Value::Number(2)));
-    let caller = caller(&[&first, &other], policy(Deduplication::PerMember));
+    let caller = caller(&[&first, &other], unhurried(Deduplication::PerMember));
     assert_eq!(call(&caller, "INCR n", LONG), Ok(Value::Number(1)));
     assert_eq!(first.commands(), ["INCR n"; 3]);
     assert_eq!(other.commands(), [""; 0]);

@@ -21,6 +21,9 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time by which any awaited condition has to hold, on a busy machine too.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+/// An option of `quorate serve` for tests that need the outcome of every command. On a busy machine
+/// a command can outlast the default of three seconds, and is then answered with `UNKNOWN`.
+pub(crate) const LONG_DEADLINE: &str = "--timeout=command_ms=50000";
 
 /// The `quorate` command with these arguments, separated by spaces.
 pub(crate) fn quorate(arguments: &str) -> Command {
@@ -207,6 +210,11 @@ impl Members {
     /// Connects to a member as an operator.
     pub(crate) fn connect(&self, id: usize) -> Remote {
         Remote::operator(&self.cluster, NodeId(id as u64), TIMEOUT).unwrap()
+    }
+
+    /// Connects as an operator to a member that runs with [`LONG_DEADLINE`].
+    pub(crate) fn connect_patiently(&self, id: usize) -> Remote {
+        Remote::operator(&self.cluster, NodeId(id as u64), WAIT_MAX).unwrap()
     }
 
     /// Connects to a member without a password.

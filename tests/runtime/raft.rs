@@ -23,7 +23,9 @@ fn a_partitioned_leader_resigns() {
 
 #[test]
 fn the_status_command_reports_each_member() {
-    let mut members = Members::start("raft", 3, "");
+    // The first leader must stay in office, even if a busy machine stalls its only follower.
+    let timeouts = "--timeout=election_ms=1500 --timeout=quorum_check_ms=3000";
+    let mut members = Members::start("raft", 3, timeouts);
     let leader = members.leader();
     let down = (leader + 1) % 3;
     let follower = (leader + 2) % 3;

@@ -62,8 +62,8 @@ fn increment(
 }
 
 /// Kills the leader of three members `kills` times while clients increment, and checks all
-/// histories. Returns the last leader's `INFO`.
-fn kill_leaders(kills: usize, options: &str) -> String {
+/// histories. In the end the leader's `INFO` must contain `status`.
+fn kill_leaders(kills: usize, options: &str, status: &str) {
     let mut members = Members::prepare("raft", 3, options)
         .recorded()
         .bootstrapped();
@@ -98,27 +98,27 @@ fn kill_leaders(kills: usize, options: &str) -> String {
         let possible = acknowledged..=acknowledged + unknown;
         assert!(possible.contains(&sum), "{key}: {sum} of {possible:?}");
     }
-    let info = members.ask(leader, "INFO");
+    eventually(status, || {
+        members.ask(members.leader(), "INFO").contains(status)
+    });
     let verdict = check_history(&members.stop_recording(), 0).unwrap();
     let one_order = "all members executed the same commands";
     assert!(verdict.contains(one_order), "{verdict}");
     assert!(verdict.ends_with("are linearizable"), "{verdict}");
-    info
 }
 
 /// Two clusters at once, since each mostly waits for elections.
 #[test]
 fn raft_is_linearizable_while_fifty_leaders_are_killed() {
     thread::scope(|scope| {
-        scope.spawn(|| kill_leaders(25, ""));
-        scope.spawn(|| kill_leaders(25, ""));
+        scope.spawn(|| kill_leaders(25, "", "role:leader"));
+        scope.spawn(|| kill_leaders(25, "", "role:leader"));
     });
 }
 
 #[test]
 fn raft_with_lease_reads_is_linearizable_while_leaders_are_killed() {
-    let info = kill_leaders(10, "--lease-drift-ms=30");
-    assert!(info.contains("lease:held"), "{info}");
+    kill_leaders(10, "--lease-drift-ms=30", "lease:held");
 }
 
 /// Injects a fault into one of the first `count` members, and ends it.

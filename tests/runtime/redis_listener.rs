@@ -90,7 +90,7 @@ fn a_client_without_the_password_is_refused() {
     );
     assert!(hello.contains("server quorate"), "{hello}");
     assert_eq!(members.client("--timeout=1 put colour green").status, 2);
-    let put = members.client(&format!("--timeout=1 {password} put colour green"));
+    let put = members.client(&format!("--timeout=60 {password} put colour green"));
     assert_eq!(put.status, 0);
     let silent = stream(&members).read(&mut [0]);
     assert_eq!(silent.unwrap(), 0, "the time to authenticate is limited");

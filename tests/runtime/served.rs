@@ -9,7 +9,8 @@ use crate::members::{Finished, Members, ask, eventually};
 
 #[test]
 fn a_cache_reports_the_age_of_values() {
-    let mut members = Members::start("cache", 3, "");
+    // A cache resends nothing, so its first call must outlast the handshakes on a busy machine.
+    let mut members = Members::start("cache", 3, "--timeout=call_ms=1000");
     members.check_replies(
         "n1: SET colour green -> OK
          n1: GET colour -> green
@@ -46,7 +47,7 @@ fn a_cache_reports_the_age_of_values() {
         status,
         output,
         errors: remark,
-    } = members.client("get colour --allow-stale --timeout=2");
+    } = members.client("get colour --allow-stale --timeout=10");
     assert_eq!((status, output.as_str()), (0, "green\n"));
     let expected = "quorate: this value was current less than ";
     assert!(remark.starts_with(expected), "{remark}");
@@ -229,10 +230,15 @@ fn the_lowest_live_member_runs_the_singleton_service() {
     let refusal = members.ask(2, "SET colour red");
     let is_refused = refusal.starts_with("NOTLEADER") || refusal.starts_with("REFUSED");
     assert!(is_refused, "{refusal}");
-    assert_eq!(members.info(1, "view"), "n0 alive 0; n1 alive 0");
+    // The incarnations need not be 0, since a busy machine makes members refute wrong suspicions.
+    eventually("a view of two live workers", || {
+        let view = members.info(1, "view");
+        let states = view.split("; ").filter_map(|it| it.rsplit_once(' '));
+        states.map(|(state, _)| state).eq(["n0 alive", "n1 alive"])
+    });
     members.kill(1);
     let sees = |members: &Members, state: &str| members.info(0, "view").contains(state);
-    eventually("a detected failure", || sees(&members, "n1 dead 0"));
+    eventually("a detected failure", || sees(&members, "n1 dead "));
     members.serve(1, "");
     eventually("a new incarnation", || sees(&members, "n1 alive "));
     eventually("the service", || members.ask(0, "SET colour blue") == "OK");

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::UdpSocket;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
 use quorate_machine::NodeId;
-use quorate_protocols::consensus::pbft::{Call, Durable, Event, Pbft, Sequence, Service, Sizes};
+use quorate_protocols::consensus::pbft::{Call, Durable, Event, Pbft, Sequence, Sizes};
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_runtime::journal::Journal;
 use quorate_runtime::net::Transport;
@@ -24,7 +24,7 @@ use super::Machine;
 use super::byzantine::ByzantineReplica;
 use crate::SetOnDrop;
 use crate::blocking::BlockingNode;
-use crate::members::{Members, eventually};
+use crate::members::{LONG_DEADLINE, Members, eventually};
 
 const CLIENTS: usize = 4;
 const REQUESTS: usize = 500;
@@ -39,7 +39,7 @@ fn secret(members: &Members, id: usize) -> SecretKey {
 
 /// Increments a counter at members 1 to 3 in turn, and returns the sums.
 fn increment(members: &Members, client: usize) -> Vec<i64> {
-    let mut remotes = [1, 2, 3].map(|id| members.connect(id));
+    let mut remotes = [1, 2, 3].map(|id| members.connect_patiently(id));
     let mut increment = |request: usize| {
         let reply = remotes[(client + request) % 3].ask(&["INCR", "n"]).unwrap();
         let Value::Number(sum) = reply else {
@@ -52,7 +52,7 @@ fn increment(members: &Members, client: usize) -> Vec<i64> {
 
 #[test]
 fn two_thousand_requests_execute_in_one_order_despite_a_byzantine_primary() {
-    let mut members = Members::prepare("pbft", 4, "").recorded();
+    let mut members = Members::prepare("pbft", 4, LONG_DEADLINE).recorded();
     let byzantine = ByzantineReplica::start(&members.cluster, NodeId(0), secret(&members, 0));
     let byzantine = byzantine.unwrap();
     for id in 1..4 {
@@ -111,16 +111,17 @@ fn two_thousand_requests_execute_in_one_order_despite_a_byzantine_primary() {
 /// The results of a replica that runs in a thread.
 struct Ran {
     executed: Vec<Sequence>,
-    service: Service,
     unsendable: u64,
 }
 
-/// Runs a replica in this thread until `stop` is set.
+/// Runs a replica in this thread until `stop` is set. Keeps `values` equal to the number of values
+/// that the replica stores.
 fn run(
     members: &Members,
     id: usize,
     calls: &Receiver<(Call, Sender<Reply>)>,
     stop: &AtomicBool,
+    values: &AtomicU64,
 ) -> Ran {
     let cluster = &members.cluster;
     let node = NodeId(id as u64);
@@ -162,10 +163,11 @@ fn run(
                 | Event::Entered { .. } => {}
             }
         }
+        let service = &node.state().durable.service;
+        values.store(service.values.count(), Ordering::Relaxed);
     }
     Ran {
         executed,
-        service: node.state().durable.service.clone(),
         unsendable: node.counters().messages_unsendable,
     }
 }
@@ -174,15 +176,20 @@ fn run(
 fn a_replica_that_was_down_receives_a_state_of_many_pages() {
     let members = Members::prepare("pbft", 4, "");
     let stop = AtomicBool::new(false);
+    let values: [AtomicU64; 4] = Default::default();
     let interval = watermarks(&Sizes::of(4)).interval;
     let large = 2 * interval + 5;
     thread::scope(|scope| {
         let members = &members;
         let stop = &stop;
         let stopper = SetOnDrop(stop);
-        let start = |id| {
+        let start = |id: usize| {
+            let values = &values[id];
             let (sender, calls) = channel();
-            (sender, scope.spawn(move || run(members, id, &calls, stop)))
+            (
+                sender,
+                scope.spawn(move || run(members, id, &calls, stop, values)),
+            )
         };
         // Three replicas are a quorum.
         let replicas: Vec<_> = (0..3).map(start).collect();
@@ -211,14 +218,14 @@ fn a_replica_that_was_down_receives_a_state_of_many_pages() {
             let key = "n".into();
             call(serial, Operation::Increment { key, by: 1 });
         }
-        thread::sleep(Duration::from_secs(2));
+        eventually("the transfer", || {
+            large <= values[3].load(Ordering::Relaxed)
+        });
         drop(stopper);
         let late = late.join().unwrap();
         for (_, replica) in replicas {
             assert_eq!(replica.join().unwrap().unsendable, 0);
         }
-        let values = late.service.values.count();
-        assert!(large <= values, "{values} of {large} values");
         let first = late.executed.first();
         assert!(first.is_none_or(|first| Sequence(1) < *first));
     });
