@@ -1578,7 +1578,8 @@ impl AnyWorld {
         self
     }
 
-    /// Keeps only the properties with these names: see [`World::only`].
+    /// Keeps only the properties with these names. Unlike [`World::only`], this method also drops
+    /// the test that the `when` of a kept property is ever true, unless that test is named too.
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
         let known: Vec<&str> = self.properties.iter().map(|it| it.name).collect();
