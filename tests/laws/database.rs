@@ -7,6 +7,7 @@ use quorate_protocols::storage::database::{
 };
 use quorate_protocols::values::merkle::keyed::Shape;
 
+mod contention;
 pub(crate) mod strategies;
 
 use strategies::{ballot_message, call, replica_message, timer};

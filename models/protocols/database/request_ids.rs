@@ -276,6 +276,16 @@ fn is_queued(pending: &Pending) -> bool {
     matches!(&pending.task, Task::Transact(transaction) if transaction.phase == Phase::Wait)
 }
 
+/// True if a transaction of this replica waits for its retry with a ballot that it has not sent.
+/// Only a ballot later than the replica's promise is recognized as unsent, so some yields are
+/// missed.
+fn is_yielding(state: &State<Variant<Database>>) -> bool {
+    let promised = state.durable.promises.get(KEY).map(|it| it.promised);
+    state.volatile.pending.values().any(|pending| {
+        matches!(&pending.task, Task::Transact(it) if it.is_preempted && promised < Some(it.ballot))
+    })
+}
+
 /// Two replicas that collect tombstones.
 const SWEEPING: Cluster = Cluster {
     anti_entropy: false,
@@ -301,7 +311,7 @@ const FORGETTING: Cluster = Cluster {
     ..TWO
 };
 
-/// Two replicas, and two ballots for each command.
+/// Two replicas, and two ballots for each command. A command that yields sends only its second.
 const RETRYING: Cluster = Cluster {
     retries_max: TWO_BALLOTS.retries_max,
     ..TWO
@@ -388,7 +398,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     "a clock was an hour ahead, 65,535 writes ago; a client increments; one crash",
                 )
         }),
-        Check::holds(28_089, 94_996, || {
+        Check::holds(34_898, 116_748, || {
             correct(
                 "fresh-ids-preempted",
                 RETRYING_AND_FORGETTING,
@@ -431,10 +441,26 @@ pub(super) fn worlds() -> Vec<Check> {
             .describe("two clients increment at any of two replicas, and one retries")
         })
         .deep(),
-        Check::holds(28_318, 95_252, || {
-            correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]]).describe(
-                "two clients increment; a preempted command learns whether it took effect",
+        Check::holds(35_033, 116_160, || {
+            correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]])
+                .sometimes("a command yields to another coordinator", |snapshot| {
+                    snapshot.running().any(|(_, state)| is_yielding(state))
+                })
+                .describe(
+                    "two clients increment; a preempted command learns whether it took effect",
+                )
+        }),
+        Check::holds_by_subsumption(130_570, 136_072, || {
+            let cluster = Cluster {
+                retries_max: Some(2),
+                ..FORGETTING
+            };
+            correct(
+                "yielded-and-preempted",
+                cluster,
+                &[&[FreshIncrement], &[Increment]],
             )
+            .describe("two clients increment; a command that yields still has two ballots")
         }),
         Check::holds(8_618, 22_455, || {
             sees_retry(sees_forgotten(correct(
@@ -536,7 +562,7 @@ fn retry_bugs() -> Vec<Check> {
             )
             .describe("another command with the same request id gets the reply of the first")
         }),
-        Check::violates(LINEARIZABLE, 14, || {
+        Check::violates(LINEARIZABLE, 15, || {
             buggy(RETRYING, &[&[Increment], &[Get]], Bug::NewIdAfterPreemption)
                 .describe("a preempted command bids again by a new request id")
         }),

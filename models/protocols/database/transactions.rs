@@ -14,7 +14,8 @@ use super::script::{TransactionOp, TransactionScript};
 use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, serving};
 use crate::prelude::*;
 
-/// A cluster in which a transaction gives up after two ballots.
+/// A cluster in which a transaction gives up after two ballots. A transaction that yields to
+/// another coordinator sends only the second.
 pub(super) const TWO_BALLOTS: Cluster = Cluster {
     coordinators: 0,
     retries_max: Some(1),
@@ -417,7 +418,7 @@ pub(super) fn worlds() -> Vec<Check> {
             )
             .describe("one client sets a key, another reads it by a transaction and then plainly")
         }),
-        Check::holds_by_subsumption(114_942, 124_016, || {
+        Check::holds_by_subsumption(141_243, 151_106, || {
             correct(
                 "serial-read-again",
                 TWO_BALLOTS,

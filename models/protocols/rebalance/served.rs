@@ -1086,7 +1086,7 @@ pub(super) fn bugs() -> Vec<Check> {
         seeded(
             Bug::PromisesKept,
             cleanup::PROMISES_FREED,
-            3,
+            4,
             cleanup::superseded,
         ),
         seeded(
@@ -1095,7 +1095,7 @@ pub(super) fn bugs() -> Vec<Check> {
             10,
             cleanup::displaced,
         ),
-        seeded(Bug::DisplacedLeft, RESTS, 3, cleanup::superseded),
+        seeded(Bug::DisplacedLeft, RESTS, 4, cleanup::superseded),
         seeded(Bug::CollectedValueRead, RESTS, 11, cleanup::displaced),
         seeded(Bug::RejectedCommitCounted, VISIBLE, 5, cleanup::hidden),
         seeded(

@@ -65,7 +65,8 @@
 //!   limits on siblings. A batch is not shown to stay whole if a fence rejects part of it; a
 //!   deployed cluster accepts no batches. A retry that competes with another client at two
 //!   coordinators is only in the deep world `database/retry-two-coordinators`, which `cargo test`
-//!   runs only with `DEEP=1`.
+//!   runs only with `DEEP=1`. No world changes the ring while a transaction yields to another
+//!   coordinator.
 //!
 //! # What is stored, and what frees it
 //!
@@ -187,10 +188,10 @@ timeouts! {
     /// takes.
     pub struct Timeouts {
         /// The time that a coordinator waits before it resends unanswered requests, or begins a new
-        /// ballot after being preempted. Each wait is drawn at random between this value and twice
-        /// this value. A call has a fixed number of retries, so this value also determines when a
-        /// call fails. Too small a value fails calls on a slow network. A larger value makes each
-        /// lost message cause a longer delay.
+        /// ballot after it was preempted by another coordinator or yielded to one. Each wait is
+        /// drawn at random between this value and twice this value. A call has a fixed number of
+        /// retries, so this value also determines when a call fails. Too small a value fails calls
+        /// on a slow network. A larger value makes each lost message cause a longer delay.
         retry_ms = 100,
         /// The interval at which a coordinator resends its hints. Each interval is drawn at random
         /// between this value and twice this value. A shorter interval sends more traffic to a

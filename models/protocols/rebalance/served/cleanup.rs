@@ -148,6 +148,12 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
             if *timer == COLLECT {
                 let mut promises = state.durable.database.promises.values();
                 me == 2 && promises.any(|promise| promise.accepted.is_some())
+            } else if me == 1 {
+                // The first read yields to the ballot that node 0 has given up, and so begins only
+                // with its retry.
+                let first_read = state.volatile.database.pending.get(&0);
+                *timer == Timer::Database(database::Timer::Retry(0))
+                    && first_read.is_some_and(|read| read.retries == 0)
             } else {
                 // Node 0 tries once to finish its orphan, in up to two ballots.
                 me == 0 && (*timer != FINISH || state.volatile.database.next == 1)
@@ -337,7 +343,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(260, 689, || {
             orphan_of_outsider("served-orphan-of-outsider", &Variant::correct)
         }),
-        Check::holds_by_subsumption(1_618, 1_708, || {
+        Check::holds_by_subsumption(3_934, 4_709, || {
             superseded("served-superseded", &Variant::correct)
         }),
         Check::holds_by_subsumption(4_195, 5_951, || {

@@ -526,9 +526,14 @@ impl Database {
         }
     }
 
+    /// True if the operation's next timeout retries it, and false if that timeout fails it.
+    pub(super) fn has_retry_left(&self, pending: &Pending) -> bool {
+        (self.retries_max).is_none_or(|retries_max| pending.retries < retries_max)
+    }
+
     /// Counts a retry. Returns false if none is left.
     fn count_retry(&self, pending: &mut Pending) -> bool {
-        let may = (self.retries_max).is_none_or(|retries_max| pending.retries < retries_max);
+        let may = self.has_retry_left(pending);
         if may && self.retries_max.is_some() {
             pending.retries += 1;
         }

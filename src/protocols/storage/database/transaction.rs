@@ -31,6 +31,17 @@
 //! Two coordinators can preempt each other. A preempted transaction starts a later ballot when its
 //! retry timer fires. At one coordinator, transactions on one key are queued.
 //!
+//! A busy coordinator begins ballots far more often than a retry timer fires, so it would keep the
+//! key to itself. Two rules make the replicas of a key take turns. Safety depends on neither.
+//!
+//! - A retry takes a ballot later than the one that its own node has promised by then.
+//! - A transaction does not begin while its own node has promised another coordinator's ballot and
+//!   awaits that ballot's proposal. The transaction *yields*: it waits for its retry timer, once,
+//!   provided that it has a retry left. If that proposal was lost or never made, the wait is in
+//!   vain.
+//!
+//! A coordinator that is not a replica of the key sees no promises, so neither rule applies to it.
+//!
 //! # Request ids
 //!
 //! A version carries the completion records of the commands that led to it (as in RIFL: see
@@ -100,7 +111,8 @@ pub struct Transaction {
     /// been evaluated, and while the ballot finishes another transaction's proposal.
     pub decision: Option<Decision>,
     /// True once a replica has rejected the ballot because of a later one, or has rejected the
-    /// commit because tombstones were collected past it. The next retry then begins a new ballot.
+    /// commit because tombstones were collected past it. Also true if the transaction has yielded
+    /// to another coordinator. The next retry then begins a new ballot.
     pub is_preempted: bool,
     /// Phase of the ballot.
     pub phase: Phase,
@@ -181,7 +193,7 @@ pub enum Outcome {
 
 impl Database {
     /// Begins a transaction. It starts its first ballot at once, unless it must queue behind
-    /// another transaction of this node on the same key.
+    /// another transaction of this node on the same key, or yield to another coordinator.
     pub(super) fn begin_transaction(
         &self,
         state: &mut State<Self>,
@@ -221,10 +233,29 @@ impl Database {
             phase: if is_first { prepare() } else { Phase::Wait },
         };
         Self::begin_task(state, call_id, Task::Transact(Box::new(transaction)), out);
-        if is_first {
+        if is_first && !self.yield_to_competitor(state, number) {
             self.begin_phase(state, number, out);
         }
         Ok(())
+    }
+
+    /// Makes a transaction that has sent nothing yet wait for its retry timer, if this replica has
+    /// promised another coordinator's ballot and awaits its proposal. Returns true if it waits.
+    fn yield_to_competitor(&self, state: &mut State<Self>, number: u64) -> bool {
+        let pending = state.volatile.pending.get(&number);
+        if !pending.is_some_and(|pending| self.has_retry_left(pending)) {
+            return false; // The timer would fail the call before it has tried any ballot.
+        }
+        let is_contended = local_promise(state, number).is_some_and(|promise| {
+            let awaits_proposal = ballot_of(promise.accepted.as_ref()) < Some(promise.promised);
+            awaits_proposal && promise.promised.writer != self.me
+        });
+        if is_contended && let Some(transaction) = transaction(state, number) {
+            // The retry does not yield again, because the other coordinator may be dead.
+            transaction.is_preempted = true;
+            transaction.phase = prepare();
+        }
+        is_contended
     }
 
     /// True if this node coordinates a transaction on the key.
@@ -238,8 +269,9 @@ impl Database {
         while let Some(key) = state.volatile.finished_keys.pop() {
             let mut pending = state.volatile.pending.iter();
             let next = pending.find(|(_, pending)| is_transaction_on(pending, &key));
-            if let Some((number, _)) = next {
-                let number = *number;
+            if let Some(number) = next.map(|(number, _)| *number)
+                && !self.yield_to_competitor(state, number)
+            {
                 self.begin_ballot(state, number, out);
             }
         }
@@ -785,10 +817,15 @@ impl Database {
         number: u64,
         out: &mut Outbox<Self>,
     ) {
-        match transaction(state, number) {
-            Some(transaction) if transaction.is_preempted => self.begin_ballot(state, number, out),
-            Some(_) | None => self.send_requests(state, number, out),
+        if !transaction(state, number).is_some_and(|it| it.is_preempted) {
+            return self.send_requests(state, number, out);
         }
+        // The competitor may have begun many more ballots during the wait, and promising a ballot
+        // does not advance this node's clock.
+        if let Some(promised) = local_promise(state, number).map(|it| it.promised) {
+            state.durable.time = state.durable.time.max(promised.time);
+        }
+        self.begin_ballot(state, number, out);
     }
 
     /// Starts a new ballot.
@@ -966,6 +1003,12 @@ fn transaction(state: &mut State<Database>, number: u64) -> Option<&mut Transact
         Task::Transact(transaction) => Some(transaction),
         Task::Write { .. } | Task::Read { .. } | Task::Repair { .. } => None,
     }
+}
+
+/// This node's own acceptor state for the key of a transaction, if the node has any.
+fn local_promise(state: &mut State<Database>, number: u64) -> Option<&Promise> {
+    let key = transaction(state, number)?.key.clone();
+    state.durable.promises.get(&key)
 }
 
 /// State that a replica returns with its promise.
