@@ -62,7 +62,11 @@ fn compete(clients: &[usize], speed: Speed, seed: u64) -> Vec<Outcomes> {
                 ..
             } => outcomes.without_effect += 1,
             Event::Failed { .. } => outcomes.unknown += 1,
-            other => panic!("{other:?}"),
+            Event::Wrote { .. }
+            | Event::Read { .. }
+            | Event::Transacted { .. }
+            | Event::Replied { .. }
+            | Event::Refused { .. } => panic!("{event:?}"),
         }
         increment(simulation, node);
     });
