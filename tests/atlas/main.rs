@@ -174,7 +174,6 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
     assert_eq!(refuted.count(), matrix::REFUTED.len());
 }
 
-/// Rendering fails if a real bug names no seeded bug.
 #[test]
 fn the_page_of_every_protocol_states_its_guarantees() {
     for protocol in registry() {
@@ -183,6 +182,7 @@ fn the_page_of_every_protocol_states_its_guarantees() {
     }
 }
 
+/// Rendering fails if a real bug names no seeded bug.
 #[test]
 fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
     let html = fs::read_to_string(SITE.join("bugs.html")).unwrap();

@@ -25,7 +25,7 @@ pub(crate) const FAST: Speed = Speed {
 pub(crate) struct Member<M: Machine> {
     machine: M,
     pub(crate) state: State<M>,
-    /// The position of each running timer in the agenda.
+    /// The moment at which each running timer fires, which is its key in [`Simulation::agenda`].
     timers: BTreeMap<M::Timer, Moment>,
     /// The time at which all changes so far are on disk.
     flushed: Duration,
@@ -43,6 +43,7 @@ pub(crate) struct Simulation<M: Machine> {
     /// The live members. Removing a member kills it.
     pub(crate) members: BTreeMap<NodeId, Member<M>>,
     pub(crate) now: Duration,
+    /// The inputs that nodes have yet to receive, in order of time.
     agenda: BTreeMap<Moment, (NodeId, Input<M>)>,
     serial: u64,
     random: u64,

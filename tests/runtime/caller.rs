@@ -124,6 +124,10 @@ fn serve(mut stream: &TcpStream, handler: &Mutex<Handler>, log: &Mutex<Vec<Strin
 }
 
 fn policy(deduplication: Deduplication) -> Policy {
+    policy_with_wait(deduplication, 60)
+}
+
+fn policy_with_wait(deduplication: Deduplication, wait_ms: u64) -> Policy {
     let has_ids = deduplication != Deduplication::None;
     Policy {
         retry: RetryLimits {
@@ -131,8 +135,8 @@ fn policy(deduplication: Deduplication) -> Policy {
             earned_percent: 0,
             saved_percent_max: 200,
             granted_percent: 0,
-            wait_ms: 60,
-            wait_ms_max: 60,
+            wait_ms,
+            wait_ms_max: wait_ms,
         },
         breaker: BreakerLimits {
             failures_max: 3,
@@ -147,10 +151,7 @@ fn policy(deduplication: Deduplication) -> Policy {
 /// A policy for tests that count retries: its attempts are long enough that a busy machine does not
 /// make them time out. Each retry waits as long, so [`patient`] would make these tests slow.
 fn unhurried(deduplication: Deduplication) -> Policy {
-    let mut policy = policy(deduplication);
-    policy.retry.wait_ms = 300;
-    policy.retry.wait_ms_max = 300;
-    policy
+    policy_with_wait(deduplication, 300)
 }
 
 fn caller(members: &[&FakeMember], policy: Policy) -> ObservedCaller {
@@ -341,10 +342,7 @@ fn the_circuit_breaker_opens_and_closes() {
 #[test]
 fn a_tenant_that_exceeds_its_share_does_not_affect_others() {
     let member = FakeMember::new(|_| Some(bulk("green")));
-    let mut slow = policy(Deduplication::None);
-    slow.retry.wait_ms = 2_000;
-    slow.retry.wait_ms_max = 2_000;
-    let caller = caller(&[&member], slow);
+    let caller = caller(&[&member], patient(Deduplication::None));
     let get = |tenant, key| {
         let mut client = caller.client(Tenant(tenant));
         client.call(&["GET", key], Duration::ZERO)
@@ -406,10 +404,7 @@ fn a_member_that_never_replies_is_left_for_another() {
 
 /// A policy whose attempts are long enough for a busy machine.
 fn patient(deduplication: Deduplication) -> Policy {
-    let mut policy = policy(deduplication);
-    policy.retry.wait_ms = 2_000;
-    policy.retry.wait_ms_max = 2_000;
-    policy
+    policy_with_wait(deduplication, 2_000)
 }
 
 #[test]

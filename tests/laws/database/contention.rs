@@ -79,8 +79,8 @@ fn deployed(me: NodeId, members: NodeSet) -> Database {
         .database
 }
 
-/// Each increment has a new client id, and so displaces one of the key's completion records. A
-/// preempted command must learn its outcome before its own record is displaced.
+/// A key remembers the replies to its last few clients only, and each increment here has a new
+/// client id. So a preempted command must learn its outcome soon, or the outcome stays unknown.
 #[test]
 fn the_replicas_of_a_key_take_turns() {
     for (seed, speed) in (1..).zip([FAST, NEAR, NEAR, NEAR]) {
