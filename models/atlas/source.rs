@@ -132,8 +132,7 @@ impl Sources {
             word.split_at_checked(1)
                 .map(|(first, rest)| first.to_uppercase() + rest)
         };
-        // The names of bugs in Raft's server begin with `server-`, so that the Raft test kit can
-        // leave them out. Their variants have no such prefix.
+        // The names of bugs in Raft's server begin with `server-`, but their variants do not.
         let unprefixed = name.strip_prefix("server-").unwrap_or(name);
         let variant: String = unprefixed.split('-').filter_map(capital).collect();
         named.or_else(|| {

@@ -43,6 +43,10 @@
 //! counterpart.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
+#[expect(
+    dead_code,
+    reason = "snapshots and membership changes are not compared"
+)]
 #[path = "../../models/libraries/raft/application.rs"]
 mod application;
 pub mod cluster;
@@ -50,8 +54,6 @@ pub mod history;
 pub mod member;
 mod ours;
 mod theirs;
-#[allow(clippy::cast_possible_truncation, reason = "ids and indices are small")]
-mod tikv;
 pub mod translation;
 
 pub use cluster::{Counts, Plan, run};
@@ -59,4 +61,3 @@ pub use history::{Property, Violation};
 pub use member::{Effects, Kind, Member, MemberState, Settings};
 pub use ours::{Bug, Ours};
 pub use theirs::Theirs;
-pub use tikv::Tikv;

@@ -1,8 +1,7 @@
 //! The duties that `noraft` leaves to every application: the disk, the contents of commands, and
 //! snapshots. Nothing here depends on quorate.
 //!
-//! Both the model checker and the Raft kit (quorate's tests for any Raft implementation) use this
-//! file. It is also compiled against `raftbare`, the predecessor of `noraft`, so the parent module
+//! This file is also compiled against `raftbare`, the predecessor of `noraft`, so the parent module
 //! supplies the crate as `library`, and the function `receive`.
 
 use std::collections::BTreeMap;

@@ -1,8 +1,7 @@
 //! The duties that the crate `raft` leaves to every application: storing its log, applying its
 //! entries, and making snapshots. Nothing here depends on quorate.
 //!
-//! The model checker, the Raft kit (quorate's tests for any Raft implementation) and the
-//! differential tests all use this file.
+//! The differential tests in `tests/differential` use this file too.
 
 use std::collections::BTreeMap;
 

@@ -15,9 +15,8 @@ use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::state::{NodeState, Snapshot};
-use quorate_checker::timed::Timed;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{AnyWorld, World};
+use quorate_checker::world::World;
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::obsolete::{Rules, View};
 use quorate_protocols::consensus::raft::{
@@ -349,17 +348,6 @@ const NEW_CLIENT: u64 = 9;
 
 fn is_new_reply(event: &Event) -> bool {
     matches!(event, Event::Replied { call_id: id, .. } if *id == call_id(NEW_CLIENT, 1, 0))
-}
-
-/// The first member of a Raft world, with its settings and its seeded bug.
-pub fn member(world: &AnyWorld) -> Variant<Raft> {
-    let timed = world.first_machine::<Timed<Member, leases::Timeouts>>();
-    let lagging = world.first_machine::<write_behind::WriteBehind>();
-    let inner = timed.map(|it| &it.machine).or(lagging.map(|it| &it.member));
-    inner
-        .or(world.first_machine())
-        .expect("a world of Raft")
-        .clone()
 }
 
 /// Raft, its worlds and its seeded bugs.

@@ -71,8 +71,8 @@ impl Early {
 
 /// A member whose disk may lag behind its memory.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct WriteBehind {
-    pub(super) member: Member,
+struct WriteBehind {
+    member: Member,
     early: Early,
 }
 
@@ -94,7 +94,7 @@ impl Debug for MemberTimer {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct WriteBehindVolatile {
+struct WriteBehindVolatile {
     volatile: Volatile,
     /// The state that the member believes to be on disk.
     durable: Durable,
