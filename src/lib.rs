@@ -7,7 +7,7 @@
 //!
 //! The protocols' properties, and the small finite models in which they are checked exhaustively,
 //! are in the crate `quorate-models`. With the feature `checker`, `prelude` has what you need to
-//! check and serve a protocol of your own.
+//! check a protocol of your own. With the feature `deploy`, the same program also serves it.
 //!
 //! A machine is a plain value that holds the configuration of one node, and does no I/O:
 //!
@@ -20,16 +20,23 @@
 //! let cluster: Vec<Gossip> = members.iter().map(node).collect();
 //! assert_eq!(cluster[2].me, NodeId(2));
 //! ```
-#![cfg_attr(not(feature = "runtime"), no_std)]
+#![cfg_attr(not(any(feature = "runtime", feature = "checker")), no_std)]
 
+#[cfg(feature = "checker")]
+pub mod program;
+#[cfg(feature = "checker")]
+pub mod replicated;
+
+#[cfg(feature = "checker")]
+pub use quorate_checker as checker;
 pub use quorate_machine as machine;
 pub use quorate_protocols as protocols;
 #[cfg(feature = "runtime")]
 pub use quorate_runtime as runtime;
 #[cfg(feature = "server")]
 pub use quorate_server as server;
-#[cfg(feature = "checker")]
-pub use {quorate_checker as checker, quorate_simulator as simulator};
+#[cfg(feature = "deploy")]
+pub use quorate_simulator as simulator;
 
 /// The names that a protocol of your own needs, to be checked and served.
 #[cfg(feature = "checker")]
@@ -37,6 +44,7 @@ pub mod prelude {
     pub use quorate_checker::prelude::*;
     pub use quorate_machine::{Map, Seq};
     pub use quorate_protocols::consensus::raft::{Replicated, StateMachine};
-    pub use quorate_simulator::program::Main;
-    pub use quorate_simulator::replicated::replicated;
+
+    pub use crate::program::Main;
+    pub use crate::replicated::replicated;
 }

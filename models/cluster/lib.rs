@@ -24,8 +24,8 @@ use quorate_checker::engine::network::{Connector, Deliver, Hosts, Link, NetworkE
 
 use courier::Command;
 
-/// Makes `check --hosts` available. Call this before the command line is parsed. A program that
-/// uses the crate `quorate` with the feature `cluster` calls it automatically.
+/// Makes `check --hosts` available. Call this before the command line is parsed. With the
+/// feature `cluster` of the crate `quorate`, the `main` of its prelude calls it automatically.
 ///
 /// While the processes of a search connect, the standard output of the whole process goes to
 /// standard error on Unix, because timely prints each attempt to connect.

@@ -2,8 +2,6 @@
 //! the code that runs them.
 //!
 //! - [`program`] builds one program that checks, simulates and serves a protocol of your own.
-//! - [`replicated`] builds a finite model, for the model checker, of a state machine that Raft
-//!   replicates.
 //! - [`workload`] describes the clients of a protocol of your own.
 //! - [`recordings`] replays what members recorded, and checks the history of their clients.
 //!
@@ -32,7 +30,6 @@ mod history;
 mod lasting_cuts;
 pub mod program;
 pub mod recordings;
-pub mod replicated;
 pub mod workload;
 
 // These modules implement the commands. They are public only because `cargo simulator` and the

@@ -19,39 +19,25 @@ use quorate_server::{cli as runtime, registry, serve};
 use crate::workload::{HistoryError, Workload};
 use crate::{cli, cluster, recordings};
 
-/// Provides the whole `main` function of a protocol's program.
-pub trait Main: Sized {
-    /// Parses the command line and runs the command. Commands either model-check this world, or run
-    /// its protocol on a cluster with at least as many members as the world has nodes. In the fault
-    /// tests (`simulate-cluster` and `nemesis`), clients repeat the calls of this world's clients.
-    ///
-    /// `serve` and `nemesis` refuse to run unless some world has the default
-    /// [network](quorate_checker::Network), because the real network guarantees no more than that
-    /// one does.
-    fn main(self) -> ExitCode {
-        self.main_with([])
-    }
-
-    /// Like [`Self::main`], but `others` adds further worlds and seeded bugs to check.
-    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode;
-}
-
-impl<P: Protocol> Main for WorldOf<P> {
-    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
-        runtime::begin(quorate_checker::cli::program());
-        let workload = match self
-            .validate()
-            .map_err(String::from)
-            .and_then(|()| workload(&self))
-        {
-            Ok(workload) => workload,
-            Err(mistake) => return runtime::fail(runtime::INVALID, &mistake),
-        };
-        let member = self.machines().next().expect("a valid world has nodes");
-        register::<Member<P>>(self.name(), self.len()..=64, workload)
-            .attach(member.machine().protocol.deployed());
-        main(&[check::Suite::new(self.into(), others)])
-    }
+/// Runs the command line on this world and on `others`, and serves the world's protocol. With the
+/// feature `deploy` of the crate `quorate`, this function is what `world.main()` calls.
+pub fn main_of_world<P: Protocol>(
+    world: WorldOf<P>,
+    others: impl IntoIterator<Item = Check>,
+) -> ExitCode {
+    runtime::begin(quorate_checker::cli::program());
+    let workload = match world
+        .validate()
+        .map_err(String::from)
+        .and_then(|()| workload(&world))
+    {
+        Ok(workload) => workload,
+        Err(mistake) => return runtime::fail(runtime::INVALID, &mistake),
+    };
+    let member = world.machines().next().expect("a valid world has nodes");
+    register::<Member<P>>(world.name(), world.len()..=64, workload)
+        .attach(member.machine().protocol.deployed());
+    main(&[check::Suite::new(world.into(), others)])
 }
 
 /// Registers any machine with the runtime, as [`serve::register`] does, and with the simulator.
@@ -161,8 +147,6 @@ const HIDDEN: &str = "protocol protocols spares read_quorum write_quorum reads \
 pub fn main(checks: &[check::Suite]) -> ExitCode {
     let program = quorate_checker::cli::program();
     runtime::begin(program);
-    #[cfg(feature = "cluster")]
-    quorate_cluster::install();
     let workload = Workload::of(registry::ServedProtocol::default());
     let has_no_calls = workload.is_some_and(|it| it.scripts.is_empty());
     let workload = workload.filter(|_| !has_no_calls);

@@ -1,12 +1,14 @@
 //! Runs the commands of the tutorial, with real processes.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use quorate::program::DEPLOY_COMMANDS;
 use quorate::server::loopback::free_addresses;
 
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
@@ -15,15 +17,15 @@ const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
 const LOCK: &str = env!("CARGO_BIN_EXE_lock");
 
 /// A program in a temporary folder.
-struct Shell(&'static str, tempfile::TempDir);
+struct Shell(PathBuf, tempfile::TempDir);
 
 impl Shell {
-    fn new(program: &'static str) -> Self {
-        Self(program, tempfile::tempdir().unwrap())
+    fn new(program: impl Into<PathBuf>) -> Self {
+        Self(program.into(), tempfile::tempdir().unwrap())
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(self.0);
+        let mut command = Command::new(&self.0);
         command.current_dir(&self.1).args(line.split_whitespace());
         command
     }
@@ -101,19 +103,61 @@ fn commands_of(page: &str) -> Vec<&str> {
     commands
 }
 
+/// The folder with `chain` and `lock` as `cargo build` makes them. The programs that `cargo test`
+/// makes always have the feature `deploy`.
+fn without_deploy() -> PathBuf {
+    env::var_os("WITHOUT_DEPLOY").unwrap().into()
+}
+
+#[test]
+#[ignore = "needs a folder with the programs of `cargo build` in WITHOUT_DEPLOY"]
+fn without_the_feature_deploy_its_commands_say_what_to_add() {
+    let lock = Shell::new(without_deploy().join("lock"));
+    let advice = r#"features = ["checker", "deploy"]"#;
+    for command in DEPLOY_COMMANDS {
+        lock.expect(command, 2, advice);
+        lock.expect(&format!("{command} try --seeds 1 --help"), 2, advice);
+        lock.expect(&format!("help {command}"), 2, advice);
+        lock.expect("--help", 0, command);
+    }
+    lock.expect("trace serve", 2, "the nearest are");
+    lock.expect("check", 0, "223,792 states");
+}
+
+#[test]
+fn the_list_of_commands_that_need_the_feature_deploy_is_exact() {
+    let output = Shell::new(LOCK).command("--help").output().unwrap();
+    let help = String::from_utf8(output.stdout).unwrap();
+    let (_, section) = help.split_once("Commands:\n").unwrap();
+    let lines = section.lines().take_while(|line| !line.is_empty());
+    // A line that is indented further continues the description of a command.
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let checker = quorate::checker::cli::parser(&[]);
+    let added: BTreeSet<&str> = names
+        .filter(|name| !["", "help"].contains(name) && checker.find_subcommand(name).is_none())
+        .collect();
+    assert_eq!(added, DEPLOY_COMMANDS.iter().copied().collect());
+}
+
 /// A copy of this package has no book beside it, so the page cannot be included by a relative path.
 #[test]
-#[ignore = "needs the path of the book's own-protocol.md in TUTORIAL"]
+#[ignore = "needs the path of the book's own-protocol.md in TUTORIAL, and WITHOUT_DEPLOY"]
 fn the_commands_on_the_page_of_the_tutorial_succeed() {
     let page = fs::read_to_string(env::var("TUTORIAL").unwrap()).unwrap();
     // The section on deployment needs fixed ports and several terminals. Another test covers it.
     let (before, deployment) = page.split_once("## Deploy it").unwrap();
     let (_, after) = deployment.split_once("\n## ").unwrap();
-    let commands = [commands_of(before), commands_of(after)].concat();
-    assert!(commands.len() >= 7, "commands are missing: {commands:?}");
+    let checking = commands_of(before);
+    let testing = commands_of(after);
+    assert!(checking.len() >= 5, "commands are missing: {checking:?}");
+    assert!(testing.len() >= 2, "commands are missing: {testing:?}");
+    assert_all_succeed(&checking, &without_deploy());
+    assert_all_succeed(&testing, Path::new(CHAIN).parent().unwrap());
+}
 
+/// Runs shell commands that find their programs in the folder `programs`.
+fn assert_all_succeed(commands: &[&str], programs: &Path) {
     let folder = tempfile::tempdir().unwrap();
-    let programs = Path::new(CHAIN).parent().unwrap();
     let path = format!("{}:{}", programs.display(), env::var("PATH").unwrap());
     for command in commands {
         let shortened = command.replace("--minutes 1 ", "--minutes 0.1 ");

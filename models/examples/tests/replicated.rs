@@ -8,8 +8,8 @@ use quorate::machine::protocol::{Answer, Member, Numbered};
 use quorate::machine::{Input, Output, boot, step};
 use quorate::prelude::*;
 use quorate::protocols::consensus::raft::{COMMAND_BYTES_MAX, Message, Role, Timer};
+use quorate::replicated::{RESTORES, TRANSFERS};
 use quorate::runtime::net;
-use quorate::simulator::replicated::{RESTORES, TRANSFERS};
 
 use Command::{Append, Clear, Get, Mark};
 

@@ -38,12 +38,26 @@ build() {
     errors=$(cargo build -q --bin lock --message-format short 2>&1 | grep '^lock.rs.*error' || true)
     [[ $errors == *'declare `Message` inside `state!'* && $errors != *$'\n'* ]] || { echo "not one clear error: $errors"; exit 1; }
     cp "$root/models/examples/lock.rs" .
+
+    # The tests get both variants of the tutorial's programs. Only these two are compiled twice.
+    cargo build -q --bin chain --bin lock
+    mkdir ../without-deploy
+    cp target/debug/{chain,lock} ../without-deploy
+    needless=$(cargo tree -q -e normal,build --prefix none |
+        grep -E '^(quorate-(runtime|server|simulator|check-history)|quinn|rustls|tokio) ' || true)
+    [[ -z $needless ]] || { echo "checking alone compiles: $needless"; exit 1; }
+
+    sed -i.old 's/\["checker"\]/["checker", "deploy"]/' Cargo.toml
+    measure "quorate: adding the feature deploy" cargo build -q --bin lock
+    checkers=(target/debug/deps/libquorate_checker-*.rlib)
+    ((${#checkers[@]} == 1)) || { echo "the checker is compiled twice: see quorate's Cargo.toml"; exit 1; }
 }
 
 run_tests() {
     cd "$folder/ours"
     cargo test
-    TUTORIAL=$root/models/book/tutorial/own-protocol.md cargo test --test commands -- --ignored
+    TUTORIAL=$root/models/book/tutorial/own-protocol.md WITHOUT_DEPLOY=$folder/without-deploy \
+        cargo test --test commands -- --ignored
 }
 
 compare() {
