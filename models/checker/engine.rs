@@ -4,8 +4,8 @@
 //!
 //! The engine finds the same states as a naive search that calls
 //! [`AnyWorld::apply`](crate::world::AnyWorld::apply) for every action; a test compares the two on
-//! random worlds. A state is a short vector of numbers (see `space.rs`), and `interner.rs` maps
-//! each number to the value that it stands for. The engine
+//! random worlds. A state is a short vector of numbers, each of which stands for a node, a message
+//! or the environment (see `space.rs`). The engine
 //!
 //! - computes each distinct step of a node once, and evaluates each property once for each distinct
 //!   value of the part of the state that the property reads;
@@ -25,57 +25,34 @@
 //!
 //! # Traces
 //!
-//! To build a trace, `retrace.rs` walks backwards from the violation through the expanded levels. A
+//! To build a trace, the engine walks backwards from the violation through the expanded levels. A
 //! search keeps those levels only if it has a single worker and expects a violation. Any other
 //! search saves that memory, and is repeated up to the level of the violation if it finds one.
 //!
 //! # Liveness
 //!
-//! [`Kind::Eventually`] is about infinite runs. Once every state is known, `cycles.rs` builds the
+//! [`Kind::Eventually`] is about infinite runs. Once every state is known, the engine builds the
 //! whole state graph without symmetry and looks for a fair cycle that misses the goal. The graph
 //! stores every transition, which limits this check to a few million transitions.
+//!
+//! # Layout
+//!
+//! Each of these modules builds on those before it, and says where to begin reading it: `storage`
+//! (containers), `space` (a world as numbers), `successors`, `properties`, `search` (one worker)
+//! and `workers` (threads, processes and checkpoints). `outcome.rs` defines the options and the
+//! results, which all of them share.
 
-mod antichains;
-mod backlog;
-mod checkpoint;
 mod coverage;
-mod cycles;
-mod dropped;
-mod evaluator;
-mod exchange;
-mod expand;
-mod frame;
-mod fusion;
-mod interned;
-mod interner;
-// Public only so that the storage tests can reach it.
-#[doc(hidden)]
-pub mod level;
-mod memo;
-mod message;
-mod moves;
 // Public for `quorate-cluster`, which implements it.
 #[doc(hidden)]
 pub mod network;
-mod numbers;
-mod obsolescence;
-mod orbits;
 mod outcome;
-mod partition;
-mod processes;
-mod queues;
-mod recovery;
-mod retrace;
+mod properties;
 mod search;
 mod space;
 mod stages;
-mod state_vectors;
-mod subsumer;
+mod storage;
 mod successors;
-mod symmetry;
-// Public only so that the storage tests can reach it.
-#[doc(hidden)]
-pub mod table;
 mod workers;
 
 use std::collections::HashSet;
@@ -88,17 +65,21 @@ use crate::world::action::Action;
 use crate::world::property::Kind;
 pub use crate::world::value::variant;
 pub use coverage::TransitionCount;
-pub use dropped::check_dropped;
 pub use outcome::{
     Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
     SubsumptionBug, Verdict, Watch, collision,
 };
-pub use processes::Processes;
+use properties::cycles;
+pub use properties::dropped::check_dropped;
 use search::Search;
 pub use space::Sizes;
 use space::Space;
 use stages::actions;
+// Public only so that the storage tests can reach them.
+#[doc(hidden)]
+pub use storage::{level::Level, table::Table};
 pub use workers::Workers;
+pub use workers::processes::Processes;
 
 const READABLE: &str = "states on disk can be read back";
 

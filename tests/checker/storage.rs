@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::engine::level::Level;
-use quorate_checker::engine::table::Table;
-use quorate_checker::engine::variant;
+use quorate_checker::engine::{Level, Table, variant};
 use quorate_checker::value::fingerprint;
 
 proptest! {

@@ -8,8 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::numbers::{Input, short};
 use super::space::Space;
+use super::storage::numbers::{Input, short};
 
 /// A kind of event, and the number of transitions in which it changed the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ impl fmt::Display for TransitionCount {
 }
 
 /// Adds up the coverage of two workers.
-pub(super) fn join(one: Vec<TransitionCount>, other: Vec<TransitionCount>) -> Vec<TransitionCount> {
+pub(crate) fn join(one: Vec<TransitionCount>, other: Vec<TransitionCount>) -> Vec<TransitionCount> {
     let mut times = BTreeMap::new();
     for TransitionCount { kind, times: more } in one.into_iter().chain(other) {
         *times.entry(kind).or_insert(0) += more;
@@ -47,7 +47,7 @@ fn by_kind(times: BTreeMap<String, u64>) -> Vec<TransitionCount> {
 impl Space<'_> {
     /// The transitions by kind of event, with zeros for events that could happen and never changed
     /// the state.
-    pub(super) fn coverage(&self) -> Vec<TransitionCount> {
+    pub(crate) fn coverage(&self) -> Vec<TransitionCount> {
         let mut times = BTreeMap::new();
         let [cuts, heals] = self.cuts_and_healings;
         let rules = &self.rules;

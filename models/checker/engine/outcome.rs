@@ -12,9 +12,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::coverage::{self, TransitionCount};
-use super::numbers::bits;
 use super::space::Sizes;
-use super::table::BITS;
+use super::storage::numbers::bits;
+use super::storage::table::BITS;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::property::{Kind, Property};
@@ -54,7 +54,7 @@ pub const SMALL: usize = 100_000;
 
 /// The largest number of permutations of symmetric nodes for which subsumption is used. Six
 /// interchangeable nodes have this many.
-pub(super) const PERMUTATIONS_MAX: usize = 720;
+pub(crate) const PERMUTATIONS_MAX: usize = 720;
 
 /// A seeded bug in the search by subsumption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -299,41 +299,41 @@ pub fn collision(unique: usize, parts: usize) -> f64 {
 
 /// The counts of one worker, or the sums over all workers. [`Outcome`] explains the fields.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Tally {
-    pub(super) unique: usize,
+pub(crate) struct Tally {
+    pub(crate) unique: usize,
     /// The number of transitions, including those that the boundary cuts off.
-    pub(super) generated: usize,
-    pub(super) depth: usize,
-    pub(super) cut_off: usize,
-    pub(super) waiting: usize,
+    pub(crate) generated: usize,
+    pub(crate) depth: usize,
+    pub(crate) cut_off: usize,
+    pub(crate) waiting: usize,
     /// True if the last level was left unfinished.
-    pub(super) is_halted: bool,
-    pub(super) sizes: Sizes,
-    pub(super) coverage: Vec<TransitionCount>,
-    pub(super) unknown_receivers: BTreeSet<u64>,
+    pub(crate) is_halted: bool,
+    pub(crate) sizes: Sizes,
+    pub(crate) coverage: Vec<TransitionCount>,
+    pub(crate) unknown_receivers: BTreeSet<u64>,
     /// For each property, the level of its first counterexample, or of its first example in the
     /// case of a `sometimes`.
-    pub(super) decided: Vec<Option<usize>>,
+    pub(crate) decided: Vec<Option<usize>>,
     /// The properties that have read the messages of a state, a bit for the index of each.
-    pub(super) read_messages: u64,
-    pub(super) boundary_read_messages: bool,
+    pub(crate) read_messages: u64,
+    pub(crate) boundary_read_messages: bool,
     /// The counts of the shared antichains, in a search by subsumption.
-    pub(super) subsumed: Option<Subsumed>,
+    pub(crate) subsumed: Option<Subsumed>,
     /// The least rank of a waiting state, in a search by subsumption.
-    pub(super) least_rank: Option<u32>,
+    pub(crate) least_rank: Option<u32>,
     /// True if it is time to write a checkpoint, in a search by subsumption.
-    pub(super) wants_checkpoint: bool,
+    pub(crate) wants_checkpoint: bool,
 }
 
 impl Tally {
-    pub(super) fn new(properties: usize) -> Self {
+    pub(crate) fn new(properties: usize) -> Self {
         Self {
             decided: vec![None; properties],
             ..Self::default()
         }
     }
 
-    pub(super) fn join(mut self, other: Self) -> Self {
+    pub(crate) fn join(mut self, other: Self) -> Self {
         self.unique += other.unique;
         self.generated += other.generated;
         self.depth = self.depth.max(other.depth);
@@ -356,7 +356,7 @@ impl Tally {
     }
 
     /// Joins the tallies of two processes. Unlike workers, processes have antichains of their own.
-    pub(super) fn join_process(self, other: Self) -> Self {
+    pub(crate) fn join_process(self, other: Self) -> Self {
         let message_sets = self.sizes.message_sets + other.sizes.message_sets;
         let subsumed = self.subsumed.into_iter().chain(other.subsumed);
         let subsumed = subsumed.reduce(|one, other| Subsumed {
@@ -370,7 +370,7 @@ impl Tally {
     }
 
     /// The level of the first violation, and the index of its property.
-    pub(super) fn violation(&self, properties: &[Property]) -> Option<(usize, usize)> {
+    pub(crate) fn violation(&self, properties: &[Property]) -> Option<(usize, usize)> {
         let violable = (0..properties.len()).filter(|at| properties[*at].kind != Kind::Sometimes);
         violable
             .filter_map(|at| Some((self.decided[at]?, at)))
@@ -378,7 +378,7 @@ impl Tally {
     }
 
     /// The obstacle to subsumption that the states so far have revealed, if there is one.
-    pub(super) fn obstacle(&self, properties: &[Property]) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self, properties: &[Property]) -> Option<Obstacle> {
         if self.boundary_read_messages {
             return Some(Obstacle::Boundary);
         }
@@ -394,7 +394,7 @@ impl Tally {
     }
 
     /// The outcome, without a trace.
-    pub(super) fn outcome(
+    pub(crate) fn outcome(
         self,
         properties: &[Property],
         elapsed: Duration,

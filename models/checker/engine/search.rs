@@ -4,59 +4,73 @@
 //! A search *by subsumption* skips a state if a known state has the same *core* (its nodes, its
 //! environment and the messages to Byzantine nodes) and more messages. The states that remain are
 //! *maximal*. They are stored in the shared antichains, and expanded in rounds, lowest *rank* first
-//! (see `backlog.rs`).
+//! (see [`backlog`]).
+//!
+//! # Submodules
+//!
+//! Begin with [`Search`], in this file.
+//!
+//! - [`retrace`] walks back from a violation to find a shortest trace.
+//! - [`subsumer`], [`antichains`] and [`backlog`] serve a search by subsumption.
+//! - [`partition`] decides which process owns a state, if there are several.
+
+pub(super) mod antichains;
+pub(super) mod backlog;
+pub(super) mod partition;
+mod retrace;
+pub(super) mod subsumer;
 
 use std::sync::Arc;
 
 use hashbrown::HashTable;
 
-use super::antichains::Standing;
-use super::backlog::Backlog;
-use super::evaluator::Evaluator;
-use super::level::{Chunk, Level};
-use super::memo::Cache;
-use super::numbers::{Fingerprint, StateVector, bits, low, short};
 use super::outcome::{Options, Subsumption, SubsumptionBug, Tally};
-use super::partition::Partition;
+use super::properties::evaluator::Evaluator;
 use super::space::Space;
-use super::state_vectors::StateVectors;
-use super::subsumer::Subsumer;
+use super::space::symmetry::Symmetry;
+use super::storage::level::{Chunk, Level};
+use super::storage::memo::Cache;
+use super::storage::numbers::{Fingerprint, StateVector, bits, low, short};
+use super::storage::state_vectors::StateVectors;
+use super::storage::table::Table;
 use super::successors::Successors;
-use super::symmetry::Symmetry;
-use super::table::Table;
 use crate::error::SearchError;
 use crate::rules::inspector::Inspector;
 use crate::world::AnyWorld;
+use antichains::Standing;
+use backlog::Backlog;
+use partition::Partition;
+use subsumer::Subsumer;
 
-pub(super) struct Search<'w> {
-    pub(super) space: Space<'w>,
-    pub(super) symmetry: Symmetry,
-    pub(super) evaluator: Evaluator<'w>,
+pub(crate) struct Search<'w> {
+    pub(crate) space: Space<'w>,
+    pub(crate) symmetry: Symmetry,
+    pub(crate) evaluator: Evaluator<'w>,
     /// The keys of visited states. All permutations of a state have the same key.
-    pub(super) table: Arc<Table>,
+    pub(crate) table: Arc<Table>,
     /// Replaces `table` in an exact search: the visited states in full, and their indices by key.
-    pub(super) exact: Option<(StateVectors, HashTable<u32>)>,
+    pub(crate) exact: Option<(StateVectors, HashTable<u32>)>,
     /// Caches whether a state is within the world's boundary, by the state's key.
     within: Cache<bool, 7>,
     successors: Successors,
     /// States that wait to be looked up.
-    pub(super) batch: StateVectors,
-    pub(super) level: Level,
-    pub(super) next: Level,
+    pub(crate) batch: StateVectors,
+    pub(crate) level: Level,
+    pub(crate) next: Level,
     /// The expanded states, level by level, if they are kept for a trace.
-    pub(super) expanded: Option<Vec<Level>>,
+    pub(crate) expanded: Option<Vec<Level>>,
     /// The number of bytes that each level may keep in memory.
     room: usize,
-    pub(super) tally: Tally,
+    pub(crate) tally: Tally,
     /// Compares states with the maximal ones, if this is a search by subsumption. Its levels are
     /// then rounds: new states wait in `backlog` instead of `next`, and `table` only saves the work
     /// of comparing a state twice.
-    pub(super) subsumer: Option<Subsumer>,
-    pub(super) backlog: Backlog,
+    pub(crate) subsumer: Option<Subsumer>,
+    pub(crate) backlog: Backlog,
     /// The rank of the states of this round.
     rank: u32,
     /// The division of the states among processes, while several search together.
-    pub(super) partition: Option<Partition>,
+    pub(crate) partition: Option<Partition>,
 }
 
 /// Creates an empty buffer of successors. The filter of recent duplicates is off in an exact
@@ -74,7 +88,7 @@ impl<'w> Search<'w> {
     /// Creates the search of one worker, without any states. `threads` workers share the memory
     /// that `options` allows. If `options` asks for subsumption, the caller must have checked that
     /// the world has no fused steps, no `eventually` property and not too many permutations.
-    pub(super) fn new(world: &'w AnyWorld, options: Options, threads: usize) -> Self {
+    pub(crate) fn new(world: &'w AnyWorld, options: Options, threads: usize) -> Self {
         let mut space = Space::new(world);
         if !world.expects_violation {
             space.interner.inspector = Some(Inspector::new(world, options.samples));
@@ -113,7 +127,7 @@ impl<'w> Search<'w> {
     }
 
     /// Puts the initial state into the batch.
-    pub(super) fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         let (vector, fingerprint) = self.space.initial();
         self.tally.generated = 1;
         self.batch.push(&vector, fingerprint);
@@ -123,7 +137,7 @@ impl<'w> Search<'w> {
 
     /// Puts the successors of these states into the batch. If this search can compute their keys
     /// without building the states, it looks the keys up at once, so the batch stays empty.
-    pub(super) fn expand(&mut self, chunk: &Chunk) {
+    pub(crate) fn expand(&mut self, chunk: &Chunk) {
         let sources: Vec<_> = chunk.vectors().collect();
         if self.subsumer.is_some() {
             return self.expand_maximal(sources);
@@ -240,7 +254,7 @@ impl<'w> Search<'w> {
     }
 
     /// Keeps the states of the batch, which are all new, unless they are outside the boundary.
-    pub(super) fn keep_within_boundary(&mut self) {
+    pub(crate) fn keep_within_boundary(&mut self) {
         self.cut_off();
         self.keep_batch(&(0..self.batch.len()).collect::<Vec<_>>());
     }
@@ -278,7 +292,7 @@ impl<'w> Search<'w> {
     }
 
     /// Looks the batch up, keeps its new states, and empties it.
-    pub(super) fn visit(&mut self) {
+    pub(crate) fn visit(&mut self) {
         if let Some(partition) = &mut self.partition {
             let vectors = std::mem::take(&mut self.batch);
             if self.subsumer.is_some() {
@@ -319,7 +333,7 @@ impl<'w> Search<'w> {
     }
 
     /// Queues the states at the indices `new` for expansion.
-    pub(super) fn keep(&mut self, vectors: &StateVectors, new: &[usize]) {
+    pub(crate) fn keep(&mut self, vectors: &StateVectors, new: &[usize]) {
         self.tally.unique += new.len();
         let new: Vec<_> = new.iter().map(|at| vectors.get(*at).0).collect();
         if self.subsumer.is_some() {
@@ -348,7 +362,7 @@ impl<'w> Search<'w> {
 
     /// Counts the states that wait to be expanded. With subsumption, first moves them all into the
     /// backlog, including the rest of a halted round and the states loaded from a checkpoint.
-    pub(super) fn count_waiting(&mut self) -> Result<(), SearchError> {
+    pub(crate) fn count_waiting(&mut self) -> Result<(), SearchError> {
         if self.subsumer.is_some() {
             for level in [&mut self.level, &mut self.next] {
                 level.seal();
@@ -366,7 +380,7 @@ impl<'w> Search<'w> {
 
     /// Makes the next level the current one. With subsumption, the next level consists of the
     /// waiting states of this `rank`.
-    pub(super) fn next_level(&mut self, rank: Option<u32>) {
+    pub(crate) fn next_level(&mut self, rank: Option<u32>) {
         self.level = std::mem::replace(&mut self.next, Level::new(self.room));
         if let Some(rank) = rank {
             self.rank = rank;
@@ -379,7 +393,7 @@ impl<'w> Search<'w> {
     }
 
     /// Searches one level, without other workers.
-    pub(super) fn advance(&mut self) -> Result<(), SearchError> {
+    pub(crate) fn advance(&mut self) -> Result<(), SearchError> {
         self.tally.depth += 1;
         while let Some(chunk) = self.level.take(0)? {
             self.expand(&chunk);
@@ -389,7 +403,7 @@ impl<'w> Search<'w> {
     }
 
     /// Ends a level, without other workers.
-    pub(super) fn end_level_alone(&mut self) -> Result<(), SearchError> {
+    pub(crate) fn end_level_alone(&mut self) -> Result<(), SearchError> {
         self.count_waiting()?;
         self.next_level(self.tally.least_rank);
         Ok(())
@@ -397,7 +411,7 @@ impl<'w> Search<'w> {
 
     /// Restarts the search from the initial state, to find a trace. Steps are not fused, expanded
     /// levels are kept, and no property is evaluated.
-    pub(super) fn restart(&mut self) -> Result<(), SearchError> {
+    pub(crate) fn restart(&mut self) -> Result<(), SearchError> {
         self.space.take_single_steps();
         self.evaluator.ask(0);
         self.table = Arc::default();
@@ -412,7 +426,7 @@ impl<'w> Search<'w> {
     }
 
     /// Bytes of the set of visited states.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let visited = (self.exact.as_ref()).map_or(self.table.bytes(), |(vectors, numbers)| {
             vectors.bytes() + numbers.capacity() * 5
         });

@@ -17,6 +17,19 @@
 //!
 //! A *recovery* is the fair run, once faults end, that checks a `recovers` property. Recoveries run
 //! in a `Space` of their own.
+//!
+//! # Submodules
+//!
+//! Begin with [`Space`], in this file.
+//!
+//! - [`interner`] maps the numbers to the values that they stand for, and runs the protocol.
+//! - [`obsolescence`] remembers which node states consider which messages obsolete.
+//! - [`symmetry`] and [`orbits`] identify states that differ only in the names of their nodes.
+
+pub(super) mod interner;
+mod obsolescence;
+pub(super) mod orbits;
+pub(super) mod symmetry;
 
 use std::cmp::Ordering;
 
@@ -24,17 +37,17 @@ use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::interned::{Interned, Lists};
-use super::interner::{
-    Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, Steps,
-};
-use super::memo::{Memo, WordMap};
-use super::numbers::{
+use super::storage::interned::{Interned, Lists};
+use super::storage::memo::{Memo, WordMap};
+use super::storage::numbers::{
     ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, VectorParts,
     hash_all, low, mix, short, widen,
 };
-use super::obsolescence::Obsolescence;
-use super::orbits::Orbits;
+use interner::{
+    Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, Steps,
+};
+use obsolescence::Obsolescence;
+use orbits::Orbits;
 
 use crate::reductions::permutation::Permutation;
 use crate::world::AnyWorld;
@@ -43,10 +56,10 @@ use crate::world::state::{Adversary, Client, Parts, nobody_waits};
 use crate::world::value::fingerprint;
 
 /// A state vector and its fingerprint.
-pub(super) type Fingerprinted = (Vec<u32>, Fingerprint);
+pub(crate) type Fingerprinted = (Vec<u32>, Fingerprint);
 
 /// The parts of a state vector, each with its kind.
-pub(super) fn each_part(
+pub(crate) fn each_part(
     node_count: usize,
     vector: &StateVector,
 ) -> impl Iterator<Item = (usize, u32)> {
@@ -67,37 +80,37 @@ const STUTTERS: u32 = 1 << 31;
 const IDLE: u32 = 1 << 30;
 
 /// Marks a message that is obsolete for its sender as soon as it is sent.
-pub(super) const DONE_WITH: u32 = 1 << 31;
+pub(crate) const DONE_WITH: u32 = 1 << 31;
 
 /// The key of a connection reset for [`Space::after_action`]. The key of a crash is the node's
 /// index, and no node has this index, so the two cannot be confused.
-pub(super) const RESET: u32 = 255;
+pub(crate) const RESET: u32 = 255;
 
 /// The cached facts about one state of a node.
-pub(super) struct NodeEntry {
-    pub(super) status: NodeStatus,
+pub(crate) struct NodeEntry {
+    pub(crate) status: NodeStatus,
     /// The list of the node's steps that need no message and no call (timers and restarts), or
     /// [`NONE`] until that list is first needed.
-    pub(super) own_steps: u32,
+    pub(crate) own_steps: u32,
 }
 
 /// The facts about a message that are read whenever a state is expanded.
 #[derive(Clone, Copy)]
-pub(super) struct EnvelopeEntry {
-    pub(super) fingerprint: Fingerprint,
-    pub(super) from: u8,
-    pub(super) to: u8,
+pub(crate) struct EnvelopeEntry {
+    pub(crate) fingerprint: Fingerprint,
+    pub(crate) from: u8,
+    pub(crate) to: u8,
     /// The position in its queue, on a network with queues.
-    pub(super) position: u32,
+    pub(crate) position: u32,
     /// The value of `Space::clock` when a state with this message was last expanded. If it equals
     /// the clock, the message is in the state that is being expanded now.
-    pub(super) seen: u64,
+    pub(crate) seen: u64,
 }
 
 /// The way in which a part was first found. Another worker can repeat that computation to obtain
 /// the same part, so parts never have to be serialized.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     /// The initial state.
     Initial,
     /// The step with this number produced the part.
@@ -117,44 +130,44 @@ pub(super) enum Origin {
 
 /// The facts about a step that searches and recoveries read often.
 #[derive(Clone, Copy)]
-pub(super) struct StepEntry {
+pub(crate) struct StepEntry {
     /// The node after the step.
-    pub(super) after: u32,
+    pub(crate) after: u32,
     /// The number of its observation, or [`NONE`].
-    pub(super) observation: u32,
+    pub(crate) observation: u32,
     /// The list of the messages that the step may add to a state, some marked with [`DONE_WITH`].
-    pub(super) outgoing: u32,
+    pub(crate) outgoing: u32,
     /// The list behind [`Space::effects`]: the counts of sent messages and of set timers, followed
     /// by the sent messages, the set timers and the ended timers.
     effects: u32,
-    pub(super) place: u32,
+    pub(crate) place: u32,
     /// The number of its input in [`Space::inputs`].
-    pub(super) input: u32,
+    pub(crate) input: u32,
 }
 
 /// The cached facts about an environment.
-pub(super) struct EnvironmentEntry {
+pub(crate) struct EnvironmentEntry {
     /// The number under which the state of the clients is interned.
     clients: u32,
-    pub(super) adversary: Adversary,
+    pub(crate) adversary: Adversary,
     has_failed: bool,
     is_excluded: bool,
     /// The calls that are possible next: the client, and the number of the call.
-    pub(super) calls: Box<[(u32, u32)]>,
+    pub(crate) calls: Box<[(u32, u32)]>,
     /// A hash of everything in this environment that decides which steps nodes can take: `calls`,
     /// whether crashes and cuts remain in the budget, and the current cut.
-    pub(super) offers: u64,
+    pub(crate) offers: u64,
     /// The bit set of the properties that read only the environment, and for which this environment
     /// is a counterexample (or an example, for a `sometimes`).
     decides: u64,
     /// The environments after each cut, or after healing, once they are needed.
-    pub(super) cuts: Option<Box<[u32]>>,
+    pub(crate) cuts: Option<Box<[u32]>>,
 }
 
 /// The known parts of one kind, by number.
-pub(super) struct Entries<T> {
-    pub(super) values: Vec<T>,
-    pub(super) fingerprints: Vec<Fingerprint>,
+pub(crate) struct Entries<T> {
+    pub(crate) values: Vec<T>,
+    pub(crate) fingerprints: Vec<Fingerprint>,
     origin: Vec<Origin>,
 }
 
@@ -169,7 +182,7 @@ impl<T> Default for Entries<T> {
 }
 
 impl<T> Entries<T> {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.values.len()
     }
 
@@ -180,34 +193,34 @@ impl<T> Entries<T> {
     }
 
     #[inline]
-    pub(super) fn get(&self, number: u32) -> &T {
+    pub(crate) fn get(&self, number: u32) -> &T {
         &self.values[number as usize]
     }
 
     #[inline]
-    pub(super) fn get_mut(&mut self, number: u32) -> &mut T {
+    pub(crate) fn get_mut(&mut self, number: u32) -> &mut T {
         &mut self.values[number as usize]
     }
 
     /// The fingerprint of a part.
     #[inline]
-    pub(super) fn fingerprint(&self, number: u32) -> Fingerprint {
+    pub(crate) fn fingerprint(&self, number: u32) -> Fingerprint {
         self.fingerprints[number as usize]
     }
 }
 
 /// The parts and the steps of a world that one worker has found so far.
-pub(super) struct Space<'w> {
-    pub(super) interner: Interner<'w>,
-    pub(super) rules: Rules,
+pub(crate) struct Space<'w> {
+    pub(crate) interner: Interner<'w>,
+    pub(crate) rules: Rules,
     /// The number of nodes. In a state vector the environment follows them, then the messages.
-    pub(super) node_count: usize,
-    pub(super) nodes: Entries<NodeEntry>,
-    pub(super) envelopes: Entries<EnvelopeEntry>,
-    pub(super) environments: Entries<EnvironmentEntry>,
+    pub(crate) node_count: usize,
+    pub(crate) nodes: Entries<NodeEntry>,
+    pub(crate) envelopes: Entries<EnvelopeEntry>,
+    pub(crate) environments: Entries<EnvironmentEntry>,
     clients: Interned<Box<[Client]>>,
     /// Lists of messages, timers and steps.
-    pub(super) lists: Lists,
+    pub(crate) lists: Lists,
     /// The step that first made each observation.
     observations: Vec<u32>,
     /// The number of the first call of each script.
@@ -217,48 +230,48 @@ pub(super) struct Space<'w> {
     /// which saves its entry in `stepped`.
     steps: Memo,
     /// Whether a node considers a message obsolete.
-    pub(super) obsolete: Obsolescence,
-    pub(super) stepped: Vec<StepEntry>,
+    pub(crate) obsolete: Obsolescence,
+    pub(crate) stepped: Vec<StepEntry>,
     /// The node before each step, and its input.
-    pub(super) causes: Vec<(u32, Input)>,
+    pub(crate) causes: Vec<(u32, Input)>,
     /// The distinct inputs. Here a timer is identified by its interned number, not by its index at
     /// a node.
-    pub(super) inputs: Interned<Input>,
+    pub(crate) inputs: Interned<Input>,
     /// The number of times that each of the `inputs` changed a state.
-    pub(super) fired: Vec<u64>,
+    pub(crate) fired: Vec<u64>,
     /// Maps a message and a position in its queue to the number of the message at that position.
     moved: Memo,
     after_action: Memo,
     after_observation: Memo,
     client_observations: Memo,
     /// Maps a node and a set of forged messages to the list of the node's steps on those messages.
-    pub(super) deceptions: Memo,
+    pub(crate) deceptions: Memo,
     /// Messages that Byzantine nodes can forge.
-    pub(super) forgeries: Interned<Forgeries>,
+    pub(crate) forgeries: Interned<Forgeries>,
     forgeries_by_view: WordMap<u32>,
     /// True in an exact search, which never identifies a set of messages by its fingerprint.
-    pub(super) is_exact: bool,
-    pub(super) cuts_and_healings: [u64; 2],
+    pub(crate) is_exact: bool,
+    pub(crate) cuts_and_healings: [u64; 2],
     /// The number of transitions in which a link was reset.
-    pub(super) resets: u64,
-    pub(super) fusion: Fusion,
+    pub(crate) resets: u64,
+    pub(crate) fusion: Fusion,
     /// The fingerprints of all parts under every permutation of the symmetric nodes. Present only
     /// if there are few such permutations.
-    pub(super) orbits: Option<Orbits>,
+    pub(crate) orbits: Option<Orbits>,
     /// Advances with each state that is expanded.
-    pub(super) clock: u64,
-    /// The [rank](super::backlog) of each node state: the length of the longest known chain of
-    /// steps that leads to it.
+    pub(crate) clock: u64,
+    /// The [rank](super::search::backlog) of each node state: the length of the longest known
+    /// chain of steps that leads to it.
     ranks: Vec<u32>,
 }
 
 /// The messages that a Byzantine node can forge from the messages that it has received.
-pub(super) struct Forgeries {
-    pub(super) byzantine: usize,
-    pub(super) received: Box<[u32]>,
-    pub(super) forged: Box<[u32]>,
+pub(crate) struct Forgeries {
+    pub(crate) byzantine: usize,
+    pub(crate) received: Box<[u32]>,
+    pub(crate) forged: Box<[u32]>,
     /// For each node, the fingerprint of the forged messages addressed to it.
-    pub(super) inboxes: Box<[u64]>,
+    pub(crate) inboxes: Box<[u64]>,
 }
 
 /// Numbers of distinct parts of the states of a world, and of distinct steps.
@@ -285,7 +298,7 @@ impl Sizes {
         self.nodes + self.messages + self.environments + self.message_sets
     }
 
-    pub(super) fn max(self, other: Self) -> Self {
+    pub(crate) fn max(self, other: Self) -> Self {
         Self {
             nodes: self.nodes.max(other.nodes),
             messages: self.messages.max(other.messages),
@@ -297,7 +310,7 @@ impl Sizes {
 }
 
 impl<'w> Space<'w> {
-    pub(super) fn new(world: &'w AnyWorld) -> Self {
+    pub(crate) fn new(world: &'w AnyWorld) -> Self {
         let interner = Interner::new(world);
         let rules = interner.rules();
         let mut script_starts = Vec::new();
@@ -340,7 +353,7 @@ impl<'w> Space<'w> {
         }
     }
 
-    pub(super) fn sizes(&self) -> Sizes {
+    pub(crate) fn sizes(&self) -> Sizes {
         Sizes {
             nodes: self.nodes.len(),
             messages: self.envelopes.len(),
@@ -354,7 +367,7 @@ impl<'w> Space<'w> {
 
     /// Adds an entry for each part that the interner has numbered since the last call, and records
     /// `origin` as the origin of those parts.
-    pub(super) fn register(&mut self, origin: Origin) {
+    pub(crate) fn register(&mut self, origin: Origin) {
         if let Some(orbits) = &mut self.orbits {
             orbits.learn(&self.interner);
         }
@@ -413,17 +426,17 @@ impl<'w> Space<'w> {
 
     /// True if each transition is a single step, so that no invisible steps are fused with later
     /// ones.
-    pub(super) fn takes_single_steps(&self) -> bool {
+    pub(crate) fn takes_single_steps(&self) -> bool {
         self.rules.steps == Steps::Single
     }
 
     /// Turns off fused steps.
-    pub(super) fn take_single_steps(&mut self) {
+    pub(crate) fn take_single_steps(&mut self) {
         self.rules.steps = Steps::Single;
     }
 
     /// The initial state and its fingerprint.
-    pub(super) fn initial(&mut self) -> Fingerprinted {
+    pub(crate) fn initial(&mut self) -> Fingerprinted {
         let parts = self.interner.initial();
         self.register(Origin::Initial);
         self.vector(parts)
@@ -445,7 +458,7 @@ impl<'w> Space<'w> {
     /// Replays `path`, in which each index selects one of the actions enabled at that point.
     /// Returns the actions enabled at its end, each with its successor state, or with `None` if the
     /// action changes nothing.
-    pub(super) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<Fingerprinted>)> {
+    pub(crate) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<Fingerprinted>)> {
         let offers = self.interner.offers(path).into_iter();
         self.register(Origin::Initial);
         offers
@@ -454,7 +467,7 @@ impl<'w> Space<'w> {
     }
 
     #[inline]
-    pub(super) fn fingerprint(&self, vector: &StateVector) -> Fingerprint {
+    pub(crate) fn fingerprint(&self, vector: &StateVector) -> Fingerprint {
         let VectorParts {
             nodes,
             environment,
@@ -471,7 +484,7 @@ impl<'w> Space<'w> {
     }
 
     /// Splits a state into its nodes, its environment and its messages.
-    pub(super) fn parts<'r>(&self, vector: &'r StateVector) -> VectorParts<'r> {
+    pub(crate) fn parts<'r>(&self, vector: &'r StateVector) -> VectorParts<'r> {
         let (nodes, rest) = vector.split_at(self.node_count);
         VectorParts {
             nodes,
@@ -480,9 +493,9 @@ impl<'w> Space<'w> {
         }
     }
 
-    /// The [rank](super::backlog) of a state, as far as it is known: it may still rise.
+    /// The [rank](super::search::backlog) of a state, as far as it is known: it may still rise.
     #[inline]
-    pub(super) fn rank(&self, vector: &StateVector) -> u32 {
+    pub(crate) fn rank(&self, vector: &StateVector) -> u32 {
         let nodes = vector[..self.node_count].iter();
         nodes.fold(0, |sum, node| {
             sum.saturating_add(self.ranks[*node as usize])
@@ -490,14 +503,14 @@ impl<'w> Space<'w> {
     }
 
     /// The timers that a node has set, sorted by their values.
-    pub(super) fn timers(&self, node: u32) -> &[SetTimer] {
+    pub(crate) fn timers(&self, node: u32) -> &[SetTimer] {
         match &self.nodes.get(node).status {
             NodeStatus::Up(timers) => timers,
             NodeStatus::Down(_) | NodeStatus::Byzantine => &[],
         }
     }
 
-    pub(super) fn origin(&self, kind: usize, part: u32) -> Origin {
+    pub(crate) fn origin(&self, kind: usize, part: u32) -> Origin {
         let part = part as usize;
         match kind {
             NODE => self.nodes.origin[part],
@@ -509,7 +522,7 @@ impl<'w> Space<'w> {
     // Symmetry.
 
     /// The number of known parts of a kind.
-    pub(super) fn count(&self, kind: usize) -> usize {
+    pub(crate) fn count(&self, kind: usize) -> usize {
         match kind {
             NODE => self.nodes.len(),
             ENVELOPE => self.envelopes.len(),
@@ -518,7 +531,7 @@ impl<'w> Space<'w> {
     }
 
     /// Renames the nodes in a part by `permutation`, and returns the number of the result.
-    pub(super) fn image(&mut self, kind: usize, part: u32, permutation: &Permutation) -> u32 {
+    pub(crate) fn image(&mut self, kind: usize, part: u32, permutation: &Permutation) -> u32 {
         let image = self.interner.image(kind, part, permutation);
         self.register(Origin::Initial);
         image
@@ -527,14 +540,14 @@ impl<'w> Space<'w> {
     // Properties.
 
     /// True if the boundary of the world contains this state.
-    pub(super) fn is_within_boundary(&self, vector: &StateVector) -> bool {
+    pub(crate) fn is_within_boundary(&self, vector: &StateVector) -> bool {
         let boundary = self.interner.world.boundary.as_ref();
         !self.overflows(vector)
             && boundary.is_none_or(|boundary| boundary.holds(&self.view(vector)))
     }
 
     /// A state as the properties see it.
-    pub(super) fn view(&self, vector: &StateVector) -> Parts<'_> {
+    pub(crate) fn view(&self, vector: &StateVector) -> Parts<'_> {
         let VectorParts {
             nodes,
             environment,
@@ -553,18 +566,18 @@ impl<'w> Space<'w> {
 
     /// The node indices of the sender and the receiver of a message.
     #[inline]
-    pub(super) fn ends(&self, envelope: u32) -> (usize, usize) {
+    pub(crate) fn ends(&self, envelope: u32) -> (usize, usize) {
         let EnvelopeEntry { from, to, .. } = *self.envelopes.get(envelope);
         (from.into(), to.into())
     }
 
-    pub(super) fn receiver(&self, envelope: u32) -> usize {
+    pub(crate) fn receiver(&self, envelope: u32) -> usize {
         self.ends(envelope).1
     }
 
     /// The number of the same message at a position in its queue.
     #[inline]
-    pub(super) fn at_position(&mut self, envelope: u32, position: u32) -> u32 {
+    pub(crate) fn at_position(&mut self, envelope: u32, position: u32) -> u32 {
         if self.envelopes.get(envelope).position == position {
             return envelope;
         }
@@ -579,27 +592,27 @@ impl<'w> Space<'w> {
 
     /// True if the receiver of a message is a Byzantine node.
     #[inline]
-    pub(super) fn is_to_byzantine(&self, envelope: u32) -> bool {
+    pub(crate) fn is_to_byzantine(&self, envelope: u32) -> bool {
         (self.rules.byzantine).contains(NodeId(self.receiver(envelope) as u64))
     }
 
     /// True if the world assumes that this environment is unreachable.
-    pub(super) fn is_excluded(&self, environment: u32) -> bool {
+    pub(crate) fn is_excluded(&self, environment: u32) -> bool {
         self.environments.get(environment).is_excluded
     }
 
     /// True if a machine has failed, for example by a panic. Such a state has no successors.
-    pub(super) fn has_failed(&self, environment: u32) -> bool {
+    pub(crate) fn has_failed(&self, environment: u32) -> bool {
         self.environments.get(environment).has_failed
     }
 
     /// The bit set of the properties that read only the environment, and for which `environment` is
     /// a counterexample (or an example, for a `sometimes`).
-    pub(super) fn decides(&self, environment: u32) -> u64 {
+    pub(crate) fn decides(&self, environment: u32) -> u64 {
         self.environments.get(environment).decides
     }
 
-    pub(super) fn is_up(&self, node: u32) -> bool {
+    pub(crate) fn is_up(&self, node: u32) -> bool {
         matches!(self.nodes.get(node).status, NodeStatus::Up(_))
     }
 
@@ -607,7 +620,7 @@ impl<'w> Space<'w> {
 
     /// The step of a node on an input, unless it is impossible.
     #[inline]
-    pub(super) fn step(&mut self, node: u32, input: Input) -> Option<u32> {
+    pub(crate) fn step(&mut self, node: u32, input: Input) -> Option<u32> {
         match self.marked_step(node, input) {
             NONE => None,
             step => Some(step & !(STUTTERS | IDLE)),
@@ -616,7 +629,7 @@ impl<'w> Space<'w> {
 
     /// The step of a node on an input, if it changes anything.
     #[inline]
-    pub(super) fn effective_step(&mut self, node: u32, input: Input) -> Option<u32> {
+    pub(crate) fn effective_step(&mut self, node: u32, input: Input) -> Option<u32> {
         let step = self.marked_step(node, input);
         // NONE has all bits set, so this test also rejects an impossible step.
         (step & STUTTERS == 0).then_some(step)
@@ -624,7 +637,7 @@ impl<'w> Space<'w> {
 
     /// The step of a node on a message, if it changes anything or sets a timer again.
     #[inline]
-    pub(super) fn busy_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
+    pub(crate) fn busy_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
         let step = self.marked_step(node, Input::Message(envelope));
         // Setting a timer again changes no state, but restarts the timer's delay in a recovery.
         // NONE has the IDLE bit set, so an impossible step is rejected too.
@@ -731,18 +744,18 @@ impl<'w> Space<'w> {
     }
 
     /// The node before a step, and its input.
-    pub(super) fn cause(&self, step: u32) -> (u32, Input) {
+    pub(crate) fn cause(&self, step: u32) -> (u32, Input) {
         self.causes[step as usize]
     }
 
-    pub(super) fn stepped(&self, step: u32) -> &StepEntry {
+    pub(crate) fn stepped(&self, step: u32) -> &StepEntry {
         &self.stepped[step as usize]
     }
 
     /// The messages of a step in the order of sending, the timers that it sets, and those that it
     /// ends.
     #[inline]
-    pub(super) fn effects(&self, step: u32) -> [&[u32]; 3] {
+    pub(crate) fn effects(&self, step: u32) -> [&[u32]; 3] {
         let (lengths, all) = self
             .lists
             .get(self.stepped[step as usize].effects)
@@ -752,40 +765,40 @@ impl<'w> Space<'w> {
         [sent, set, ended]
     }
 
-    pub(super) fn sent(&self, step: u32) -> &[u32] {
+    pub(crate) fn sent(&self, step: u32) -> &[u32] {
         self.effects(step)[0]
     }
 
     // Clients, for recoveries.
 
     /// The number under which the state of an environment's clients is interned.
-    pub(super) fn clients_of(&self, environment: u32) -> u32 {
+    pub(crate) fn clients_of(&self, environment: u32) -> u32 {
         self.environments.get(environment).clients
     }
 
-    pub(super) fn clients(&self, clients: u32) -> &[Client] {
+    pub(crate) fn clients(&self, clients: u32) -> &[Client] {
         self.clients.get(clients)
     }
 
     /// The number of a client's next call.
-    pub(super) fn call_number(&self, client: usize, at: Client) -> u32 {
+    pub(crate) fn call_number(&self, client: usize, at: Client) -> u32 {
         self.script_starts[client] + at.next
     }
 
     /// The clients after one of them called a node.
-    pub(super) fn clients_after_call(&mut self, clients: u32, client: usize, place: usize) -> u32 {
+    pub(crate) fn clients_after_call(&mut self, clients: u32, client: usize, place: usize) -> u32 {
         let mut next = self.clients.get(clients).clone();
         self.interner.wait(&mut next, client, place);
         self.clients.put(fingerprint(&next), next)
     }
 
     /// The number of the call of `probe`, which a recovery makes after it has reached its goal.
-    pub(super) fn probe_number(&self, probe: &Probe) -> u32 {
+    pub(crate) fn probe_number(&self, probe: &Probe) -> u32 {
         self.rules.scripts.iter().sum::<u32>() + short(probe.call)
     }
 
     /// The clients after a node crashed.
-    pub(super) fn clients_after_crash(&mut self, clients: u32, place: usize) -> u32 {
+    pub(crate) fn clients_after_crash(&mut self, clients: u32, place: usize) -> u32 {
         if nobody_waits(self.clients(clients)) {
             return clients;
         }
@@ -795,7 +808,7 @@ impl<'w> Space<'w> {
         self.clients.put(fingerprint(&next), next)
     }
 
-    pub(super) fn clients_after_observation(&mut self, clients: u32, observation: u32) -> u32 {
+    pub(crate) fn clients_after_observation(&mut self, clients: u32, observation: u32) -> u32 {
         if let Some(known) = self.client_observations.get(clients, observation) {
             return known;
         }
@@ -809,7 +822,7 @@ impl<'w> Space<'w> {
     // Environments.
 
     #[inline]
-    pub(super) fn after_observation(&mut self, environment: u32, observation: u32) -> u32 {
+    pub(crate) fn after_observation(&mut self, environment: u32, observation: u32) -> u32 {
         if observation == NONE {
             return environment;
         }
@@ -832,7 +845,7 @@ impl<'w> Space<'w> {
 
     /// The key of a call by `client` to the node at `place`, or of that node's crash if `client` is
     /// `None`.
-    pub(super) fn action(client: Option<u32>, place: usize) -> u32 {
+    pub(crate) fn action(client: Option<u32>, place: usize) -> u32 {
         // The lowest byte is the node. The bits above it hold the client plus one, or 0 for a
         // crash.
         client.map_or(0, |client| client + 1) << 8 | short(place)
@@ -841,7 +854,7 @@ impl<'w> Space<'w> {
     /// The environment after the call, crash or reset with the key `action`. The fault budget must
     /// allow the action.
     #[inline]
-    pub(super) fn after_action(&mut self, environment: u32, action: u32) -> u32 {
+    pub(crate) fn after_action(&mut self, environment: u32, action: u32) -> u32 {
         (self.after_action.get(environment, action))
             .unwrap_or_else(|| self.act(environment, action))
     }
@@ -860,7 +873,7 @@ impl<'w> Space<'w> {
     }
 
     /// The environment after a crash in a recovery, which is not charged to the budget of crashes.
-    pub(super) fn after_failure(&mut self, environment: u32, place: usize) -> u32 {
+    pub(crate) fn after_failure(&mut self, environment: u32, place: usize) -> u32 {
         let after = self.interner.after_failure(environment, place);
         self.register(Origin::Initial);
         after
@@ -869,7 +882,7 @@ impl<'w> Space<'w> {
     /// Copies a part of the `searched` space into this space, in which recoveries run, and returns
     /// its number here. The nodes in the part are renamed by `permutation`. For a node, `hash` is
     /// the content hash after renaming.
-    pub(super) fn import(
+    pub(crate) fn import(
         &mut self,
         searched: &Space<'_>,
         kind: usize,
@@ -885,7 +898,7 @@ impl<'w> Space<'w> {
     }
 
     /// The environments after each possible cut, or after the cut heals.
-    pub(super) fn cuts(&mut self, environment: u32) -> Box<[u32]> {
+    pub(crate) fn cuts(&mut self, environment: u32) -> Box<[u32]> {
         if let Some(known) = &self.environments.get(environment).cuts {
             return known.clone();
         }
@@ -899,12 +912,12 @@ impl<'w> Space<'w> {
 
     /// True if a node considers a message obsolete, as its sender, its receiver, or both.
     #[inline]
-    pub(super) fn is_obsolete_for(&mut self, node: u32, envelope: u32) -> bool {
+    pub(crate) fn is_obsolete_for(&mut self, node: u32, envelope: u32) -> bool {
         self.obsolete.get(&self.interner, node, envelope)
     }
 
     /// True if this is a message from a Byzantine node.
-    pub(super) fn is_forged(&self, input: Input) -> bool {
+    pub(crate) fn is_forged(&self, input: Input) -> bool {
         let sender = |envelope| NodeId(self.ends(envelope).0 as u64);
         matches!(input, Input::Message(envelope) if self.rules.byzantine.contains(sender(envelope)))
     }
@@ -912,7 +925,7 @@ impl<'w> Space<'w> {
     /// The number that identifies the set of messages that a Byzantine node can forge in a state.
     /// `view` is a hash of that node and the messages to it, under which the result is cached.
     #[inline]
-    pub(super) fn forgeries_in(
+    pub(crate) fn forgeries_in(
         &mut self,
         vector: &StateVector,
         byzantine: usize,
@@ -931,7 +944,7 @@ impl<'w> Space<'w> {
 
     /// The number that identifies the set of messages that a Byzantine node can forge from the
     /// `received` messages, which must be sorted by content.
-    pub(super) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> u32 {
+    pub(crate) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> u32 {
         let fingerprint = hash_all(byzantine as u64, received);
         let is =
             |other: &Forgeries| other.byzantine == byzantine && other.received.iter().eq(received);
@@ -958,30 +971,30 @@ impl<'w> Space<'w> {
 }
 
 /// The caches for fusing *invisible* steps, which send and emit nothing, with the later step that
-/// depends on them (see `fusion.rs`).
+/// depends on them (see `successors/fusion.rs`).
 #[derive(Default)]
-pub(super) struct Fusion {
+pub(crate) struct Fusion {
     /// Maps a node and the list of the messages that it can receive to an index in `reaches`.
-    pub(super) known: Memo,
-    pub(super) reaches: Vec<Reach>,
+    pub(crate) known: Memo,
+    pub(crate) reaches: Vec<Reach>,
     /// Maps an index in `reaches` and a call or a crash to the list of the fused steps on that
     /// input.
-    pub(super) outcomes: Memo,
+    pub(crate) outcomes: Memo,
 }
 
 /// The states that a node reaches by invisible steps, given its inbox.
-pub(super) struct Reach {
+pub(crate) struct Reach {
     /// The node's current state, followed by the states that it can reach, nearest first.
-    pub(super) nodes: Box<[u32]>,
+    pub(crate) nodes: Box<[u32]>,
     /// The list of the fused steps on messages, timers and restarts.
-    pub(super) steps: u32,
+    pub(crate) steps: u32,
     /// The invisible steps that lead further from the first node, sorted by `to`.
-    pub(super) edges: Box<[InvisibleStep]>,
+    pub(crate) edges: Box<[InvisibleStep]>,
 }
 
 /// An invisible step between two states of a [`Reach`].
-pub(super) struct InvisibleStep {
+pub(crate) struct InvisibleStep {
     /// The index in [`Reach::nodes`] of the node after the step.
-    pub(super) to: u32,
-    pub(super) step: u32,
+    pub(crate) to: u32,
+    pub(crate) step: u32,
 }

@@ -6,14 +6,14 @@
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-use super::cycles;
-use super::interner::not_replayable;
 use super::outcome::{
     Obstacle, Options, Outcome, PERMUTATIONS_MAX, Progress, SMALL, Stop, Subsumption, Verdict,
     Watch,
 };
+use super::properties::cycles;
 use super::search::Search;
 use super::space::Space;
+use super::space::interner::not_replayable;
 use super::workers::{self, Workers};
 use crate::error::SearchError;
 use crate::world::AnyWorld;
@@ -25,7 +25,7 @@ use crate::world::property::Kind;
 const TRACE_STATES_MAX: usize = 3_000_000;
 
 /// Checks a world in the way that `options` asks for.
-pub(super) fn run(
+pub(crate) fn run(
     world: &AnyWorld,
     options: Options,
     workers: &Workers,
@@ -249,7 +249,7 @@ fn breadth_first(
 
 /// Converts a path of indices into actions. Each index selects among the actions that are enabled
 /// after the previous ones.
-pub(super) fn actions(world: &AnyWorld, path: &[usize]) -> Vec<Action> {
+pub(crate) fn actions(world: &AnyWorld, path: &[usize]) -> Vec<Action> {
     let mut state = world.initial();
     let mut actions = Vec::with_capacity(path.len());
     for at in path {

@@ -3,48 +3,63 @@
 //! At first each successor is only a difference from its source state, and a *key* by which it is
 //! looked up among the visited states. Most successors have been visited before, so the full vector
 //! is built only on demand.
+//!
+//! # Submodules
+//!
+//! This file holds the batch. To see how it is filled, begin with [`expand`].
+//!
+//! - [`moves`] lists the steps that one node can take.
+//! - [`expand`] applies those steps to a state, and [`queues`] does so on a network with queues.
+//! - [`fusion`] defers invisible steps, in a world that asks for it.
+
+mod expand;
+mod fusion;
+mod moves;
+mod queues;
 
 use smallvec::SmallVec;
 
-use super::memo::scale;
-use super::moves::{Moves, Source};
-use super::numbers::{ENVELOPE, ENVIRONMENT, Fingerprint, NODE, NONE, StateVector, low, short};
-use super::orbits::{Images, Orbits};
 use super::space::Space;
-use super::state_vectors::StateVectors;
+use super::space::orbits::{Images, Orbits};
+use super::storage::memo::scale;
+use super::storage::numbers::{
+    ENVELOPE, ENVIRONMENT, Fingerprint, NODE, NONE, StateVector, low, short,
+};
+use super::storage::state_vectors::StateVectors;
+use moves::{Moves, Source};
 
 /// The number of slots in the cache of recent fingerprints.
 const RECENT: usize = 1 << 14;
 
 /// The difference between a successor and its source state.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Difference {
+pub(crate) struct Difference {
     /// The fingerprint of the successor. Until `environment` is known, the fingerprint includes the
     /// environment of the source state instead.
-    pub(super) fingerprint: Fingerprint,
+    pub(crate) fingerprint: Fingerprint,
     /// The index of the source state in the batch.
-    pub(super) source: u16,
+    pub(crate) source: u16,
     /// The index in [`Moves::list`] of the move that leads to the successor.
-    pub(super) made: u32,
+    pub(crate) made: u32,
     /// The environment of the successor, or [`NONE`] until it has been computed.
-    pub(super) environment: u32,
+    pub(crate) environment: u32,
     /// The offset in [`Successors::added`] of the `added_len` messages that the move adds.
-    pub(super) added: u32,
-    pub(super) added_len: u16,
+    pub(crate) added: u32,
+    pub(crate) added_len: u16,
 }
 
 /// A reusable buffer for the successors of a batch of states. The buffer caches moves between
 /// batches, so it must be used with only one `Space`, and replaced if that space's reductions
 /// change.
 #[derive(Default)]
-pub(super) struct Successors {
+pub(crate) struct Successors {
     /// Reused buffers. Only the first `len` differences and `added_len` messages are valid.
-    pub(super) differences: Vec<Difference>,
-    pub(super) len: usize,
-    pub(super) added: Vec<u32>,
-    pub(super) added_len: usize,
-    pub(super) source: Source,
-    pub(super) moves: Moves,
+    pub(crate) differences: Vec<Difference>,
+    pub(crate) len: usize,
+    pub(crate) added: Vec<u32>,
+    pub(crate) added_len: usize,
+    pub(crate) source: Source,
+    pub(crate) moves: Moves,
     /// A direct-mapped cache of recent fingerprints. The upper half of a fingerprint selects the
     /// slot, which stores the lower half.
     recent: Option<Box<[u64; RECENT]>>,
@@ -52,20 +67,20 @@ pub(super) struct Successors {
     fresh: Vec<u32>,
     /// The key of each successor in `fresh`: its fingerprint, or with symmetry the key of its
     /// [orbit](Orbits), which all its permutations share.
-    pub(super) keys: Vec<Fingerprint>,
+    pub(crate) keys: Vec<Fingerprint>,
     /// True if steps whose only effect is to send messages are taken together, ahead of all other
     /// steps: see [`Self::saturate`].
-    pub(super) saturates: bool,
+    pub(crate) saturates: bool,
     /// The states that `saturate` has produced.
-    pub(super) grown: StateVectors,
+    pub(crate) grown: StateVectors,
     /// For each state in `grown`, the index of its source state in the batch.
-    pub(super) grew: Vec<u16>,
+    pub(crate) grew: Vec<u16>,
 }
 
 impl Successors {
     /// Creates a buffer that skips recently seen successors. Commuting steps lead to most
     /// successors twice in quick succession.
-    pub(super) fn without_recent() -> Self {
+    pub(crate) fn without_recent() -> Self {
         Self {
             recent: vec![0; RECENT].try_into().ok(),
             ..Self::default()
@@ -74,7 +89,7 @@ impl Successors {
 
     /// Clears the successors of the previous batch. `distinct_nodes` is the number of known node
     /// states, which sets the size of the cache of moves.
-    pub(super) fn begin(&mut self, distinct_nodes: usize) {
+    pub(crate) fn begin(&mut self, distinct_nodes: usize) {
         self.moves.make_room(distinct_nodes);
         self.len = 0;
         self.added_len = 0;
@@ -89,7 +104,7 @@ impl Successors {
     ///
     /// Steps that send a new message to a Byzantine node are skipped. On a network with queues,
     /// only the first of the remaining steps is taken.
-    pub(super) fn saturate(
+    pub(crate) fn saturate(
         &mut self,
         space: &Space<'_>,
         start: usize,
@@ -130,7 +145,7 @@ impl Successors {
 
     /// Makes room for `more` additional differences.
     #[inline]
-    pub(super) fn reserve(&mut self, more: usize) {
+    pub(crate) fn reserve(&mut self, more: usize) {
         if self.differences.len() < self.len + more {
             (self.differences).resize(self.len + more, Difference::default());
         }
@@ -142,7 +157,7 @@ impl Successors {
 
     /// Ends the batch of `sources`: fills in the environments that are still unknown, and computes
     /// the successors' keys. Returns the number of transitions.
-    pub(super) fn end(&mut self, space: &mut Space<'_>, sources: &[&StateVector]) -> usize {
+    pub(crate) fn end(&mut self, space: &mut Space<'_>, sources: &[&StateVector]) -> usize {
         // This comes first, because `find_fresh` needs the final fingerprints.
         self.add_environments(space, sources);
         self.find_fresh();
@@ -234,14 +249,14 @@ impl Successors {
 
     /// The step that leads to the successor with the key `keys[at]`, or [`NONE`] if the transition
     /// is a change of the network.
-    pub(super) fn step(&self, at: usize) -> u32 {
+    pub(crate) fn step(&self, at: usize) -> u32 {
         self.moves.list[self.differences[self.fresh[at] as usize].made as usize].step
     }
 
     /// Appends the full vector of the successor with the key `keys[at]` to `numbers`. `count` is
     /// the number of nodes.
     #[inline]
-    pub(super) fn build(
+    pub(crate) fn build(
         &self,
         at: usize,
         count: usize,

@@ -3,16 +3,31 @@
 //! Each worker is an engine of its own, and the workers of a process share the set of visited keys.
 //! The worker that finds a state also expands it, because similar states then stay together and the
 //! worker's caches stay effective. A worker that runs out of states asks the others for some of
-//! theirs (see `exchange.rs`). `partition.rs` divides the states among processes.
+//! theirs (see [`exchange`]). `search/partition.rs` divides the states among processes.
 //!
 //! After each level the workers exchange their *tallies* (their counts and findings), and all reach
 //! the same decision on whether to continue. So counts, verdict and trace are the same for any
 //! number of workers.
 //!
 //! In a search by subsumption a level is a round, which takes the waiting states of the least rank
-//! (see `backlog.rs`), and the workers also share the *antichains*, which hold the states that no
-//! other state subsumes. The search then sends states to the process that owns them, in *offers*,
-//! whereas a breadth-first search only sends *queries* that ask whether keys are new.
+//! (see `search/backlog.rs`), and the workers also share the *antichains*, which hold the states
+//! that no other state subsumes. The search then sends states to the process that owns them, in
+//! *offers*, whereas a breadth-first search only sends *queries* that ask whether keys are new.
+//!
+//! # Submodules
+//!
+//! Begin with [`run`], in this file.
+//!
+//! - [`message`] lists what workers say to each other, and [`exchange`] translates states from the
+//!   numbers of one worker into those of another.
+//! - [`processes`] connects the workers of several processes.
+//! - [`checkpoint`] saves each level, in the format of [`frame`], and resumes from it.
+
+mod checkpoint;
+mod exchange;
+mod frame;
+mod message;
+pub(super) mod processes;
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
@@ -27,20 +42,20 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::antichains::Antichains;
-use super::checkpoint::{self, Checkpoint, Kept};
 use super::coverage;
-use super::exchange::{Decoder, Encoder, Parcel};
-use super::message::{Message, Packet, Status};
 use super::outcome::{Options, Progress, Stop, Subsumed, Tally, Watch};
-use super::partition::Partition;
-use super::processes::{Greeting, Processes};
 use super::search::Search;
-use super::table::{Key, Table, fingerprints_of};
+use super::search::antichains::Antichains;
+use super::search::partition::Partition;
+use super::storage::table::{Key, Table, fingerprints_of};
 use crate::error::{CheckError, SearchError};
 use crate::rules::guard::{guarded, raise};
 use crate::rules::watchdog::resident_megabytes;
 use crate::world::AnyWorld;
+use checkpoint::{Checkpoint, Kept};
+use exchange::{Decoder, Encoder, Parcel};
+use message::{Message, Packet, Status};
+use processes::{Greeting, Processes};
 
 /// The maximum number of chunks that a worker hands to an idle worker at a time.
 const CHUNKS_MAX: usize = 128;
@@ -79,7 +94,7 @@ pub struct Workers {
 
 impl Workers {
     /// Returns the number of threads to use, or an error if the options are incompatible.
-    pub(super) fn threads_for(&self, options: Options) -> Result<usize, SearchError> {
+    pub(crate) fn threads_for(&self, options: Options) -> Result<usize, SearchError> {
         if options.exact && (self.processes.is_some() || self.checkpoint.is_some()) {
             return Err(SearchError::ExactUnsupported);
         }
@@ -222,7 +237,7 @@ impl Team {
 ///
 /// If any worker of this process aborts through `raise`, its error is raised again on the calling
 /// thread.
-pub(super) fn run<'w>(
+pub(crate) fn run<'w>(
     world: &'w AnyWorld,
     options: Options,
     workers: &Workers,

@@ -10,7 +10,7 @@
 //!
 //! Messages to Byzantine nodes are not queued: the adversary reads them at once and forgets none.
 //!
-//! The search runs a faster, equivalent implementation, `engine/queues.rs`.
+//! The search runs a faster, equivalent implementation, `engine/successors/queues.rs`.
 
 use std::fmt;
 

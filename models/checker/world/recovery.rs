@@ -35,7 +35,7 @@
 //! state which it has already visited.
 //!
 //! This module defines the schedule, and prints it in traces. The search runs a faster, equivalent
-//! implementation, `engine/recovery.rs`.
+//! implementation, `engine/properties/recovery.rs`.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;

@@ -1,0 +1,16 @@
+//! The engine's containers. None of them knows what a world is.
+//!
+//! Begin with [`numbers`], which defines state vectors and fingerprints.
+//!
+//! - [`interned`] gives each distinct value a small number, and [`memo`] remembers results that are
+//!   keyed by such numbers.
+//! - [`table`] is the set of visited states.
+//! - [`level`] packs the states that wait to be expanded, and spills them to disk.
+//! - [`state_vectors`] keeps whole states, for the searches that cannot rely on fingerprints.
+
+pub(super) mod interned;
+pub(super) mod level;
+pub(super) mod memo;
+pub(super) mod numbers;
+pub(super) mod state_vectors;
+pub(super) mod table;

@@ -1,0 +1,238 @@
+//! The successors of a state on a network with queues. [`crate::world::network`] defines such
+//! networks; this file is a faster implementation of that definition.
+//!
+//! Each message carries its position in its queue, so the messages that a step adds depend on the
+//! lengths of the queues. The cache in `moves.rs` does not take those lengths into account. So the
+//! moves are built again for each state, although each step is still computed only once.
+
+use smallvec::SmallVec;
+
+use super::moves::Move;
+use super::{Difference, Successors};
+use crate::engine::space::{RESET, Space};
+use crate::engine::storage::numbers::{Input, NONE, StateVector, short};
+
+/// A message of the state that is being expanded.
+#[derive(Clone, Copy)]
+struct Queued {
+    envelope: u32,
+    /// The [key](Space::queue_of) of its queue.
+    queue: u32,
+    position: u32,
+}
+
+/// The messages that a transition removes from a state, and those that it then adds.
+#[derive(Default)]
+struct Change {
+    removed: SmallVec<[u32; 16]>,
+    added: SmallVec<[u32; 16]>,
+}
+
+impl Space<'_> {
+    /// Adds to `sink` the successors of `vector` by the steps of all nodes, and by resets of links.
+    /// Each successor is stored as its difference from `vector`.
+    #[inline(never)]
+    pub(crate) fn make_queued_moves(&mut self, vector: &StateVector, sink: &mut Successors) {
+        let (core, envelopes) = vector.split_at(self.node_count + 1);
+        let mut queued = SmallVec::<[Queued; 32]>::new();
+        for &envelope in envelopes {
+            if !self.is_to_byzantine(envelope) {
+                queued.push(Queued {
+                    envelope,
+                    queue: self.queue_of(envelope),
+                    position: self.envelopes.get(envelope).position,
+                });
+            }
+        }
+        let environment = vector[self.node_count];
+        let cut = self.environments.get(environment).adversary.cut;
+        let start = sink.len;
+        for first in queued.iter().filter(|it| it.position == 0) {
+            let (from, to) = self.ends(first.envelope);
+            if !self.blocks(cut, from, to)
+                && let Some(step) = self.step(vector[to], Input::Message(first.envelope))
+            {
+                self.take_step(vector, &queued, (step, NONE), Some(first.queue), sink);
+            }
+        }
+        for place in 0..self.node_count {
+            // `core` is the state without its messages, so this finds all steps except the
+            // deliveries from queues.
+            self.find_steps(core, place, &sink.source, &mut sink.moves);
+            for at in 0..sink.moves.steps.len() {
+                self.take_step(vector, &queued, sink.moves.steps[at], None, sink);
+            }
+        }
+        if self.interner.world.assumption.is_some() {
+            self.exclude(environment, start, sink);
+        }
+        if self.rules.network.is_ordered() {
+            self.reset_links(vector, &queued, sink);
+        }
+    }
+
+    /// True if a queue exceeds the length limit that applies when the world declares no link
+    /// capacity. The search treats such a state as outside the boundary.
+    pub(crate) fn overflows(&self, vector: &StateVector) -> bool {
+        self.interner.world.queue_boundary().is_some_and(|longest| {
+            let mut envelopes = self.parts(vector).envelopes.iter();
+            envelopes.any(|envelope| longest <= self.envelopes.get(*envelope).position)
+        })
+    }
+
+    /// A number that identifies the queue of a message. Ordered links have a queue for each sender
+    /// and receiver. Otherwise each distinct message has a queue, which holds its copies.
+    fn queue_of(&mut self, envelope: u32) -> u32 {
+        if self.rules.network.is_ordered() {
+            let (from, to) = self.ends(envelope);
+            short(from * self.node_count + to)
+        } else {
+            self.at_position(envelope, 0)
+        }
+    }
+
+    /// Adds to `sink` the successor by `step`, unless the step changes nothing or sends on an
+    /// ordered link that is full. `action` is the key of the step's call or crash, or `NONE`. If
+    /// the step is a delivery, `advanced` is the queue whose first message it receives.
+    fn take_step(
+        &mut self,
+        vector: &StateVector,
+        queued: &[Queued],
+        (step, action): (u32, u32),
+        advanced: Option<u32>,
+        sink: &mut Successors,
+    ) {
+        let entry = *self.stepped(step);
+        let place = entry.place as usize;
+        let mut change = Change::default();
+        if !self.enqueue(step, queued, advanced, &mut change) {
+            return;
+        }
+        let changes_core =
+            entry.after != vector[place] || action != NONE || entry.observation != NONE;
+        // An ignored message advances its queue, but the coverage must still show it as ignored.
+        if changes_core || !change.added.is_empty() {
+            self.fired[entry.input as usize] += 1;
+        } else if advanced.is_none() {
+            return;
+        }
+        let loses_inbox = self.rules.network.is_ordered() && action == Self::action(None, place);
+        for message in queued {
+            if Some(message.queue) == advanced {
+                change.removed.push(message.envelope);
+                if let Some(position) = message.position.checked_sub(1) {
+                    let moved = self.at_position(message.envelope, position);
+                    change.added.push(moved);
+                }
+            } else if loses_inbox && self.receiver(message.envelope) == place {
+                change.removed.push(message.envelope);
+            }
+        }
+        let made = Move::of_step(step, &entry, action, changes_core || advanced.is_some());
+        self.add_difference(vector, made, &change, sink);
+    }
+
+    /// Adds the messages that `step` sends to `change`. Returns false if the step is not enabled,
+    /// because it sends on an ordered link that is full.
+    fn enqueue(
+        &mut self,
+        step: u32,
+        queued: &[Queued],
+        advanced: Option<u32>,
+        change: &mut Change,
+    ) -> bool {
+        let capacity = self.rules.link_capacity.unwrap_or(u32::MAX);
+        let is_ordered = self.rules.network.is_ordered();
+        let mut extended = SmallVec::<[u32; 16]>::new();
+        for at in 0..self.sent(step).len() {
+            let envelope = self.sent(step)[at];
+            if self.is_to_byzantine(envelope) {
+                // Messages to Byzantine nodes are a set, not a queue. `read` has stamped those of
+                // the current state with the clock.
+                let is_known = self.envelopes.get(envelope).seen == self.clock;
+                if !is_known && !change.added.contains(&envelope) {
+                    change.added.push(envelope);
+                }
+                continue;
+            }
+            let queue = self.queue_of(envelope);
+            let before = queued.iter().filter(|it| it.queue == queue).count();
+            let length = short(before) - u32::from(advanced == Some(queue));
+            // `length` leaves out this step's own messages, so a link with room for one accepts
+            // them all. Otherwise a step that sends more than the capacity could never be taken.
+            if is_ordered && capacity <= length {
+                return false;
+            }
+            let position = length + short(extended.iter().filter(|it| **it == queue).count());
+            // An unordered link loses the copies that exceed its capacity.
+            if is_ordered || position < capacity {
+                extended.push(queue);
+                change.added.push(self.at_position(envelope, position));
+            }
+        }
+        true
+    }
+
+    /// Adds to `sink` the successors by resets of links. A reset loses the tail of a queue, so
+    /// there is one successor for each message at which that tail can begin.
+    fn reset_links(&mut self, vector: &StateVector, queued: &[Queued], sink: &mut Successors) {
+        let adversary = self.environments.get(vector[self.node_count]).adversary;
+        for first in queued {
+            let (from, to) = self.ends(first.envelope);
+            let receives = self.is_up(vector[to]);
+            let works =
+                receives && self.is_up(vector[from]) && !self.blocks(adversary.cut, from, to);
+            if from == to || works && adversary.resets == 0 || !receives && first.position > 0 {
+                continue;
+            }
+            let is_lost = |it: &&Queued| it.queue == first.queue && first.position <= it.position;
+            let change = Change {
+                removed: queued
+                    .iter()
+                    .filter(is_lost)
+                    .map(|it| it.envelope)
+                    .collect(),
+                ..Change::default()
+            };
+            // Only the reset of a working link is charged to the budget.
+            let made = Move::without_step(vector[0], if works { RESET } else { NONE });
+            self.resets += 1;
+            self.add_difference(vector, made, &change, sink);
+        }
+    }
+
+    fn add_difference(
+        &self,
+        vector: &StateVector,
+        made: Move,
+        change: &Change,
+        sink: &mut Successors,
+    ) {
+        let mut fingerprint = (sink.source.fingerprint)
+            .wrapping_add(self.nodes.fingerprint(made.after))
+            .wrapping_sub(self.nodes.fingerprint(vector[usize::from(made.place)]));
+        for envelope in &change.removed {
+            fingerprint = fingerprint.wrapping_sub(self.envelopes.fingerprint(*envelope));
+        }
+        for envelope in &change.added {
+            fingerprint = fingerprint.wrapping_add(self.envelopes.fingerprint(*envelope));
+        }
+        sink.reserve(1);
+        sink.differences[sink.len] = Difference {
+            fingerprint,
+            source: sink.source.index,
+            made: sink.moves.push(made, &change.removed),
+            environment: if made.concerns_environment() {
+                NONE
+            } else {
+                vector[self.node_count]
+            },
+            added: short(sink.added_len),
+            added_len: u16::try_from(change.added.len()).expect("fewer than 2^16 messages"),
+        };
+        sink.len += 1;
+        sink.added.truncate(sink.added_len);
+        sink.added.extend_from_slice(&change.added);
+        sink.added_len = sink.added.len();
+    }
+}
