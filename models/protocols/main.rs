@@ -1,7 +1,10 @@
 //! `cargo model`: checks the properties of the protocols, and shows how seeded bugs violate them.
 
+use std::path::Path;
 use std::process::{Command, ExitCode};
 
+use quorate_checker::check::Suite;
+use quorate_checker::export::ExportError;
 use quorate_models::ROOT;
 
 /// A fast allocator. A search spends a tenth of its time allocating and freeing small values.
@@ -15,13 +18,15 @@ fn main() -> ExitCode {
     let mut registry = quorate_models::registry();
     registry.push(quorate_models::matrix::protocol());
     let matches = quorate_checker::cli::parser(&registry).get_matches();
-    quorate_checker::cli::execute_with(&registry, &matches, |registry, out| {
-        quorate_models::export(registry, out)?;
-        // The renderer is a separate program, so that no other command waits for a template library
-        // to compile.
-        let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(["run", "--bin", "quorate-atlas", "--manifest-path"]);
-        cargo.args([&format!("{ROOT}/Cargo.toml"), "--"]);
-        quorate_checker::export::render(cargo.arg(out).arg(ROOT))
-    })
+    quorate_checker::cli::execute(&registry, &matches, Some(atlas))
+}
+
+fn atlas(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
+    quorate_models::export(registry, out)?;
+    // The renderer is a separate program, so that no other command waits for a template library to
+    // compile.
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["run", "--bin", "quorate-atlas", "--manifest-path"]);
+    cargo.args([&format!("{ROOT}/Cargo.toml"), "--"]);
+    quorate_checker::export::render(cargo.arg(out).arg(ROOT))
 }

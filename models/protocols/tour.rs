@@ -15,7 +15,7 @@ fn main() -> ExitCode {
     for command in ["model check register", "model trace register no-write-back"] {
         println!("$ cargo {command}");
         let matches = parser(&registry).get_matches_from(command.split(' '));
-        let status = execute(&registry, &matches);
+        let status = execute(&registry, &matches, None);
         if status != ExitCode::SUCCESS {
             return status;
         }

@@ -182,7 +182,7 @@ pub fn main(checks: &[check::Suite]) -> ExitCode {
         .subcommand_name()
         .is_some_and(Command::has_subcommand)
     {
-        return quorate_checker::cli::execute(checks, &matches);
+        return quorate_checker::cli::execute(checks, &matches, None);
     }
     if let (true, Some(name @ ("simulate-cluster" | "nemesis"))) =
         (has_no_calls, matches.subcommand_name())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
-use super::thousands;
+use super::printing::thousands;
 use crate::check::{Expected, Size};
 use crate::engine::Progress;
 use crate::rules::watchdog::resident_megabytes;

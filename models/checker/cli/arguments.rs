@@ -1,0 +1,219 @@
+//! The commands and their arguments. The doc comments in this file are the text of `--help`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::builder::RangedU64ValueParser;
+use clap::{Args, Parser, Subcommand, ValueEnum};
+
+use crate::check::{Check, Engine, Suite};
+use crate::report::trace::quoted;
+
+/// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded
+/// bugs violate them.
+#[derive(Parser)]
+#[command(version)]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    pub(super) command: Option<Command>,
+}
+
+#[derive(Subcommand)]
+pub(super) enum Command {
+    /// List the protocols, or the worlds and seeded bugs of one protocol.
+    List {
+        /// The protocol whose worlds and seeded bugs to list [default: list the protocols]
+        protocol: Option<String>,
+        /// The output format.
+        #[arg(long, value_enum, default_value_t = Format::Text)]
+        format: Format,
+    },
+    /// Search each world exhaustively, and compare the result with the expected one.
+    Check(CheckArguments),
+    /// Print a counterexample, which is a shortest one unless the output says otherwise. For a
+    /// world whose properties hold, print a run in which all calls return.
+    Trace {
+        /// The name of a protocol, as `list` prints it.
+        protocol: String,
+        /// The world or the seeded bug.
+        world: String,
+        /// Print a trace that violates this property or, for a `sometimes` property, that reaches
+        /// it.
+        #[arg(long, value_name = "NAME")]
+        property: Option<String>,
+        /// The output format.
+        #[arg(long, value_enum, default_value_t = Format::Text)]
+        format: Format,
+    },
+    /// Write a static site on which you can step through each trace.
+    Atlas {
+        /// The output folder. Must be new, be empty, or hold an earlier atlas.
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+    },
+    /// Print the JSON Schema of the output of --format json.
+    Schema,
+    /// Open stateright's Explorer, at the counterexample if there is one.
+    Explore {
+        #[command(flatten)]
+        target: Target,
+        /// The address to listen on.
+        #[arg(long, default_value = "127.0.0.1:3000")]
+        address: SocketAddr,
+    },
+    /// Walk at random through a world that is too large to exhaust. Finds bugs, and proves nothing.
+    RandomWalk {
+        #[command(flatten)]
+        target: Target,
+        /// The random seed. Runs with the same seed take the same walks.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+        /// The number of walks.
+        #[arg(long, default_value_t = 10_000)]
+        walks: usize,
+        /// The largest number of steps of a walk.
+        #[arg(long, default_value_t = 200)]
+        steps: usize,
+        /// The output format.
+        #[arg(long, value_enum, default_value_t = Format::Text)]
+        format: Format,
+    },
+    /// Count the states of each world with and without its reductions. A world marked * is checked
+    /// by subsumption, which keeps only the states with the largest sets of messages. For such a
+    /// world, the gains of symmetry and of dropping obsolete messages are measured in those states.
+    Reductions {
+        /// The protocols [default: all]
+        protocols: Vec<String>,
+        /// Stop each count at this many states.
+        #[arg(long, default_value_t = 2_000_000)]
+        states: usize,
+        /// The output format.
+        #[arg(long, value_enum, default_value_t = Format::Text)]
+        format: Format,
+    },
+    /// Test that steps are deterministic and that reductions are sound, more thoroughly than
+    /// `check` does.
+    Audit {
+        /// The protocols [default: all]
+        protocols: Vec<String>,
+        /// Check this world only.
+        #[arg(long, requires = "protocols")]
+        world: Option<String>,
+        /// Switch from breadth-first search to random walks after this many states. Each state
+        /// takes about 700 bytes.
+        #[arg(long, default_value_t = 200_000)]
+        #[arg(value_parser = RangedU64ValueParser::<usize>::from(100..))]
+        states: usize,
+    },
+}
+
+/// One world or seeded bug.
+#[derive(Args)]
+pub(super) struct Target {
+    /// The name of a protocol, as `list` prints it.
+    pub(super) protocol: String,
+    /// The world [default: the first]
+    #[arg(long, conflicts_with = "bug")]
+    pub(super) world: Option<String>,
+    /// The seeded bug.
+    #[arg(long)]
+    pub(super) bug: Option<String>,
+}
+
+#[derive(Parser)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(super) struct CheckArguments {
+    /// The protocols [default: all]
+    pub(super) protocols: Vec<String>,
+    /// Check this world or seeded bug only.
+    #[arg(long, visible_alias = "bug")]
+    pub(super) world: Option<String>,
+    /// Check the deep worlds too, which take minutes each.
+    #[arg(long)]
+    pub(super) deep: bool,
+    /// Continue the search after a violation, and name every property that is violated.
+    #[arg(long)]
+    pub(super) keep_going: bool,
+    /// Visit every state of a large world. By default a state is skipped if its messages are a
+    /// subset of those of an otherwise equal state.
+    #[arg(long)]
+    pub(super) no_subsumption: bool,
+    /// Keep whole states instead of their fingerprints, which rules out hash collisions. One thread
+    /// searches each world.
+    #[arg(long)]
+    pub(super) exact: bool,
+    /// The number of threads. Small worlds get a thread each, and a large world gets all threads
+    /// [default: one for each core]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(super) workers: Option<u16>,
+    /// Save the progress in this folder. After Ctrl-C or a crash, the same command resumes from
+    /// there.
+    #[arg(long, value_name = "DIR", conflicts_with = "exact")]
+    pub(super) checkpoint: Option<PathBuf>,
+    /// A file that lists the processes that search together, one host:port per line. Start all
+    /// processes with the same arguments, except --process. Needs --workers, and the cargo feature
+    /// `cluster`. Nothing is authenticated: use it on a trusted network.
+    #[arg(long, requires_all = ["process", "workers"], conflicts_with = "exact")]
+    pub(super) hosts: Option<PathBuf>,
+    /// The index of this process in the --hosts file, counted from 0.
+    #[arg(long, requires = "hosts")]
+    pub(super) process: Option<usize>,
+    /// Stop after finding about this many states, including those that subsumption skips. The
+    /// verdict is then BOUNDED.
+    #[arg(long)]
+    pub(super) states: Option<usize>,
+    /// Megabytes of memory for states that wait to be expanded. Further states spill to files in
+    /// TMPDIR. Visited states stay in memory [default: 256]
+    #[arg(long)]
+    pub(super) memory: Option<usize>,
+    /// The search engine.
+    #[arg(long, value_enum, default_value_t = Engine::Quorate)]
+    pub(super) engine: Engine,
+    /// Record the Git commit, date, counts and time of each successful search in this JSON file.
+    #[arg(long, value_name = "FILE", conflicts_with = "engine")]
+    pub(super) record: Option<PathBuf>,
+    /// Print how often each kind of action changed something.
+    #[arg(long)]
+    pub(super) coverage: bool,
+    /// The output format.
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    pub(super) format: Format,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Format {
+    /// Text for people to read.
+    Text,
+    /// One JSON value, as the command `schema` describes it.
+    Json,
+}
+
+/// Adds an example to the help of each command, with names from the registry.
+pub(super) fn with_examples(
+    parser: clap::Command,
+    program: &str,
+    registry: &[Suite],
+) -> clap::Command {
+    let Some(first) = registry.first() else {
+        return parser;
+    };
+    let check = first.bugs.first().or(first.worlds.first());
+    let check = quoted(&check.map(Check::name).unwrap_or_default());
+    let flag = if first.bugs.is_empty() {
+        "--world"
+    } else {
+        "--bug"
+    };
+    parser.mut_subcommands(|command| {
+        let name = command.get_name().to_owned();
+        let protocol = quoted(first.name);
+        let rest = match name.as_str() {
+            "atlas" | "schema" => return command,
+            "trace" => format!(" {check}"),
+            "explore" => format!(" {flag} {check}"),
+            "random-walk" => " --walks 1000".to_owned(),
+            _ => String::new(),
+        };
+        command.after_help(format!("Example: {program} {name} {protocol}{rest}"))
+    })
+}

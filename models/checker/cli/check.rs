@@ -1,0 +1,142 @@
+//! The command `check`: searches worlds, and compares each result with the expected one.
+
+pub(super) mod hosts;
+mod lanes;
+mod table;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::arguments::{CheckArguments, Format};
+use super::interrupt::stop_on_interrupt;
+use super::printing::no_verdict;
+use super::selection::{chosen, named_or};
+use crate::check::{Check, Depth, Engine, Expected, Settings, Suite};
+use crate::engine::{Options, Subsumption, Workers};
+use crate::report::export::json;
+use crate::report::record::Recorder;
+use hosts::processes;
+use lanes::{Job, run_all};
+use table::{Totals, print_heading, print_row};
+
+pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, String> {
+    let jobs = jobs(registry, arguments)?;
+    let is_pinned = |(_, check): &&Job<'_>| matches!(check.expected, Expected::Holds { .. });
+    let settings = settings(arguments, jobs.iter().filter(is_pinned).count())?;
+    let record = arguments.record.as_deref();
+    let recorder = record
+        .map(|file| Recorder::open(file, settings.workers.threads))
+        .transpose()?;
+    // One of several processes must not end a search on its own, since the others would start the
+    // next search without it. Ctrl-C simply kills the process, and the others then report the loss.
+    let stopped = match arguments.hosts {
+        Some(_) => Arc::default(),
+        None => stop_on_interrupt()?,
+    };
+    let is_text = arguments.format == Format::Text;
+    let mut totals = Totals::default();
+    let mut reports = Vec::new();
+    // When several threads search one world, each thread computes the same steps of nodes for
+    // itself. Sharing a world among threads therefore pays only if the threads would otherwise be
+    // idle, or if memory is short.
+    let states = |(_, check): &Job<'_>| match check.expected {
+        Expected::Holds(size) => size.states(),
+        Expected::Unpinned | Expected::Violates { .. } => 0,
+    };
+    let all: usize = jobs.iter().map(states).sum();
+    let is_shared = |job: &Job<'_>| {
+        arguments.hosts.is_some()
+            || job.1.depth == Depth::Deep
+            || all < states(job) * settings.workers.threads
+    };
+    let mut heading = ("", "");
+    for jobs in jobs.chunk_by(|one, next| !is_shared(one) && !is_shared(next)) {
+        run_all(
+            jobs,
+            arguments.engine,
+            &settings,
+            &stopped,
+            &mut |(protocol, check), report| {
+                if let Some(recorder) = &recorder {
+                    recorder.add(protocol.name, &check.name(), &report)?;
+                }
+                let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
+                if is_text {
+                    print_heading(protocol, report.expected, &mut heading);
+                    print_row(&report, arguments.coverage);
+                }
+                totals.add(&report);
+                reports.push(report);
+                Ok(())
+            },
+        )?;
+    }
+    if is_text {
+        totals.print(stopped.load(Ordering::Relaxed));
+        let chosen = chosen(registry, &arguments.protocols)?;
+        let skipped = chosen.into_iter().flat_map(Suite::checks).count() - jobs.len();
+        if skipped > 0 && arguments.world.is_none() {
+            println!("Deep checks that were not run: {skipped}. --deep adds them.");
+        }
+    } else {
+        println!("{}", json(&reports));
+    }
+    Ok(ExitCode::from(u8::from(
+        0 < totals.mismatches || reports.len() < jobs.len(),
+    )))
+}
+
+/// The checks that the arguments ask for.
+fn jobs<'a>(registry: &'a [Suite], arguments: &CheckArguments) -> Result<Vec<Job<'a>>, String> {
+    let mut jobs = Vec::new();
+    for protocol in chosen(registry, &arguments.protocols)? {
+        let is_wanted = |check: &&Check| check.depth == Depth::Default || arguments.deep;
+        let wanted = protocol.checks().filter(is_wanted);
+        let checks = named_or(protocol, arguments.world.as_deref(), wanted)?;
+        jobs.extend(checks.into_iter().map(|check| (protocol, check)));
+    }
+    Ok(jobs)
+}
+
+fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings, String> {
+    let mut settings = Settings {
+        keeps_going: arguments.keep_going,
+        options: Options {
+            subsumption: if arguments.no_subsumption {
+                Subsumption::Never
+            } else {
+                Subsumption::IfLarge
+            },
+            exact: arguments.exact,
+            states_max: arguments.states,
+            memory: arguments
+                .memory
+                .map(|megabytes| megabytes.saturating_mul(1_000_000)),
+            ..Settings::one_of(pinned_worlds).options
+        },
+        workers: Workers {
+            threads: arguments.workers.map_or_else(
+                || std::thread::available_parallelism().map_or(1, usize::from),
+                usize::from,
+            ),
+            checkpoint: arguments.checkpoint.clone(),
+            processes: None,
+        },
+    };
+    let options = &settings.options;
+    let is_ours_alone = options.exact
+        || settings.workers.checkpoint.is_some()
+        || arguments.hosts.is_some()
+        || options.states_max.is_some()
+        || options.memory.is_some();
+    if arguments.engine == Engine::Stateright && is_ours_alone {
+        return Err(
+            "stateright's engine takes none of --exact, --checkpoint, --hosts, --states and \
+             --memory"
+                .into(),
+        );
+    }
+    settings.workers.processes = processes(arguments.hosts.as_deref(), arguments.process)?;
+    Ok(settings)
+}

@@ -1,0 +1,38 @@
+//! The connection to the other processes of a search with `--hosts`.
+
+use std::path::Path;
+use std::sync::OnceLock;
+
+use crate::engine::Processes;
+use crate::engine::network::{Connector, Hosts};
+
+static NETWORK: OnceLock<&'static dyn Connector> = OnceLock::new();
+
+/// Sets the network that `check --hosts` uses. `quorate_cluster::install` calls this. Only the
+/// first call has an effect.
+#[doc(hidden)]
+pub fn set_network(network: &'static dyn Connector) {
+    NETWORK.get_or_init(|| network);
+}
+
+/// Connects to the other processes of a distributed search. `list` is the file of `--hosts`, and
+/// `process` is this process's index in that file. Returns `None` if they are not given.
+pub(super) fn processes(
+    list: Option<&Path>,
+    process: Option<usize>,
+) -> Result<Option<Processes>, String> {
+    let (Some(path), Some(process)) = (list, process) else {
+        return Ok(None);
+    };
+    let network = NETWORK.get().ok_or(
+        "--hosts needs the cargo feature `cluster`. In quorate's repository, run `cargo build \
+         --bin model --features quorate-models/cluster`. In a package of your own, turn on the \
+         feature `cluster` of quorate, or call `quorate_cluster::install()` first in `main`.",
+    )?;
+    let list = std::fs::read_to_string(path)
+        .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    let hosts =
+        Hosts::new(&list, process).map_err(|problem| format!("{}: {problem}", path.display()))?;
+    let processes = Processes::connect(hosts, *network).map_err(|error| error.to_string())?;
+    Ok(Some(processes))
+}

@@ -1,0 +1,117 @@
+//! Runs checks side by side, each in a *lane* with its share of the threads.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::Duration;
+
+use indicatif::ProgressBar;
+
+use crate::check::{Check, Engine, Expected, Report, Settings, Suite};
+use crate::cli::interrupt::unless;
+use crate::cli::progress;
+use crate::engine::Progress;
+use crate::error::CheckError;
+use crate::report::growth::growing_fields;
+use crate::rules::guard::guarded;
+use crate::world::AnyWorld;
+
+/// A check, and the protocol that it belongs to.
+pub(super) type Job<'a> = (&'a Suite, &'a Check);
+
+/// Runs checks in parallel, and passes their reports to `take` in the order of `jobs`.
+pub(super) fn run_all(
+    jobs: &[Job<'_>],
+    engine: Engine,
+    settings: &Settings,
+    stopped: &AtomicBool,
+    take: &mut dyn FnMut(Job<'_>, Result<Report, CheckError>) -> Result<(), String>,
+) -> Result<(), String> {
+    let lanes = settings.workers.threads.min(jobs.len());
+    let mut settings = settings.clone();
+    settings.workers.threads /= lanes;
+    let started = AtomicUsize::new(0);
+    let taken = AtomicUsize::new(0);
+    let (sender, finished) = channel();
+    let bar = progress::shared_bar();
+    let run_next = || {
+        let at = started.fetch_add(1, Ordering::Relaxed);
+        let job = jobs.get(at).filter(|_| unless(stopped).is_continue())?;
+        Some((
+            at,
+            run_one(*job, engine, &settings, stopped, &bar, &|| {
+                taken.load(Ordering::Relaxed) == at
+            }),
+        ))
+    };
+    std::thread::scope(|scope| {
+        for sender in vec![sender; lanes] {
+            scope.spawn(move || std::iter::from_fn(run_next).all(|done| sender.send(done).is_ok()));
+        }
+        // A report that arrives before those of earlier jobs waits here for its turn.
+        let mut early = BTreeMap::new();
+        let mut next = 0;
+        for (at, report) in finished {
+            early.insert(at, report);
+            while let Some(report) = early.remove(&next) {
+                bar.suspend(|| take(jobs[next], report))
+                    .inspect_err(|_| stopped.store(true, Ordering::Relaxed))?;
+                next += 1;
+            }
+            taken.store(next, Ordering::Relaxed);
+        }
+        Ok(())
+    })
+}
+
+fn run_one(
+    (protocol, check): Job<'_>,
+    engine: Engine,
+    settings: &Settings,
+    stopped: &AtomicBool,
+    bar: &ProgressBar,
+    is_shown: &(dyn Fn() -> bool + Sync),
+) -> Result<Report, CheckError> {
+    let mut display = progress::Display::new(bar, check.name(), check.expected);
+    // The first process shows the progress of all.
+    let is_first = (settings.workers.processes.as_ref()).is_none_or(|it| it.hosts().process() == 0);
+    let mut watch = |progress: &Progress| {
+        if is_first && is_shown() {
+            display.update(progress);
+        }
+        unless(stopped)
+    };
+    std::thread::scope(|scope| {
+        // The sender is dropped when the search returns, which wakes the thread below at once.
+        let (_searching, ended) = channel::<()>();
+        scope.spawn(move || {
+            let is_long = ended.recv_timeout(LONG) == Err(RecvTimeoutError::Timeout);
+            if is_long && check.expected == Expected::Unpinned {
+                // Errors of these random walks are ignored, because the search itself reports them.
+                let _ = guarded(|| warn_of_growth(&check.world(), bar));
+            }
+        });
+        match engine {
+            Engine::Quorate => check.run(protocol.name, settings, &mut watch),
+            Engine::Stateright => check.run_by_stateright(protocol.name, settings, &mut watch),
+        }
+    })
+}
+
+/// If the search of a world whose size is not known yet takes longer than this, the user is warned
+/// of fields that grow without bound.
+const LONG: Duration = Duration::from_secs(3);
+
+fn warn_of_growth(world: &AnyWorld, bar: &ProgressBar) {
+    let name = world.name();
+    let fields = growing_fields(world).join("`, `");
+    if !fields.is_empty() {
+        bar.suspend(|| {
+            eprintln!("    {name} may have no end: `{fields}` only grows.");
+            eprintln!(
+                "    Ignore repeated messages, or bound it with `.timers_fire_if(..)` or \
+                 `.within(..)`."
+            );
+        });
+    }
+}

@@ -1,0 +1,40 @@
+//! The command `list`: the protocols, or the worlds and seeded bugs of one.
+
+use std::process::ExitCode;
+
+use super::arguments::Format;
+use super::printing::print_wrapped;
+use super::selection::{chosen, find};
+use crate::check::Suite;
+use crate::report::export::{Listed, json};
+
+pub(super) fn list(
+    registry: &[Suite],
+    protocol: Option<String>,
+    format: Format,
+) -> Result<ExitCode, String> {
+    if format == Format::Json {
+        let protocols = chosen(registry, protocol.as_slice())?.into_iter();
+        println!("{}", json(&protocols.map(Listed::new).collect::<Vec<_>>()));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let Some(name) = protocol else {
+        for protocol in registry {
+            print_wrapped(&format!("{:14} ", protocol.name), protocol.summary);
+        }
+        return Ok(ExitCode::SUCCESS);
+    };
+    let protocol = find(registry, &name)?;
+    println!("{}: {}", protocol.name, protocol.summary);
+    let blocks = [
+        ("Worlds", &protocol.worlds),
+        ("Seeded bugs", &protocol.bugs),
+    ];
+    for (title, checks) in blocks {
+        println!("\n{title}");
+        for check in checks {
+            print_wrapped(&format!("  {:32} ", check.name()), &check.summary());
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,90 @@
+//! The command `reductions`: a table of what each reduction saves in each world.
+
+use std::process::ExitCode;
+
+use super::arguments::Format;
+use crate::check::{Count, Depth, Reductions, Suite};
+use crate::report::export::json;
+
+pub(super) fn reductions(
+    protocols: &[&Suite],
+    states_max: usize,
+    format: Format,
+) -> Result<ExitCode, String> {
+    let mut all = Vec::new();
+    for protocol in protocols {
+        if format == Format::Text {
+            println!("\n{}", protocol.name);
+            let titles = [
+                "",
+                "states",
+                "maximal",
+                "no symmetry",
+                "keep obsolete",
+                "neither",
+                "fused steps",
+            ];
+            print_reductions(titles.map(String::from));
+        }
+        for check in &protocol.worlds {
+            if check.depth == Depth::Deep {
+                continue;
+            }
+            check.world().validate()?;
+            let counts = check.reductions(states_max);
+            if format == Format::Text {
+                print_reductions(cells(&counts));
+            }
+            all.push(counts);
+        }
+    }
+    if format == Format::Json {
+        println!("{}", json(&all));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_reductions([world, states, maximal, symmetry, obsolete, neither, fused]: [String; 7]) {
+    println!(
+        "{world:34} {states:>9} {maximal:>9} {symmetry:>11} {obsolete:>13} {neither:>8} {fused:>11}"
+    );
+}
+
+/// The row of a world in the table of reductions.
+fn cells(counts: &Reductions) -> [String; 7] {
+    let number = |count| match count {
+        Count::Exactly(count) => count.to_string(),
+        Count::MoreThan(count) => format!(">{count}"),
+    };
+    let (mark, own) = match counts.maximal {
+        Some(maximal) if counts.subsumes => (" *", maximal),
+        Some(_) | None => ("", counts.reduced),
+    };
+    [
+        format!("{}{mark}", counts.world),
+        number(counts.reduced),
+        counts.maximal.map(number).unwrap_or_default(),
+        factor(counts.without_symmetry, own),
+        factor(counts.with_obsolete, own),
+        factor(counts.with_neither, own),
+        factor(counts.fused, counts.reduced),
+    ]
+}
+
+/// Formats `count` as a multiple of `base`, or as a question mark if the search for `base` stopped
+/// at its limit.
+fn factor(count: Option<Count>, base: Count) -> String {
+    let Some(count) = count else {
+        return String::new();
+    };
+    let Count::Exactly(reduced) = base else {
+        return "?".to_owned();
+    };
+    let (sign, count) = match count {
+        Count::Exactly(count) => ("", count),
+        Count::MoreThan(count) => (">", count),
+    };
+    #[expect(clippy::cast_precision_loss, reason = "a ratio for people")]
+    let times = count as f64 / reduced.max(1) as f64;
+    format!("{sign}{times:.2}x")
+}
