@@ -18,7 +18,7 @@ use crate::outline::{Definition, Lines, Name, Outline, Qualifier};
 const ENUMS: [&str; 4] = ["Bug", "Rule", "Early", "Encoding"];
 
 /// The file with the bugs that can be seeded into any machine.
-const SHARED_BUGS: &str = "models/protocols/trials.rs";
+const SHARED_BUGS: &str = "models/protocols/common/trials.rs";
 
 #[derive(Default)]
 pub(crate) struct Sources(Vec<Rc<File>>);
@@ -68,10 +68,15 @@ impl Sources {
         else {
             return Self::default();
         };
+        // The machine that combines a family's protocols is in the root of the family's crate.
+        let name_of = |path: &Path| match path.parent() {
+            Some(family) if path.ends_with("lib.rs") => family.file_name().map(ToOwned::to_owned),
+            Some(_) | None => path.file_stem().map(ToOwned::to_owned),
+        };
         let belongs = |path: &Path| {
             path.starts_with(folder)
                 || path == Path::new(SHARED_BUGS)
-                || path.starts_with("src") && path.file_stem() == folder.file_name()
+                || path.starts_with("src") && name_of(path).as_deref() == folder.file_name()
         };
         Self(
             self.0
@@ -102,8 +107,10 @@ impl Sources {
             .map(|name| name.text.as_str())
             .collect();
         let is_used = |file: &&Rc<File>| {
-            used.iter()
-                .any(|model| file.path.starts_with(format!("models/protocols/{model}")))
+            // The path is `models/protocols/FAMILY/MODEL/..`.
+            let model = file.path.strip_prefix("models/protocols").ok();
+            let model = model.and_then(|path| path.iter().nth(1));
+            model.is_some_and(|model| used.iter().any(|it| model == *it))
         };
         // A property is defined by a string constant with a doc comment, or by a row of a table in
         // the module documentation.

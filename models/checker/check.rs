@@ -1,12 +1,15 @@
 //! A [`Check`] pairs a world or a seeded bug with its expected result. A [`Suite`] holds the checks
 //! of one protocol.
 //!
-//! A *world* is a finite model of a protocol. A count is *pinned* if the check records it, so that
-//! any other count fails the check. A *search by subsumption* skips a state if another state
+//! A *world* is a finite model of a protocol. A count is *pinned* if the check
+//! [records](Check::pinned) it, so that any other count fails the check.
+//!
+//! A *search by subsumption* skips a state if another state
 //! differs only by having more messages in flight; the states that remain are the *maximal* ones.
 //! It groups states by their *core*, which is a state without its messages.
 
 mod audit;
+mod counts;
 mod second_opinion;
 mod witness;
 
@@ -35,6 +38,7 @@ use crate::world::action::Action;
 use crate::world::network::Network;
 use crate::world::property::Kind;
 use crate::world::{AnyWorld, NO_PANIC};
+pub use counts::Counts;
 pub use second_opinion::Confirmation;
 pub use witness::Trace;
 
@@ -132,12 +136,24 @@ pub enum Engine {
 /// A world and its expected result. The world is built when it is needed.
 pub struct Check {
     make: Box<dyn Fn() -> AnyWorld + Send + Sync>,
+    /// True if the world is always searched by subsumption.
+    subsumes: bool,
     /// The expected result.
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
     pub depth: Depth,
     /// True if `cargo test` also counts the states with a plain brute-force search, and compares.
     pub is_cross_checked: bool,
+}
+
+/// The pinned counts that a search must reproduce.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Compared {
+    All,
+    /// Only the length of a trace, since this search visits other states than the pinned one did.
+    Steps,
+    /// None, since the search is to count anew.
+    Nothing,
 }
 
 /// The result of one search.
@@ -246,50 +262,33 @@ impl Default for Settings {
 }
 
 impl Check {
-    /// Expects every property to hold, in exactly `unique` states and `generated` transitions.
-    /// Every state is visited, however many there are.
+    /// Expects every property to hold. Until its counts are [pinned](Self::pinned), a large world is
+    /// searched by subsumption if it can be. Pinned counts are those of all states.
     pub fn holds<W: Into<AnyWorld> + 'static>(
-        unique: usize,
-        generated: usize,
-        make: impl Fn() -> W + Send + Sync + 'static,
-    ) -> Self {
-        Self::new(
-            Expected::Holds(Size::States { unique, generated }),
-            Box::new(make),
-        )
-    }
-
-    /// Expects every property to hold in a [search by subsumption](crate::subsumption), which must
-    /// find exactly `cores` cores and `maximal` maximal states. The command `check` prints both
-    /// numbers for a large world that is not pinned yet.
-    pub fn holds_by_subsumption<W: Into<AnyWorld> + 'static>(
-        cores: usize,
-        maximal: usize,
-        make: impl Fn() -> W + Send + Sync + 'static,
-    ) -> Self {
-        let size = Size::Subsumed(Subsumed { cores, maximal });
-        Self::new(Expected::Holds(size), Box::new(make))
-    }
-
-    /// Expects `property` to be violated, by a shortest trace of exactly `steps` steps. Pass `None`
-    /// while that number is unknown; the command `check` prints it. With `None`, a large world is
-    /// searched by subsumption, which can find a bug that lies too deep for a breadth-first search,
-    /// but whose trace may not be a shortest one.
-    pub fn violates<W: Into<AnyWorld> + 'static>(
-        property: &'static str,
-        steps: impl Into<Option<usize>>,
-        make: impl Fn() -> W + Send + Sync + 'static,
-    ) -> Self {
-        let steps = steps.into();
-        Self::new(Expected::Violates { property, steps }, Box::new(make))
-    }
-
-    /// Expects every property to hold, in any number of states. Use this while a world is being
-    /// written.
-    pub fn unpinned<W: Into<AnyWorld> + 'static>(
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::new(Expected::Unpinned, Box::new(make))
+    }
+
+    /// Expects every property to hold in a [search by subsumption](crate::subsumption).
+    pub fn holds_by_subsumption<W: Into<AnyWorld> + 'static>(
+        make: impl Fn() -> W + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            subsumes: true,
+            ..Self::holds(make)
+        }
+    }
+
+    /// Expects `property` to be violated. Until the length of the trace is [pinned](Self::pinned),
+    /// a large world is searched by subsumption. That search can find a bug that lies too deep for
+    /// a breadth-first search, but its trace may not be a shortest one.
+    pub fn violates<W: Into<AnyWorld> + 'static>(
+        property: &'static str,
+        make: impl Fn() -> W + Send + Sync + 'static,
+    ) -> Self {
+        let steps = None;
+        Self::new(Expected::Violates { property, steps }, Box::new(make))
     }
 
     /// Marks the check as too large for an ordinary run. The command line then runs it only with
@@ -326,6 +325,7 @@ impl Check {
         };
         Self {
             make: Box::new(make),
+            subsumes: false,
             expected,
             depth: Depth::Default,
             is_cross_checked: false,
@@ -354,14 +354,12 @@ impl Check {
 
     /// Adapts the options of a search to the expected result.
     fn options(&self, options: Options) -> Options {
-        let subsumption = match (options.subsumption, self.expected) {
-            // A pinned count can only be compared with the kind of search that produced it.
-            (
-                Subsumption::IfLarge,
-                Expected::Holds(Size::States { .. }) | Expected::Violates { steps: Some(_), .. },
-            ) => Subsumption::Never,
-            (Subsumption::IfLarge, Expected::Holds(Size::Subsumed(_))) => Subsumption::Always,
-            (chosen, _) => chosen,
+        // A pinned count can only be compared with the kind of search that produced it.
+        let is_decided = self.subsumes || self.counts().is_some();
+        let subsumption = if is_decided && options.subsumption == Subsumption::IfLarge {
+            self.counting_search()
+        } else {
+            options.subsumption
         };
         Options {
             subsumption,
@@ -402,18 +400,16 @@ impl Check {
     ) -> Result<Report, CheckError> {
         let world = self.world();
         world.validate()?;
-        let (report, _) = self.search(protocol, &world, true, settings, watch)?;
+        let (report, _) = self.search(protocol, &world, Compared::All, settings, watch)?;
         Ok(report)
     }
 
     /// Searches `world`, which is this check's validated world, possibly without some reductions.
-    /// Pass false for `has_pinned_counts` if a removed reduction changes the number of states. The
-    /// counts are then not compared with the pinned ones.
     fn search(
         &self,
         protocol: &str,
         world: &AnyWorld,
-        has_pinned_counts: bool,
+        compared: Compared,
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<(Report, Verdict), CheckError> {
@@ -452,8 +448,11 @@ impl Check {
             | Expected::Unpinned
             | Expected::Violates { .. } => outcome.subsumed.is_none(),
         };
-        let has_pinned_counts = has_pinned_counts && is_pinned_search;
-        let mut report = guarded(|| self.report(protocol, world, outcome, has_pinned_counts))?;
+        let compared = match compared {
+            Compared::All if !is_pinned_search => Compared::Steps,
+            Compared::All | Compared::Steps | Compared::Nothing => compared,
+        };
+        let mut report = guarded(|| self.report(protocol, world, outcome, compared))?;
         report.premises = premises;
         report.no_subsumption = no_subsumption.filter(|_| !world.expects_violation);
         if options.exact {
@@ -467,11 +466,10 @@ impl Check {
         protocol: &str,
         world: &AnyWorld,
         outcome: Outcome,
-        has_pinned_counts: bool,
+        compared: Compared,
     ) -> Report {
         let violation = counterexample(world, &outcome);
         let violation = violation.as_ref();
-        let counts = has_pinned_counts.then_some(Size::of(&outcome));
         let source = if outcome.is_trace_shortest {
             Source::Search
         } else {
@@ -493,7 +491,7 @@ impl Check {
         let trace = violation
             .and_then(|(property, path)| Trace::new(protocol, world, property, path, source));
         let (trace, counterexample) = trace.map(|it| (it.text, it.data)).unzip();
-        let mut mismatch = self.mismatch(&outcome.verdict, counts, steps);
+        let mut mismatch = self.mismatch(&outcome, steps, compared);
         if let (Some(finding), None) = (others.first(), violation) {
             mismatch = Some(format!(
                 "{:?} is violated, but the search for a trace was stopped",
@@ -541,15 +539,16 @@ impl Check {
     /// are comparable), or the length of its trace. Returns `None` if the result is as expected.
     fn mismatch(
         &self,
-        verdict: &Verdict,
-        counts: Option<Size>,
+        outcome: &Outcome,
         found_steps: Option<usize>,
+        compared: Compared,
     ) -> Option<String> {
-        match (self.expected, verdict) {
+        match (self.expected, &outcome.verdict) {
             (Expected::Unpinned, Verdict::Exhausted) => None,
             (Expected::Holds(size), Verdict::Exhausted) => {
-                let found = counts.filter(|found| *found != size)?;
-                Some(format!("expected {size}, found {found}"))
+                let found = Size::of(outcome);
+                (compared == Compared::All && found != size)
+                    .then(|| format!("expected {size}, found {found}"))
             }
             (
                 Expected::Unpinned | Expected::Holds { .. },
@@ -571,7 +570,7 @@ impl Check {
                 })
             }
             (Expected::Violates { property, steps }, Verdict::Refuted { .. }) => {
-                let steps = steps?;
+                let steps = steps.filter(|_| compared != Compared::Nothing)?;
                 let found = found_steps.unwrap_or(0);
                 (found != steps).then(|| {
                     format!("expected {property:?} violated in {steps} steps, found {found}")
@@ -636,7 +635,7 @@ impl Check {
         let maximal = |world: AnyWorld| Count::of(&world, Subsumption::Always, states_max);
         // The gain of a declared reduction is measured with the kind of search that checks this
         // world.
-        let subsumes = matches!(self.expected, Expected::Holds(Size::Subsumed(_)));
+        let subsumes = self.subsumes;
         let count = |world| if subsumes { maximal(world) } else { all(world) };
         let is_monotone = Obstacle::of_network(&world()).is_none();
         let repeats = !world().faults.network.has_queues();
@@ -981,7 +980,7 @@ impl Suite {
     pub fn new(first: AnyWorld, others: impl IntoIterator<Item = Check>) -> Self {
         let name = first.name.clone().leak();
         let summary = first.summary.clone().leak();
-        let all = [Check::unpinned(move || first.clone())]
+        let all = [Check::holds(move || first.clone())]
             .into_iter()
             .chain(others);
         let (bugs, worlds) =

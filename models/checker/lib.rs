@@ -72,7 +72,7 @@ pub use cli::main;
 pub use oracles::{brute_force, laws, random_walk, reference};
 pub use quorate_histories as histories;
 pub use reductions::{fusion, obsolete, subsumption, symmetry};
-pub use report::{counterexample, trace};
+pub use report::{counterexample, stored, trace};
 // Public for this repository's atlas and for the tests of its tables of results.
 #[cfg(feature = "cli")]
 #[doc(hidden)]

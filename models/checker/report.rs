@@ -12,4 +12,5 @@ pub(crate) mod narration;
 pub mod record;
 pub mod replay;
 pub(crate) mod step;
+pub mod stored;
 pub mod trace;

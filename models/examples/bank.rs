@@ -45,5 +45,5 @@ fn main() -> ExitCode {
     };
     world("bank", 1)
         .client([Command::Balance(1)])
-        .main_with([Check::unpinned(move || world("failover", 2))])
+        .main_with([Check::holds(move || world("failover", 2))])
 }

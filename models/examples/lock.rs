@@ -72,6 +72,6 @@ fn main() -> ExitCode {
             .crashes(0..3, 1)
             .linearizable(|token: &mut usize, _| std::mem::replace(token, *token + 1))
     };
-    let bug = Check::violates(RETURNS, 0, move || world("no-expiry", false));
+    let bug = Check::violates(RETURNS, move || world("no-expiry", false));
     world("lock", true).main_with([bug])
 }

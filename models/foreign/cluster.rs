@@ -270,5 +270,5 @@ pub fn views<'a, L: Library, H: History<L>>(
 pub fn check(world: impl Into<AnyWorld>) -> Result<Report, CheckError> {
     let world = world.into();
     let name = world.name().to_owned();
-    Check::unpinned(move || world.clone()).run(&name, &Settings::default(), &mut ignore_progress)
+    Check::holds(move || world.clone()).run(&name, &Settings::default(), &mut ignore_progress)
 }

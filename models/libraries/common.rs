@@ -34,11 +34,11 @@ pub fn set_timer_of_role<L: Library<Timer = Timer>>(leads: bool, io: &mut Io<L>)
 /// A world in which every property must hold. Its number of states is not given here: a test
 /// compares it with `models/book/libraries/results.md`.
 pub fn holds<W: Into<AnyWorld> + 'static>(world: fn() -> W) -> Check {
-    Check::unpinned(world)
+    Check::holds(world)
 }
 
 pub fn violates<W: Into<AnyWorld> + 'static>(property: &'static str, world: fn() -> W) -> Check {
-    Check::violates(property, None, world)
+    Check::violates(property, world)
 }
 
 pub fn protocol(

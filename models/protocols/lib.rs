@@ -2,6 +2,8 @@
 //! exhaustively.
 //!
 //! [`registry`] lists all protocols. Each has a folder of its own; [`register`] is the simplest.
+//! The folders are grouped into one crate for each family of protocols, so that a change to one
+//! family compiles no other.
 //!
 //! List the seeded bugs of one protocol:
 //!
@@ -10,48 +12,23 @@
 //!     println!("{}: {}", check.name(), check.summary());
 //! }
 //! ```
-#![allow(
-    missing_docs,
-    reason = "published because the simulator depends on it; the items of a model are no API"
-)]
 
-pub mod backoff;
-pub mod batch;
-pub mod cache;
-pub mod cap;
-pub mod causal;
-pub mod clock;
-pub mod database;
-pub mod detector;
-pub mod gossip;
-pub mod keyspace;
-pub mod kv;
-pub mod lease;
-pub mod matrix;
-pub mod membership;
-pub mod merkle;
-pub mod paxos_commit;
-pub mod pbft;
-mod prelude;
-pub mod raft;
-pub mod rebalance;
-pub mod reference_models;
-pub mod register;
-pub mod replace;
-pub mod service;
-pub mod singleton;
-pub mod split_brain;
-pub mod store;
-pub mod swim;
-pub mod sync;
-mod trials;
-pub mod two_phase_commit;
-pub mod vsr;
+pub mod counts;
 
 use std::path::Path;
 
 use quorate_checker::check::Suite;
 use quorate_checker::export::{self, ExportError};
+pub use quorate_clients_models::{backoff, batch, cache, service};
+pub use quorate_commit_models::{paxos_commit, two_phase_commit};
+pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
+pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
+pub use quorate_storage_models::{
+    cap, causal, database, gossip, matrix, rebalance, register, replace, store, sync,
+};
+pub use quorate_values_models::{clock, merkle};
+
+use crate::counts::Table;
 
 /// The root of the checkout in which this crate was built. In a build from a package, the path
 /// leads to an unrelated folder.
@@ -79,10 +56,10 @@ pub fn export(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
     std::fs::write(&file, resolvers).map_err(|error| ExportError::Write { file, error })
 }
 
-/// Every protocol with its worlds, seeded bugs and expected results, in the order in which the
+/// Every protocol with its worlds, seeded bugs and pinned [counts], in the order in which the
 /// protocols are best read.
 pub fn registry() -> Vec<Suite> {
-    vec![
+    let protocols = [
         register::protocol(),
         raft::protocol(),
         vsr::protocol(),
@@ -110,5 +87,12 @@ pub fn registry() -> Vec<Suite> {
         batch::protocol(),
         cache::protocol(),
         backoff::protocol(),
-    ]
+    ];
+    protocols.map(|suite| Table::built_in().pin(suite)).into()
+}
+
+/// The refuted cells of the [CAP matrix](matrix), with their pinned [counts]. They are listed like
+/// the seeded bugs of a protocol, so that each has a trace.
+pub fn cap_matrix() -> Suite {
+    Table::built_in().pin(matrix::protocol())
 }

@@ -16,7 +16,7 @@ fn main() -> ExitCode {
     #[cfg(feature = "cluster")]
     quorate_cluster::install();
     let mut registry = quorate_models::registry();
-    registry.push(quorate_models::matrix::protocol());
+    registry.push(quorate_models::cap_matrix());
     let matches = quorate_checker::cli::parser(&registry).get_matches();
     quorate_checker::cli::execute(&registry, &matches, Some(atlas))
 }

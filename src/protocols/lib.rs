@@ -14,8 +14,9 @@
 //! | avoiding split brain | [`membership::split_brain`], [`membership::lease`], [`membership::singleton`]; [`membership`] combines them |
 //! | retries, batching and caching | [`clients::service`], [`clients::batch`], [`clients::cache`], [`clients::backoff`] |
 //!
-//! The crate is `no_std`, so no protocol can use a clock, a socket, a thread, a file or a source of
-//! randomness.
+//! Each family of protocols is a crate of its own, such as `quorate-consensus`, so that a change to
+//! one family compiles no other. This crate only re-exports them. They are `no_std`, so no protocol
+//! can use a clock, a socket, a thread, a file or a source of randomness.
 //!
 //! # Terms used in these pages
 //!
@@ -44,57 +45,17 @@
 //! ```
 #![no_std]
 
-extern crate alloc;
-
-pub mod membership;
-pub mod timeouts;
-
-/// Agreement on a log of commands.
-pub mod consensus {
-    pub mod pbft;
-    pub mod raft;
-    pub mod vsr;
-}
-
-/// Atomic commitment: a transaction takes effect at all participants or at none.
-pub mod commit {
-    pub mod paxos_commit;
-    pub mod two_phase_commit;
-}
-
-/// Replicated data: linearizable, causal and eventually consistent.
-pub mod storage {
-    pub mod cap;
-    pub mod causal;
-    pub mod database;
-    pub mod gossip;
-    pub mod rebalance;
-    pub mod register;
-    pub mod replace;
-    pub mod store;
-    pub mod sync;
-}
-
-/// Protocols between clients and servers: retries, batches, caches, backoff.
-pub mod clients {
-    pub mod backoff;
-    pub mod batch;
-    pub mod cache;
-    pub mod service;
-}
-
-/// Values that protocols are made of: clocks, hash trees, hash rings, CRDTs, a key-value state
-/// machine.
-pub mod values {
-    pub mod bytes;
-    pub mod clock;
-    pub mod crdt;
-    pub mod group;
-    pub mod keyspace;
-    pub mod kv;
-    pub mod merkle;
-    pub mod operation_id;
-    pub mod ring;
-    pub mod transaction;
-    pub mod wall_clock;
-}
+#[doc(inline)]
+pub use quorate_clients as clients;
+#[doc(inline)]
+pub use quorate_commit as commit;
+#[doc(inline)]
+pub use quorate_consensus as consensus;
+#[doc(inline)]
+pub use quorate_membership as membership;
+#[doc(inline)]
+pub use quorate_storage as storage;
+#[doc(inline)]
+pub use quorate_values as values;
+#[doc(inline)]
+pub use quorate_values::timeouts;

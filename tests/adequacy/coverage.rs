@@ -22,10 +22,6 @@ const BAR: f64 = 97.0;
 /// The environment variable that is set while cargo runs this program in place of `rustc`.
 const WRAPPING: &str = "QUORATE_ADEQUACY_WRAPS_RUSTC";
 
-/// The crates with counters. The models need them because they instantiate the protocols' generic
-/// code. Counters in the checker would only slow the search.
-const INSTRUMENTED: [&str; 3] = ["quorate_protocols", "quorate_models", "check_world"];
-
 /// By file and line: true if the line was executed. Lines without code are absent.
 type Lines = BTreeMap<String, BTreeMap<usize, bool>>;
 
@@ -33,13 +29,19 @@ pub fn is_wrapping_rustc() -> bool {
     env::var_os(WRAPPING).is_some()
 }
 
-/// Runs the compiler as cargo asked, with counters for the [`INSTRUMENTED`] crates. True if it
-/// succeeds.
+/// True for the crates that get counters: the protocols, and the models, which instantiate the
+/// protocols' generic code. Counters in the checker would only slow the search.
+fn is_instrumented(package: &Path) -> bool {
+    let mut folders = package.ancestors();
+    folders.any(|it| it.ends_with("src/protocols") || it.ends_with("models/protocols"))
+}
+
+/// Runs the compiler as cargo asked, with counters where they are needed. True if it succeeds.
 pub fn run_rustc() -> Result<bool> {
     let mut arguments = env::args_os().skip(1);
     let mut rustc = Command::new(arguments.next().context("no compiler was named")?);
     rustc.args(arguments);
-    if env::var("CARGO_CRATE_NAME").is_ok_and(|name| INSTRUMENTED.contains(&name.as_str())) {
+    if env::var_os("CARGO_MANIFEST_DIR").is_some_and(|it| is_instrumented(Path::new(&it))) {
         rustc.arg("-Cinstrument-coverage");
     }
     Ok(rustc.status()?.success())

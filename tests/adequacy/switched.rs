@@ -122,14 +122,23 @@ fn write_protocols(
             Some(place) => rewritten[place].text.clone(),
             None => fs::read_to_string(crate::protocols().join(&file))?,
         };
-        if file == "lib.rs" {
-            text = format!("#![allow(warnings)]\n{text}\npub mod switch;\n");
+        // Text is only appended, so that the offsets of the switches stay right. All families depend
+        // on the crate of the values, which therefore holds the switches.
+        if file == "values/lib.rs" {
+            text += "pub mod switch;\n";
+        } else if file.ends_with("/lib.rs") {
+            text += "use quorate_values::switch;\n";
+        } else if file.ends_with("Cargo.toml") {
+            text = text.replace(
+                "[lints]\nworkspace = true",
+                "[lints.rust]\nwarnings = 'allow'",
+            );
         }
         write_if_changed(&folder.join(file), &text)?;
     }
     let switch = include_str!("switch.rs");
     let switch = format!("{switch}\nconst COUNT: usize = {count};\n");
-    write_if_changed(&folder.join("switch.rs"), &switch)?;
+    write_if_changed(&folder.join("values/switch.rs"), &switch)?;
     Ok(rewritten)
 }
 

@@ -17,7 +17,10 @@ static SITE: LazyLock<PathBuf> = LazyLock::new(|| {
     quorate_checker::trace::set_program("cargo model");
     let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join("atlas");
     let _ = fs::remove_dir_all(&out);
-    let all: Vec<_> = registry().into_iter().chain([matrix::protocol()]).collect();
+    let all: Vec<_> = registry()
+        .into_iter()
+        .chain([quorate_models::cap_matrix()])
+        .collect();
     quorate_models::export(&all, &out).unwrap();
     let traces = quorate_atlas::render(&out, Some(Path::new(ROOT))).unwrap();
     assert_eq!(traces, all.iter().flat_map(|it| &it.bugs).count());
@@ -210,7 +213,7 @@ fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
 
 #[test]
 fn any_world_has_an_atlas_which_overwrites_nothing_else() {
-    let world = quorate_models::reference_models::two_phase(2)
+    let world = quorate_reference_models::two_phase(2)
         .named("../a <b>")
         .always("<i>", |state| state.messages().count() < 2);
     let all = [quorate_checker::check::Suite::new(world.into(), [])];

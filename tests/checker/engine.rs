@@ -15,8 +15,8 @@ use quorate_checker::property::Kind;
 use quorate_checker::reference::Reference;
 use quorate_checker::trace::replay;
 use quorate_checker::world::AnyWorld;
-use quorate_models::reference_models::{Stage, two_phase};
 use quorate_models::register;
+use quorate_reference_models::{Stage, two_phase};
 use stateright::{Checker, Model as _};
 
 use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, plan};

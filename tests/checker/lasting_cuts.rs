@@ -103,7 +103,7 @@ fn partial() -> Vec<Cut> {
 /// Checks a world with the engine, and with the definition of recoveries under stateright.
 fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
     let world: AnyWorld = world.into();
-    let check = Check::unpinned(move || world.clone());
+    let check = Check::holds(move || world.clone());
     let report = check.run("poll", &Settings::default(), &mut ignore_progress)?;
     let theirs = check.run_by_stateright("poll", &Settings::default(), &mut ignore_progress)?;
     assert_eq!(theirs.refuted, report.refuted);

@@ -27,7 +27,7 @@ fn run(check: &Check, threads: usize) -> Result<Report, CheckError> {
 
 fn check_of(world: impl Into<AnyWorld>) -> Check {
     let world: AnyWorld = world.into();
-    Check::unpinned(move || world.clone())
+    Check::holds(move || world.clone())
 }
 
 /// Asserts that a world has no verdict, with one worker or two and with either engine.

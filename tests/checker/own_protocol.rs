@@ -1,7 +1,7 @@
 //! Worlds of a `Protocol`: the default properties can fail, and mistakes are explained.
 
 use quorate_checker::calls::{RETURNS_ONCE, TOLERATES};
-use quorate_checker::check::{Engine, Report, Settings};
+use quorate_checker::check::{Counts, Engine, Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::growth::growing_fields;
 use quorate_checker::prelude::*;
@@ -103,7 +103,7 @@ fn world(echo: Echo) -> WorldOf<Echo> {
 /// engine.
 fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
     let world: AnyWorld = world.into();
-    let check = Check::unpinned(move || world.clone());
+    let check = Check::holds(move || world.clone());
     let report = check.run("echo", &Settings::default(), &mut ignore_progress)?;
     if report.refuted.is_none() || report.trace.is_some() {
         let theirs = check.run_by_stateright("echo", &Settings::default(), &mut ignore_progress)?;
@@ -166,7 +166,10 @@ fn a_field_that_only_grows_is_named_and_can_be_bounded() {
 
 #[test]
 fn a_refuted_world_stops_unless_it_is_asked_to_go_on() {
-    let check = Check::holds(0, 0, || world(Echo::RepliesTwice));
+    let check = Check::holds(|| world(Echo::RepliesTwice)).pinned(Counts::States {
+        states: 0,
+        transitions: 0,
+    });
     let [stopped, whole] = [false, true].map(|keeps_going| {
         let settings = Settings {
             keeps_going,
@@ -287,7 +290,7 @@ fn a_mistake_in_a_world_gets_one_sentence() {
 
 #[test]
 fn a_search_that_keeps_going_names_every_property_that_fails() {
-    let check = Check::unpinned(|| {
+    let check = Check::holds(|| {
         world(Echo::RepliesTwice)
             .always("n0 is never ready", |world| {
                 !world
@@ -316,7 +319,7 @@ fn a_search_that_keeps_going_names_every_property_that_fails() {
 #[test]
 fn a_seeded_bug_needs_no_number_of_steps() {
     let run = |check: Check| check.run("echo", &Settings::default(), &mut ignore_progress);
-    let violates = |property, echo| run(Check::violates(property, None, move || world(echo)));
+    let violates = |property, echo| run(Check::violates(property, move || world(echo)));
     let caught = violates(RETURNS_ONCE, Echo::RepliesTwice).unwrap();
     assert_eq!(caught.mismatch, None);
     assert_eq!(caught.counterexample.unwrap().steps(), 5);
@@ -331,7 +334,7 @@ fn a_seeded_bug_needs_no_number_of_steps() {
 
 #[test]
 fn a_world_that_holds_has_traces_to_its_replies_and_to_each_sometimes() {
-    let check = Check::unpinned(|| world(Echo::RefusesAtFirst));
+    let check = Check::holds(|| world(Echo::RefusesAtFirst));
     // The shortest run in which both calls end has two refusals, and would convince nobody.
     let run = check.trace("echo").unwrap().unwrap().text;
     assert!(run.contains("\"all calls return\" is reached"), "{run}");
@@ -348,7 +351,7 @@ fn a_world_that_holds_has_traces_to_its_replies_and_to_each_sometimes() {
 fn a_world_without_calls_is_checked_and_has_a_trace() {
     let quiet = || World::of("echo", 2, Echo::Correct);
     assert_eq!(check(quiet()).unwrap().mismatch, None);
-    let run = Check::unpinned(quiet).trace("echo").unwrap().unwrap();
+    let run = Check::holds(quiet).trace("echo").unwrap().unwrap();
     assert_eq!(run.text.matches("timer fires: Ready").count(), 2);
 }
 

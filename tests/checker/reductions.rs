@@ -19,7 +19,7 @@ use quorate_checker::value::{Shared, fingerprint};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_checker::{fusion, obsolete, symmetry};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
-use quorate_models::reference_models::paxos::{
+use quorate_reference_models::paxos::{
     AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, paxos,
 };
 
@@ -232,7 +232,7 @@ fn every_reduction_of_paxos_is_sound() {
 #[test]
 fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
     let audit = |states, make: fn() -> PaxosWorld| {
-        let premises = Check::unpinned(make).audit(states);
+        let premises = Check::holds(make).audit(states);
         premises.map(|all| all.join("; ")).map_err(String::from)
     };
     let sound = || with_symmetry(relevant(Proposers::Correct));

@@ -8,7 +8,7 @@ use std::path::Path;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
-use quorate_checker::check::{Check, Report, Settings};
+use quorate_checker::check::{Check, Counts, Report, Settings};
 use quorate_checker::engine::{
     Obstacle, Options, Outcome, Progress, Stop, Subsumption, SubsumptionBug, Verdict, Workers,
     ignore_progress, search, search_with,
@@ -17,9 +17,9 @@ use quorate_checker::subsumption::compare;
 use quorate_checker::trace::replay;
 use quorate_checker::world::AnyWorld;
 use quorate_machine::NodeSet;
-use quorate_models::reference_models::paxos::{AGREEMENT, Proposers, paxos};
-use quorate_models::reference_models::{Stage, two_phase};
 use quorate_models::{raft, register};
+use quorate_reference_models::paxos::{AGREEMENT, Proposers, paxos};
+use quorate_reference_models::{Stage, two_phase};
 
 use crate::random_worlds::{Plan, plan};
 
@@ -231,7 +231,7 @@ fn a_violation_that_is_too_deep_for_a_shortest_trace_has_a_longer_one() {
 
 #[test]
 fn a_violation_is_reported_even_if_the_search_for_its_trace_is_stopped() {
-    let check = Check::unpinned(|| paxos(2, 3, Proposers::Bug));
+    let check = Check::holds(|| paxos(2, 3, Proposers::Bug));
     let settings = Settings {
         options: subsuming(),
         ..Settings::default()
@@ -269,7 +269,7 @@ fn keeping_going_in_a_large_world_loses_no_violation_of_its_first_states() {
         keeps_going: true,
         ..Settings::default()
     };
-    let report = Check::unpinned(world)
+    let report = Check::holds(world)
         .run("commit", &settings, &mut ignore_progress)
         .unwrap();
     assert!(report.cores.is_some());
@@ -289,7 +289,7 @@ fn run(check: &Check, options: Options) -> Report {
 fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
     let acceptors = NodeSet::first(5).difference(NodeSet::first(2));
     let world = move || paxos(2, 3, Proposers::Bug).symmetric(acceptors);
-    let check = Check::violates(AGREEMENT, None, world);
+    let check = Check::violates(AGREEMENT, world);
     let stop = Stop::AtViolation;
     let quickly = Options {
         stop,
@@ -313,7 +313,7 @@ fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
 fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
     let unpinned = |name| {
         let world = raft::protocol().check(name).expect("a world").world();
-        Check::unpinned(move || world.clone())
+        Check::holds(move || world.clone())
     };
     let default = Options {
         samples: 0,
@@ -337,7 +337,10 @@ fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
     );
 
     let world = pinned.check("leases").expect("a world").world();
-    let wrong = Check::holds_by_subsumption(2_256, 2_355, move || world.clone());
+    let wrong = Check::holds_by_subsumption(move || world.clone()).pinned(Counts::Subsumed {
+        cores: 2_256,
+        maximal: 2_355,
+    });
     assert_eq!(
         run(&wrong, default).mismatch.as_deref(),
         Some(

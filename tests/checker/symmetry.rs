@@ -15,7 +15,7 @@ use quorate_checker::trace::replay;
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
-use quorate_models::reference_models::two_phase;
+use quorate_reference_models::two_phase;
 use serde::{Deserialize, Serialize};
 
 /// A machine whose behaviour is a hash of its seed, its input and the numbers of nodes that it

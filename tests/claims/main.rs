@@ -1,19 +1,23 @@
 //! Every claim of the registry as a test of its own: `cargo test raft`, `cargo test raft::crash`.
 //!
-//! - A world must be exhausted with every property kept, in exactly the expected number of states.
-//! - A seeded bug must violate its property in exactly the expected number of steps, and the trace
-//!   must be the file in `traces/`. With `BLESS=1` in the environment the file is written instead;
-//!   read it before you commit it.
+//! - A world must be exhausted with every property kept, in exactly the number of states that
+//!   `models/protocols/counts.json` gives.
+//! - A seeded bug must violate its property in exactly the number of steps given there, and its file
+//!   in `traces/` must be such a trace.
 //! - The reductions that the worlds use must discharge their obligations, and pass an audit in each
 //!   world.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
 //! - Each pair of features of served Raft must share a world, and random walks must pass: see
 //!   [`served`].
 //! - A world must recover, also after one more failure, or the book must say why not.
-//! - The tables of the documents must be those of the registry; `BLESS=1` writes them, too.
+//! - The tables of the documents must be those of the registry.
+//!
+//! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
+//! comparing them. Read the difference before you commit it.
 //!
 //! `DEEP=1` adds the worlds that take minutes each.
 
+mod counts;
 mod cuts;
 mod second_opinion;
 mod served;
@@ -28,28 +32,55 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use quorate_checker::check::{Depth, Expected, Settings, Suite};
-use quorate_checker::engine::ignore_progress;
+use quorate_checker::check::{Check, Counts, Depth, Settings, Suite};
 use quorate_checker::property::Kind;
-use quorate_checker::record;
+use quorate_checker::trace::{self, Source};
+use quorate_checker::{record, stored};
+use quorate_models::counts::Table;
 use similar::TextDiff;
 
 fn main() -> ExitCode {
-    quorate_checker::trace::set_program("cargo model");
+    trace::set_program("cargo model");
     let arguments = Arguments::from_args();
-    let mut registry = quorate_models::registry();
-    registry.push(quorate_models::matrix::protocol());
-    let registry = Arc::new(registry);
-    let mut trials = documents(&registry);
-    // These tests read the kept traces, which other tests are writing then.
-    if !is_set("BLESS") {
-        trials.extend(second_opinion::trials(&registry));
+    if let Err(error) = counts::read() {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
     }
-    trials.extend(served::trials());
+    let registry = registry(Table::built_in());
+    let mut trials = served::trials();
     for at in 0..registry.len() {
         trials.extend(trials_of(&registry, at));
     }
+    if is_set("BLESS") {
+        return bless(&arguments, trials);
+    }
+    // stateright replays the stored traces, so its tests cannot run while `BLESS` writes those.
+    let first = [documents(&registry), second_opinion::trials(&registry)];
+    let trials = first.into_iter().flatten().chain(trials).collect();
     libtest_mimic::run(&arguments, trials).exit_code()
+}
+
+/// Runs the checks, and then writes the documents from the counts that the checks have written.
+fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
+    let checked = libtest_mimic::run(arguments, checks);
+    let table = counts::read().expect("the checks have written a valid table");
+    // Any count may appear in several tables, so all of them are written, whatever the filter.
+    let all = Arguments {
+        filter: None,
+        ..arguments.clone()
+    };
+    let written = libtest_mimic::run(&all, documents(&registry(&table)));
+    if checked.has_failed() {
+        return checked.exit_code();
+    }
+    written.exit_code()
+}
+
+/// Every protocol and the CAP matrix, with the counts of `table`.
+fn registry(table: &Table) -> Arc<Vec<Suite>> {
+    let suites = quorate_models::registry().into_iter();
+    let suites = suites.chain([quorate_models::cap_matrix()]);
+    Arc::new(suites.map(|suite| table.pin(suite)).collect())
 }
 
 fn is_set(variable: &str) -> bool {
@@ -62,19 +93,24 @@ fn root() -> PathBuf {
 
 /// Compares a file with what it should be, or writes it.
 fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
+    let kept = fs::read_to_string(path).unwrap_or_default();
+    // An equal file is left alone, or cargo would compile the counts again.
+    if kept == expected {
+        return Ok(());
+    }
     if is_set("BLESS") {
         let folder = path.parent().ok_or("a file has a folder")?;
         fs::create_dir_all(folder)?;
         fs::write(path, expected)?;
         return Ok(());
     }
-    let kept = fs::read_to_string(path).unwrap_or_default();
-    if kept == expected {
-        return Ok(());
-    }
     let path = path.display();
     let lines = TextDiff::from_lines(kept.as_str(), expected);
-    let difference = lines.unified_diff().header("kept", "found").to_string();
+    let difference = lines
+        .unified_diff()
+        .context_radius(1)
+        .header("kept", "found")
+        .to_string();
     Err(format!("{path} differs; if it should, BLESS=1 writes it.\n{difference}").into())
 }
 
@@ -119,15 +155,28 @@ fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
     let check = protocol.checks().nth(place).ok_or("a check")?;
     // As in `cargo model check`, where all checks share the samples. The audits test more of them.
     let settings = Settings::one_of(usize::MAX);
-    let report = check.run(protocol.name, &settings, &mut ignore_progress)?;
+    let (report, found) = check.recount(protocol.name, &settings)?;
     let trace = report.trace.unwrap_or_default();
     if let Some(mismatch) = report.mismatch {
         return Err(format!("{mismatch}\n{trace}").into());
     }
-    match check.expected {
-        Expected::Unpinned | Expected::Holds { .. } => Ok(()),
-        Expected::Violates { .. } => compare(&trace_of(protocol, &report.world), &trace),
+    counts::compare_line(protocol.name, check, found)?;
+    if let Counts::Trace { steps } = found {
+        let file = trace_of(protocol, &report.world);
+        let kept = kept_trace(protocol.name, check, &file, steps);
+        compare(&file, &kept.unwrap_or(trace))?;
     }
+    Ok(())
+}
+
+/// Prints the trace that is stored in `file` anew, if its steps still lead to the violation and no
+/// trace is shorter. It is preferred to the trace that the search has just found, so that a change
+/// rewrites only the traces that it makes wrong.
+fn kept_trace(protocol: &str, check: &Check, file: &Path, shortest: usize) -> Option<String> {
+    let world = check.world();
+    let property = world.properties().first()?.name;
+    let path = stored::follow(&world, property, &fs::read_to_string(file).ok()?)?;
+    (path.len() == shortest).then(|| trace::page(protocol, &world, property, &path, Source::Search))
 }
 
 fn trace_of(protocol: &Suite, bug: &str) -> PathBuf {
@@ -138,6 +187,11 @@ fn trace_of(protocol: &Suite, bug: &str) -> PathBuf {
 /// The tests of what is written of the registry.
 fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut trials = Vec::new();
+    let shared = Arc::clone(registry);
+    trials.push(Trial::test(
+        "documents::every check has counts, and all counts have a check",
+        move || counts::match_the_checks(&shared),
+    ));
     let shared = Arc::clone(registry);
     trials.push(Trial::test(
         "documents::every trace has a seeded bug",

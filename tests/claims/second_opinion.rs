@@ -12,7 +12,7 @@ use std::sync::Arc;
 use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::{Check, Depth, Engine, Expected, Suite};
 use quorate_checker::property::Kind;
-use quorate_checker::trace;
+use quorate_checker::stored;
 use quorate_checker::world::FaultBudget;
 
 use super::trace_of;
@@ -74,7 +74,7 @@ fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
     let world = check.world();
     let text = fs::read_to_string(trace_of(protocol, world.name()))?;
     let property = world.properties().first().ok_or("a property")?.name;
-    let path = trace::parse(protocol.name, &world, property, &text);
+    let path = stored::parse(protocol.name, &world, property, &text);
     let path = path.ok_or("the kept trace is no path of this world")?;
     let confirmation = check.confirm_by_stateright(TRANSITIONS_PER_BUG_MAX, &path);
     confirmation.ok_or("stateright finds no violation")?;

@@ -171,8 +171,16 @@ fn worlds(protocol: &Suite) -> String {
         "commit" => "two_phase_commit",
         name => name,
     };
-    let files = ["properties.rs", "mod.rs"].map(|file| format!("models/protocols/{folder}/{file}"));
-    if let Some(file) = files.iter().find(|file| root().join(file).exists()) {
+    let families = root()
+        .join("models/protocols")
+        .read_dir()
+        .into_iter()
+        .flatten();
+    let mut files = families.flatten().flat_map(|family| {
+        let family = family.file_name().to_string_lossy().into_owned();
+        ["properties.rs", "mod.rs"].map(|file| format!("models/protocols/{family}/{folder}/{file}"))
+    });
+    if let Some(file) = files.find(|file| root().join(file).exists()) {
         text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
     }
     text += "\n## Worlds\n\n`cargo test` exhausts these with quorate's own engine, unless a world \

@@ -3,9 +3,9 @@
 
 use std::process::ExitCode;
 
-use quorate_checker::check::{Check, Suite};
-use quorate_models::reference_models::two_phase;
+use quorate_checker::check::{Check, Counts, Suite};
 use quorate_models::register;
+use quorate_reference_models::two_phase;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -30,7 +30,10 @@ fn medium() -> Suite {
     Suite {
         name: "medium",
         summary: "two-phase commit with nine resource managers",
-        worlds: vec![Check::holds(10_340_352, 77_616_642, || two_phase(9))],
+        worlds: vec![Check::holds(|| two_phase(9)).pinned(Counts::States {
+            states: 10_340_352,
+            transitions: 77_616_642,
+        })],
         bugs: Vec::new(),
         obligations: Vec::new(),
     }
@@ -41,7 +44,10 @@ fn large() -> Suite {
     Suite {
         name: "large",
         summary: "two-phase commit with ten resource managers",
-        worlds: vec![Check::holds(61_515_776, 512_802_818, || two_phase(10))],
+        worlds: vec![Check::holds(|| two_phase(10)).pinned(Counts::States {
+            states: 61_515_776,
+            transitions: 512_802_818,
+        })],
         bugs: Vec::new(),
         obligations: Vec::new(),
     }

@@ -7,12 +7,12 @@ use quorate_checker::world::AnyWorld;
 use quorate_machine::{
     CallId, Input, Machine as _, NodeId, NodeSet, Output, State, Step, boot, step,
 };
-use quorate_models::reference_models::causal_broadcast::{causal_broadcast, repeated_broadcast};
 use quorate_protocols::storage::causal::{
     COUNT_MAX, Call, Causal, Durable, Event, KEY_BYTES_MAX, Message, Refusal, Timer, Update,
     VALUE_BYTES_MAX, Version, WAITING_MAX,
 };
 use quorate_protocols::values::clock::{Relation, Vector};
+use quorate_reference_models::causal_broadcast::{causal_broadcast, repeated_broadcast};
 
 use crate::prelude::*;
 

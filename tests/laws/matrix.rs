@@ -2,7 +2,8 @@
 
 use std::sync::LazyLock;
 
-use quorate_models::matrix::{Fault, Matrix, Place, Property, REFUTED, matrix, protocol};
+use quorate_checker::check::{Check, Counts};
+use quorate_models::matrix::{Fault, Matrix, Place, Property, REFUTED, matrix};
 use quorate_protocols::storage::cap::Level;
 
 /// Computed once: it takes some seconds.
@@ -31,9 +32,12 @@ fn the_matrix_is_as_expected() {
 
 #[test]
 fn every_refuted_property_is_a_bug_with_as_many_steps() {
-    let found = MATRIX.refuted();
+    let (found, steps): (Vec<_>, Vec<_>) = MATRIX.refuted().into_iter().unzip();
     assert_eq!(found, REFUTED, "{found:#?}");
-    assert_eq!(protocol().bugs.len(), REFUTED.len());
+    let bugs = quorate_models::cap_matrix().bugs;
+    let pinned: Vec<_> = bugs.iter().map(Check::counts).collect();
+    let shortest = steps.into_iter().map(|steps| Some(Counts::Trace { steps }));
+    assert_eq!(pinned, shortest.collect::<Vec<_>>());
 }
 
 /// Gilbert and Lynch: no store is linearizable and available while a node is isolated.

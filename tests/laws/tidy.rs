@@ -122,6 +122,7 @@ fn every_protocol_page_says_what_it_guarantees() {
     for protocol in quorate_models::registry() {
         let file = match protocol.name {
             "commit" => "two_phase_commit.rs".to_owned(),
+            "membership" => "membership/lib.rs".to_owned(),
             name => format!("{name}.rs"),
         };
         let found = sources.iter().find(|(path, _)| path.ends_with(&file));

@@ -190,7 +190,7 @@ fn an_independent_model_has_as_many_states() {
 fn brute_force_and_stateright_agree_with_the_engine() {
     for case in cases(&NETWORKS, 25, Case::with_safety) {
         let counts = assert_equals_brute_force(&case, case.with_safety());
-        let check = Check::unpinned(move || case.with_client());
+        let check = Check::holds(move || case.with_client());
         let report = check.run_by_stateright("dice", &Settings::default(), &mut ignore_progress);
         let report = report.unwrap();
         assert_eq!(

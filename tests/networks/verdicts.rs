@@ -93,7 +93,7 @@ fn violated(world: &AnyWorld) -> Vec<&'static str> {
 
 fn check(world: WorldOf<Stream>) -> Report {
     let world = AnyWorld::from(world);
-    let check = Check::unpinned(move || world.clone());
+    let check = Check::holds(move || world.clone());
     (check.run("stream", &Settings::default(), &mut ignore_progress)).unwrap()
 }
 
@@ -245,7 +245,7 @@ fn declarations_that_rely_on_repetition_are_refused() {
         for (world, method) in mistakes {
             assert!(world.validate().unwrap_err().to_string().contains(method));
         }
-        let counts = Check::unpinned(world).reductions(100);
+        let counts = Check::holds(world).reductions(100);
         assert_eq!((counts.maximal, counts.fused), (None, None));
     }
 }
@@ -306,9 +306,6 @@ fn only_a_world_on_the_default_network_allows_serving() {
     assert!(serves(Network::Repeating, None));
     assert!(!serves(Network::AtMostOnce, None));
     assert!(!serves(RESETTING, None));
-    assert!(serves(RESETTING, Some(Check::unpinned(harsh))));
-    assert!(!serves(
-        RESETTING,
-        Some(Check::violates("once", None, harsh))
-    ));
+    assert!(serves(RESETTING, Some(Check::holds(harsh))));
+    assert!(!serves(RESETTING, Some(Check::violates("once", harsh))));
 }

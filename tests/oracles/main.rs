@@ -20,7 +20,7 @@ use quorate_tests::AUDITED_STATES;
 fn main() -> ExitCode {
     let arguments = Arguments::from_args();
     let mut registry = quorate_models::registry();
-    registry.push(quorate_models::matrix::protocol());
+    registry.push(quorate_models::cap_matrix());
     let registry = Arc::new(registry);
     let mut trials = subsumption::trials(&registry);
     for (suite_index, suite) in registry.iter().enumerate() {

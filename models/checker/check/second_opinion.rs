@@ -1,7 +1,7 @@
 //! Repeats a check with stateright's own search, and compares the result with that of quorate's own
 //! search, which is called *the engine* here.
 
-use super::{Check, Engine, Expected, Report, Settings, Size};
+use super::{Check, Compared, Engine, Expected, Report, Settings, Size};
 use crate::engine::{Subsumption, Verdict, Watch, ignore_progress};
 use crate::error::CheckError;
 use crate::oracles::reference::{self, Found};
@@ -78,12 +78,16 @@ impl Check {
         watch: &mut Watch<'_>,
     ) -> Result<Report, CheckError> {
         world.validate()?;
-        let has_pinned_counts = !world.is_symmetric() && !world.is_fused();
+        // Without these reductions, the world has more states than are pinned.
+        let compared = if world.is_symmetric() || world.is_fused() {
+            Compared::Steps
+        } else {
+            Compared::All
+        };
         let world = unreduced(world);
         let mut settings = settings.clone();
         settings.options.subsumption = Subsumption::Never;
-        let (mut report, ours) =
-            self.search(protocol, &world, has_pinned_counts, &settings, watch)?;
+        let (mut report, ours) = self.search(protocol, &world, compared, &settings, watch)?;
         let is_eventually = |name| kind_of(&world, name) == Some(Kind::Eventually);
         let was_interrupted = matches!(ours, Verdict::Bounded { waiting: 1.., .. });
         if was_interrupted || report.refuted.is_some_and(is_eventually) {

@@ -4,6 +4,7 @@
 use serde::Serialize;
 
 use crate::report::step::Step;
+use crate::report::stored;
 use crate::report::trace::{self, Source};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
@@ -145,9 +146,9 @@ impl Counterexample {
     }
 
     /// Rebuilds a counterexample from the text of a stored trace. Returns `None` if the text does
-    /// not match this world: see [`trace::parse`].
+    /// not match this world: see [`stored::parse`].
     pub fn replay(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Self> {
-        let path = trace::parse(protocol, world, property, text)?;
+        let path = stored::parse(protocol, world, property, text)?;
         Self::new(protocol, world, property, &path, Source::Search)
     }
 }

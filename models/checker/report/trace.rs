@@ -215,40 +215,6 @@ pub fn page(
     page.0
 }
 
-/// Reconstructs the path of a counterexample from the text that [`page`] printed, without a search.
-/// Returns `None` unless the path prints exactly this text again and violates the property. The
-/// text's claims that no trace is shorter, and that a cycle is fair, are not verified.
-pub fn parse(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action>> {
-    let violated = world.properties().iter().find(|p| p.name == property)?;
-    // Lines of the page are wrapped, so texts are compared without their white space.
-    let squeeze = |text: &str| text.split_whitespace().collect::<String>();
-    let kept = squeeze(text);
-    // Two actions may print alike, so there may be several paths to try.
-    let mut waiting = vec![(world.initial(), Vec::new())];
-    while let Some((state, path)) = waiting.pop() {
-        let number = path.len() + 1;
-        if !text.contains(&format!("\n{number:>2}  ")) {
-            let page = page(protocol, world, property, &path, Source::Search);
-            if page == text && !world.satisfies(violated, &state) {
-                return Some(path);
-            }
-            continue;
-        }
-        for action in world.actions(&state) {
-            let line = format!("{number}{}", sentence_in(world, &state, &action));
-            if kept.contains(&squeeze(&line))
-                && let Some(next) = world.apply(&state, &action)
-                && kept.contains(&squeeze(
-                    &(line + &consequences(world, &state, &action, &next).concat()),
-                ))
-            {
-                waiting.push((next, [&path[..], &[action]].concat()));
-            }
-        }
-    }
-    None
-}
-
 fn head(
     page: &mut Page,
     protocol: &str,

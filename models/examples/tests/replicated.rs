@@ -82,7 +82,7 @@ fn each_property_is_violated_by_some_mistake() {
         (world(1, &[Get]), Some(TRANSFERS)),
     ] {
         let world = quorate::checker::world::AnyWorld::from(world);
-        let check = Check::unpinned(move || world.clone());
+        let check = Check::holds(move || world.clone());
         let report = check.run("text", &Settings::default(), &mut ignore_progress);
         assert_eq!(report.unwrap().refuted, property);
     }
@@ -90,9 +90,9 @@ fn each_property_is_violated_by_some_mistake() {
     // check before the property is evaluated. Those rules are not tested in the world of a seeded
     // bug, so in such a world the property finds the mistake.
     let run = |check: Check| check.run("text", &Settings::default(), &mut ignore_progress);
-    let error = run(Check::unpinned(move || world(1, &[Mark]))).unwrap_err();
+    let error = run(Check::holds(move || world(1, &[Mark]))).unwrap_err();
     assert!(error.to_string().contains("is_marked` differs"), "{error}");
-    let seeded = run(Check::violates(RESTORES, None, move || world(1, &[Mark])));
+    let seeded = run(Check::violates(RESTORES, move || world(1, &[Mark])));
     assert_eq!(seeded.unwrap().refuted, Some(RESTORES));
     obsolete::obligations(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
 }

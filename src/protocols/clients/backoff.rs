@@ -26,7 +26,7 @@
 //! - **Assumes.** Sooner or later, the random waits of two clients differ by more than a slot. To
 //!   model this once faults have ended, the checker gives each node a different part of the range
 //!   of delays. The server's disk keeps what it acknowledged.
-//! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::clients::service`] has; more
+//! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::service`] has; more
 //!   than one server.
 //!
 //! # What is stored, and what frees it
@@ -35,7 +35,7 @@
 //! |---|---|
 //! | the requests of a slot | the end of the slot |
 //! | the call in progress | one for each client; its answer: *everyone is served* |
-//! | ids of executed requests, on the server's disk | nothing: they stand for the effects. [`crate::clients::service`] shows how to drop such records |
+//! | ids of executed requests, on the server's disk | nothing: they stand for the effects. [`crate::service`] shows how to drop such records |
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

@@ -31,7 +31,7 @@
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its
 //!   incarnation. A batcher that crashes forgets its calls, whose outcome is then unknown. An
 //!   application that repeats such a call needs request ids
-//!   ([`crate::clients::service::Sessions`]).
+//!   ([`crate::service::Sessions`]).
 //! - **Leaves out.** Several batches in flight, for which the server has to refuse those out of
 //!   order; giving up, after which a batcher needs a new incarnation; forgetting batchers that are
 //!   gone. Compression is a matter of the transport.
@@ -56,8 +56,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{Timeout, spread, timeouts};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
+use quorate_values::timeouts::{Timeout, spread};
 
 /// The default maximum number of items in a batch.
 pub const ITEMS_MAX: u32 = 64;
@@ -100,7 +100,7 @@ pub struct Batch {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
         /// The time that a batcher waits before it resends an unanswered batch. Each wait is drawn

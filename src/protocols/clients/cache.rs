@@ -33,7 +33,7 @@
 //! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation.
 //!   Ticks are counted on the cache's clock alone, so clocks need not agree.
 //! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries
-//!   of puts and gets (see [`crate::clients::service`]). A store of several nodes.
+//!   of puts and gets (see [`crate::service`]). A store of several nodes.
 //! - **Limits of the check.** The `served-*` worlds have the settings of [`Cache::new`], with a
 //!   lifetime of one tick, values kept for two, and at most two calls in progress. Only one key is
 //!   ever put, and no call has the id of one in progress. No property counts fetches, so a needless
@@ -57,10 +57,10 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{Timeout, spread, timeouts};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::timeouts::{Timeout, spread};
 
-pub use crate::values::operation_id::OperationId as RequestId;
+pub use quorate_values::operation_id::OperationId as RequestId;
 
 mod origin;
 mod reader;
@@ -98,7 +98,7 @@ pub struct Cache {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of calls. Safety depends on none of them.
     pub struct Timeouts {
         /// The time for which a cache waits for the store, plus up to 50% at random. Nothing is

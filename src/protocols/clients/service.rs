@@ -33,10 +33,10 @@
 //!   calls; its application then tries again with the same request id, through any caller.
 //! - **Leaves out.** Several servers: a cluster counts as one server here, and the runtime chooses
 //!   the member that answers. A replicated server needs bounded records that are part of the
-//!   replicated state: [`crate::values::kv::Records`], used by Raft, PBFT, and each key of the
+//!   replicated state: [`quorate_values::kv::Records`], used by Raft, PBFT, and each key of the
 //!   strong store, the consistent CAP store and the database. Randomness: the runtime draws delays
 //!   from [`Machine::delay`], and the checker tries every order of timers
-//!   ([`crate::clients::backoff`] shows why delays must be random).
+//!   ([`crate::backoff`] shows why delays must be random).
 //!
 //! # What is stored, and what frees it
 //!
@@ -74,7 +74,6 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::timeouts;
 use quorate_machine::{CallId, Element, Machine, Map, NodeId, Outbox, State, Value};
 
 mod breaker;
@@ -107,7 +106,7 @@ pub struct Service<W = Counting> {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a caller, besides those of its retries and its breaker. Safety depends on
     /// none of them.
     pub struct Timeouts {

@@ -1,7 +1,7 @@
 //! # Paxos Commit
 //!
 //! An atomic commit protocol that no single crash can block. As in [two-phase
-//! commit](crate::commit::two_phase_commit), the *coordinator* asks every *participant* to prepare,
+//! commit](crate::two_phase_commit), the *coordinator* asks every *participant* to prepare,
 //! and a participant that can commit makes its vote and its locks durable and is bound by them. But
 //! no single node decides. Instead, 2F + 1 *acceptors* agree on each participant's vote, in a
 //! separate instance of Paxos, and F of them may fail. The transaction commits if *prepared* is
@@ -60,12 +60,12 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::commit::two_phase_commit::{
+use crate::two_phase_commit::{
     BranchChange, Branches, Call, Event, Outcome, Transaction, VOTING_MAX, Vote, Writes, fits,
     refusal,
 };
-use crate::timeouts::{spread, timeouts};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
+use quorate_values::timeouts::spread;
 
 mod acceptor;
 mod leader;
@@ -87,7 +87,7 @@ pub struct PaxosCommit {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
         /// The time that a coordinator waits before it resends its prepare requests. Each wait is

@@ -35,7 +35,7 @@
 //! - **Leaves out.** *AC5 non-blocking*: every participant that stays up decides. No protocol in
 //!   which one node decides can guarantee it: when all participants have voted yes and the
 //!   coordinator stays down, no node knows the decision, and the locks stay
-//!   (`commit/coordinator-stays-down`). [Paxos Commit](crate::commit::paxos_commit) guarantees it.
+//!   (`commit/coordinator-stays-down`). [Paxos Commit](crate::paxos_commit) guarantees it.
 //!   Also left out: reads; waiting for locks; forgetting outcomes. A participant keeps the outcome
 //!   of every transaction forever, because a delayed request to prepare can arrive at any time. A
 //!   coordinator that cannot send or cannot receive blocks the participants just as a crashed one
@@ -56,8 +56,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{spread, timeouts};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::timeouts::spread;
 
 mod branches;
 
@@ -83,7 +83,7 @@ pub struct Commit {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
         /// The time that a coordinator waits before it resends its prepare requests or its

@@ -18,7 +18,7 @@
 //!     orders.
 //!   - *linearizable*: clients that wait for f + 1 equal answers see one store, and each of their
 //!     requests takes effect once. A request has no effect if its id was used for another request,
-//!     or if its session has been dropped ([`crate::values::kv::Records`]). *requests are
+//!     or if its session has been dropped ([`quorate_values::kv::Records`]). *requests are
 //!     executed*: after recovery, a silent or faulty primary is replaced, and pending requests are
 //!     executed. After recovery, *a quorum serves* a new request even if up to f replicas stay
 //!     down. *requests are executed on every fair run* whose last view has a correct primary.
@@ -99,11 +99,11 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{spread, timeouts};
-use crate::values::kv::CLIENTS_MAX;
-use crate::values::transaction;
-use crate::values::wall_clock::{Proposal, Witnesses};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::kv::CLIENTS_MAX;
+use quorate_values::timeouts::spread;
+use quorate_values::transaction;
+use quorate_values::wall_clock::{Proposal, Witnesses};
 
 mod checkpoints;
 mod client;
@@ -114,9 +114,9 @@ mod repair;
 mod statements;
 mod view_change;
 
-pub use crate::values::kv::{Operation, Reply, RequestId};
 pub use durable::{Change, Durable, Service, Slot, Snapshot, Stage, Start, client};
 pub use keys::{Digest, Keys, Kind, Proof, Signature, Signed, Statement};
+pub use quorate_values::kv::{Operation, Reply, RequestId};
 pub use statements::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Client, Commit, Entry, Message, NewView,
     Page, PrePrepare, Prepare, Reading, Request, Sequence, Stable, View, ViewChange, ViewStatus,
@@ -142,7 +142,7 @@ pub const PAGE_BYTES_MAX: usize = 2 << 20;
 /// The [`Pbft::short_bytes_max`] of a deployment: about one datagram.
 pub const SHORT_BYTES_MAX: usize = 1024;
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them, and nodes may differ in them.
     pub struct Timeouts {
         /// The time for which a replica waits for the execution of a request before it suspects
@@ -763,7 +763,7 @@ impl<K: Keys> Pbft<K> {
         self.is_replica(self.me) && self.sizes.primary(durable.view) == self.me
     }
 
-    /// The replicas with which this one [compares its clock](crate::values::wall_clock).
+    /// The replicas with which this one [compares its clock](quorate_values::wall_clock).
     pub fn clock_witnesses(&self) -> Witnesses {
         Witnesses {
             others: self.sizes.replicas.difference(self.me.into()),
@@ -777,7 +777,7 @@ impl<K: Keys> Pbft<K> {
     /// Only `PrePrepare` and `Request` carry requests to the log. A new view names batches by
     /// their digests, and only those that correct replicas have accepted before.
     ///
-    /// [are not admitted]: crate::values::wall_clock::Comparison::admits
+    /// [are not admitted]: quorate_values::wall_clock::Comparison::admits
     pub fn proposal(&self, state: &State<Self>, message: &Message) -> Option<Proposal> {
         if let Message::PrePrepare { batch, .. } = message {
             return batch

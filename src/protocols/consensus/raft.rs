@@ -23,7 +23,7 @@
 //!     elections end.
 //!   - Clients: *linearizable*: clients see one store, and each command takes effect once, however
 //!     often it is sent. A command has no effect if its request id was used for another command, or
-//!     if its session has been dropped ([`crate::values::kv::Records`]).
+//!     if its session has been dropped ([`quorate_values::kv::Records`]).
 //!   - Snapshots (§7): *stores match the log*: the store and its sessions equal the result of the
 //!     committed entries, applied one by one or installed at once. *the log outlasts a snapshot
 //!     transfer*: the leader keeps the entries that follow the snapshot, up to a limit.
@@ -101,7 +101,7 @@
 //! | a poll, a transfer | One of each. A timeout ends it: *operators cannot stop the cluster*, *a transfer ends*. |
 //! | outgoing snapshots | One per follower, until the follower has it (*a leader commits*). That of a dead follower is replaced when the log is compacted past it. |
 //! | an incoming snapshot | One, until it is complete, another one arrives, or its last entry is committed. |
-//! | deadlines and watches | They belong to the [keyspace](crate::values::keyspace). |
+//! | deadlines and watches | They belong to the [keyspace](quorate_values::keyspace). |
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -111,9 +111,9 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::spread;
-use crate::values::kv::CLIENTS_MAX;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::kv::CLIENTS_MAX;
+use quorate_values::timeouts::spread;
 
 mod backoff;
 mod durable;
@@ -133,12 +133,12 @@ mod transfer;
 mod whole;
 mod window;
 
-pub use crate::values::kv::{Operation, Reply, RequestId};
 pub use durable::{Change, Durable};
 use election::Campaign;
 pub use log::{Command, Entry, Index, Log, Position, Term};
 pub use membership::{CurrentMembership, MemberChange, Membership};
 pub use message::{Message, Rest};
+pub use quorate_values::kv::{Operation, Reply, RequestId};
 pub use reading::{Lease, Read};
 pub use replicated::{COMMAND_BYTES_MAX, InvalidTimeouts, Replicated, ReplicatedVolatile};
 pub use settings::{

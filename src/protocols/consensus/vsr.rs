@@ -67,8 +67,8 @@ use core::time::Duration;
 use quorate_machine::protocol::{Node, Protocol};
 use quorate_machine::{CallId, Map, NodeId, NodeSet, Seq, state};
 
-use crate::timeouts::{spread, timeouts};
-use crate::values::kv::{Operation, Reply};
+use quorate_values::kv::{Operation, Reply};
+use quorate_values::timeouts::spread;
 
 /// The number of the latest known boot of each replica that has restarted.
 ///
@@ -193,7 +193,7 @@ state! {
     }
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a replica. Safety depends on none of them.
     pub struct Timeouts {
         /// The interval at which a primary sends heartbeats, and at which any node resends an

@@ -51,7 +51,7 @@
 //! | a holder's pending calls, one of each kind | an answer, or the term's end: *calls return* |
 //!
 //! A write stays pending for as long as the resource does not answer and the caller renews the
-//! lease. The [singleton service](crate::membership::singleton) stops renewing in that case.
+//! lease. The [singleton service](crate::singleton) stops renewing in that case.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -63,7 +63,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
-pub use crate::values::operation_id::OperationId as RequestId;
+pub use quorate_values::operation_id::OperationId as RequestId;
 
 mod authority;
 mod holder;

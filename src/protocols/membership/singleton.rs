@@ -2,7 +2,7 @@
 //!
 //! A service that runs on one node at a time and writes to one resource. A failure detector gives
 //! each node a view of the others. Once that view is stable, each node decides locally whether it
-//! should run the service ([`split_brain`](crate::membership::split_brain)). A node that should run
+//! should run the service ([`split_brain`](crate::split_brain)). A node that should run
 //! it acquires a [`lease`] from an *authority*, and keeps renewing the lease. The node's writes
 //! carry the lease's fencing token, so that the resource refuses writes of earlier holders.
 //!
@@ -31,8 +31,8 @@
 //!   Byzantine. Nothing is assumed of time or of the detectors, except that for *the service runs
 //!   again* the detectors are right eventually.
 //! - **Leaves out.** The detector. Any detector will do if it calls [`Call::ViewChanged`] whenever
-//!   its view changes: that of [`split_brain`](crate::membership::split_brain), or SWIM, as
-//!   composed in [`membership`](crate::membership). Releasing the lease: a node that steps aside
+//!   its view changes: that of [`split_brain`](crate::split_brain), or SWIM, as
+//!   composed in [`membership`](crate). Releasing the lease: a node that steps aside
 //!   lets it run out. Links that work only now and then: the service may move each time that one
 //!   fails or returns.
 //!
@@ -53,8 +53,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::membership::lease::{self, Durable, Holder, Lease, Outcome, Part, RequestId};
-use crate::membership::split_brain::{Roster, Strategy, Turn, Verdict, View, resolve};
+use crate::lease::{self, Durable, Holder, Lease, Outcome, Part, RequestId};
+use crate::split_brain::{Roster, Strategy, Turn, Verdict, View, resolve};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 
 pub use links::{Links, UNANSWERED_MAX};

@@ -35,14 +35,14 @@
 //! - **Assumes.** Synchrony: a heartbeat arrives within one heartbeat interval or never, clocks
 //!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the margin is long
 //!   enough under these assumptions. Where time cannot be trusted, a takeover needs a
-//!   [lease](crate::membership::lease) with a fencing token. Nodes crash and restart, and are not
+//!   [lease](crate::lease) with a fencing token. Nodes crash and restart, and are not
 //!   Byzantine. Each node's disk keeps the list of members.
 //! - **Leaves out.** Removing members that are gone permanently: a member can leave only while it
 //!   is running. Contending for a lease: under [`Strategy::LeaseMajority`] this machine steps
-//!   aside, and [`singleton`](crate::membership::singleton) contends. Choosing between nodes that
+//!   aside, and [`singleton`](crate::singleton) contends. Choosing between nodes that
 //!   reach each other only indirectly: as in Akka, both ends of a broken link step aside, so one
 //!   broken link stops a whole cluster of three nodes until it heals.
-//!   [`membership`](crate::membership) has no such limit, because SWIM probes around the link and a
+//!   [`membership`](crate) has no such limit, because SWIM probes around the link and a
 //!   lease excludes a second side.
 //! - **Limits of the check.** `cargo test` checks crashes and repeated cuts with two nodes, and a
 //!   single cut with three. A crash or a second cut among three nodes, and four nodes, are only in

@@ -107,8 +107,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::values::group::{Group, MEMBERS_MAX};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::group::{Group, MEMBERS_MAX};
 
 mod probe;
 mod view;

@@ -15,7 +15,7 @@
 //!
 //! A command with a request id ([`Call::Command`]) takes effect at most once, however often it is
 //! retried and whichever node leads. Its reply is stored in the key's version as a *completion
-//! record* ([`crate::values::kv::Records`]), and later writes carry that record along. So a key can
+//! record* ([`quorate_values::kv::Records`]), and later writes carry that record along. So a key can
 //! safely be a counter. A leader queries a key before each write, so that it finds out whether it
 //! has been deposed before it has stored anything.
 //!
@@ -62,7 +62,7 @@
 //!   client do not go back* (`cap/ap-moving-reader`). Neither setting is *linearizable and
 //!   available* during a cut. Also left out: a stable leader (so clients should all use the same
 //!   node); leases; removing tombstones, and digests instead of whole versions, for which see
-//!   [`crate::storage::gossip`].
+//!   [`crate::gossip`].
 //! - **Limits of the check.** The worlds `cap/served-*` use [`Setting::CP`] and [`Setting::AP`]
 //!   unchanged, with up to three nodes and one crash, or five nodes and one put. Only in a cluster
 //!   of two do competing nodes use up all eight claims of a call. In CP, the worlds of lasting cuts
@@ -87,12 +87,12 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::storage::register::too_long;
-pub use crate::storage::register::{KEY_BYTES_MAX, Phase, VALUE_BYTES_MAX};
-use crate::timeouts::{spread, timeouts};
-use crate::values::kv::{self, Reply, RequestId};
-pub use crate::values::operation_id::OperationId as Operation;
+use crate::register::too_long;
+pub use crate::register::{KEY_BYTES_MAX, Phase, VALUE_BYTES_MAX};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::kv::{self, Reply, RequestId};
+pub use quorate_values::operation_id::OperationId as Operation;
+use quorate_values::timeouts::spread;
 
 mod operation;
 mod store;
@@ -120,7 +120,7 @@ pub struct Cap {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
         /// The time that an operation waits before it resends unanswered requests, or restarts

@@ -51,7 +51,7 @@
 //!   Byzantine; clients do not forge tokens. Nothing is assumed about the network or about time.
 //! - **Leaves out.** Changing the members: a member that never returns, cannot send or cannot
 //!   receive keeps every log from shrinking. Keeping both of two concurrent versions, as
-//!   [`Siblings`](crate::values::clock::Siblings) do; deletes, other than by an empty value;
+//!   [`Siblings`](quorate_values::clock::Siblings) do; deletes, other than by an empty value;
 //!   exactly-once puts under client retries; transactions.
 //! - **Limits of the check.** No world has more than three nodes or three updates, so none resends
 //!   more than [`PUSHED_MAX`]. The worlds `causal/served-*` run [`Causal::new`] with one crash; a
@@ -79,9 +79,9 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{spread, timeouts};
-use crate::values::clock::{Dot, Stamp, Vector};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
+use quorate_values::clock::{Dot, Stamp, Vector};
+use quorate_values::timeouts::spread;
 
 mod durable;
 mod stability;
@@ -117,7 +117,7 @@ pub struct Causal {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them.
     pub struct Timeouts {
         /// The interval at which a node resends the updates that some member may lack. Each

@@ -23,7 +23,7 @@
 //!   lightweight transactions; Lamport, *Paxos Made Simple*, 2001; Rystsov, *Replicated State
 //!   Machines without Logs*, 2018, for agreement on one register by ballots alone; Terry et al.,
 //!   *Session Guarantees for Weakly Consistent Replicated Data*, PDIS 1994; Kulkarni et al.,
-//!   *Logical Physical Clocks*, OPODIS 2014, for stamps; RIFL ([`crate::values::kv::Records`]) for
+//!   *Logical Physical Clocks*, OPODIS 2014, for stamps; RIFL ([`quorate_values::kv::Records`]) for
 //!   request ids.
 //! - **Guarantees.** *regular*: if the read level and the write level together require more
 //!   replicas than a key has (R + W > N), a read returns nothing older, by stamp, than any write
@@ -55,13 +55,13 @@
 //!   Byzantine. Nothing is assumed about the network or the failure detector: a wrong suspicion
 //!   only causes calls to be refused. Nothing is assumed about clocks either, but a write at a node
 //!   with a slow clock may get an older stamp than a write that returned before it.
-//! - **Leaves out.** Ring changes (see [`crate::storage::rebalance`]); digest reads; speculative
+//! - **Leaves out.** Ring changes (see [`crate::rebalance`]); digest reads; speculative
 //!   retry. A bound on clock drift, and with it *later writes win* (`database/slow-clock`); a
 //!   session token restores that property for one client. With siblings, only a replica coordinates
 //!   writes, tombstones stay, and there are no transactions.
 //! - **Limits of the check.** The worlds of `database` turn on one or two kinds of repair at a
 //!   time. The deployed settings, with hints, anti-entropy, collection and a ring together, are in
-//!   the worlds `rebalance/served-*`: see [`crate::storage::rebalance`]. No world checks the size
+//!   the worlds `rebalance/served-*`: see [`crate::rebalance`]. No world checks the size
 //!   limits on siblings. A batch is not shown to stay whole if a fence rejects part of it; a
 //!   deployed cluster accepts no batches. A retry that competes with another client at two
 //!   coordinators is only in the deep world `database/retry-two-coordinators`, which `cargo test`
@@ -101,12 +101,12 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use self::view::{View, WriteQuorum, Writers};
-use crate::timeouts::{spread, spread_by_fraction, timeouts};
-use crate::values::clock::HybridTime;
-use crate::values::kv;
-use crate::values::merkle::keyed::{KeyedTree, Shape};
-use crate::values::ring::Ring;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::clock::HybridTime;
+use quorate_values::kv;
+use quorate_values::merkle::keyed::{KeyedTree, Shape};
+use quorate_values::ring::Ring;
+use quorate_values::timeouts::{spread, spread_by_fraction};
 
 mod coordinator;
 mod hints;
@@ -182,7 +182,7 @@ pub struct Database {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them. In particular, tombstones have no
     /// grace period: they are removed once all replicas are fenced and equal, however long that
     /// takes.

@@ -65,7 +65,7 @@
 //!   given. Safety assumes nothing about the network or about time, but no tombstone is removed
 //!   while a member is down, cannot send or cannot receive.
 //! - **Leaves out.** *reads of a client do not go back*: a client that moves between nodes may read
-//!   an older value than before (`gossip/moving-client`); see [`crate::storage::causal`] for what
+//!   an older value than before (`gossip/moving-client`); see [`crate::causal`] for what
 //!   preventing that requires. Also left out: changing the members; sampling of unknown members, as
 //!   by `HyParView` (Leitão et al., DSN 2007), whose active view has log N + c members, too. This
 //!   is not Plumtree (Leitão, Pereira, Rodrigues, *Epidemic Broadcast Trees*, SRDS 2007): there are
@@ -100,10 +100,10 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{spread, spread_by_fraction, timeouts};
-use crate::values::clock::{Dot, Vector, Version};
-use crate::values::group::Group;
 use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
+use quorate_values::clock::{Dot, Vector, Version};
+use quorate_values::group::Group;
+use quorate_values::timeouts::{spread, spread_by_fraction};
 
 mod exchange;
 mod poll;
@@ -162,7 +162,7 @@ pub struct Gossip {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them. In particular, tombstones have no
     /// grace period: a sweep frees them, and no timer does.
     pub struct Timeouts {

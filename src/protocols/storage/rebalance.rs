@@ -40,7 +40,7 @@
 //!   like a single map. *nothing is lost or comes back*: the newest cell of a key is the last
 //!   acknowledged change, or a later one. *acknowledged writes are visible* to every majority,
 //!   including majorities with replicas that got the key by streaming. *keys are placed as
-//!   specified* by the [ring](crate::values::ring). *refusals have their reason*, and have no
+//!   specified* by the [ring](quorate_values::ring). *refusals have their reason*, and have no
 //!   effect. *stray messages are ignored*: these are messages from unknown nodes, from earlier
 //!   boots and stages, and from nodes with other settings. *hints keep their limits*. *timers match
 //!   the state*. *a healthy cluster waits for no timer*. Once faults end *the cluster comes to
@@ -128,14 +128,14 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::storage::database::{
+use crate::database::{
     self, Cell, Cleanup, Conflicts, Database, Hints, Key, Limits, Placement, Promise, Promises,
     QuorumMode, ReadRepair, Tombstones,
 };
-use crate::timeouts::{spread, timeouts};
-use crate::values::merkle::keyed::Shape;
-use crate::values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
+use quorate_values::merkle::keyed::Shape;
+use quorate_values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token};
+use quorate_values::timeouts::spread;
 
 mod log;
 mod steps;
@@ -177,7 +177,7 @@ pub struct Rebalance {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of ring changes. Safety depends on none of them.
     pub struct Timeouts {
         /// The interval at which a node asks the others for the next step of a ring change, and

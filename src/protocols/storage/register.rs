@@ -49,10 +49,10 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{spread, timeouts};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
+use quorate_values::timeouts::spread;
 
-pub use crate::values::operation_id::OperationId as Operation;
+pub use quorate_values::operation_id::OperationId as Operation;
 
 /// The maximum length of a key, in bytes. The longest key and the longest value together fit in one
 /// datagram.
@@ -77,7 +77,7 @@ pub struct Register {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a coordinator. Safety depends on none of them.
     pub struct Timeouts {
         /// The time that a coordinator waits before it resends unanswered requests. Each wait is

@@ -44,9 +44,9 @@ use super::gossip::{self, Gossip};
 use super::rebalance::{self, Rebalance, Step};
 use super::register::{self, Register};
 use super::store::{self, Store};
-use crate::values::clock::Vector;
 pub use quorate_machine::Mark;
 use quorate_machine::{Machine, NodeId, NodeSet, State};
+use quorate_values::clock::Vector;
 
 /// The reason why a disk cannot be rebuilt from the given copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

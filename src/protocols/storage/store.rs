@@ -18,12 +18,12 @@
 //!
 //! A command with a request id ([`Call::Command`]) takes effect at most once, however often it is
 //! retried and whichever member leads. Its reply is written together with the value as a
-//! *completion record* ([`crate::values::kv::Records`]), and later writes carry that record along.
+//! *completion record* ([`quorate_values::kv::Records`]), and later writes carry that record along.
 //! So a key can safely be a counter, and can be deleted.
 //!
-//! Unlike Raft ([`crate::consensus::raft`]) there is no log: each key has one record, and writes to
+//! Unlike Raft (`consensus::raft`) there is no log: each key has one record, and writes to
 //! different keys are not ordered. So any member can lead, and a new leader brings keys up to date
-//! one by one, on demand. Unlike two-phase commit ([`crate::commit::two_phase_commit`]), where all
+//! one by one, on demand. Unlike two-phase commit (`commit::two_phase_commit`), where all
 //! participants must vote and a dead coordinator blocks, a majority is enough and any leader can
 //! finish a write; but each write covers only one key.
 //!
@@ -61,7 +61,7 @@
 //!   Byzantine. Nothing is assumed about the network or about time: no clock is read, and no lease
 //!   is held.
 //! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of
-//!   several keys, for which see [`crate::commit::two_phase_commit`]; removing the records of
+//!   several keys, for which see `commit::two_phase_commit`; removing the records of
 //!   deleted keys; changing the members; one round of messages for several gets; repairing a member
 //!   that missed both phases of a write, which stays stale until the key is next written. Relaying:
 //!   a member whose own link to the leader is down serves no call, even if it reaches a majority. A
@@ -96,8 +96,8 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{spread, timeouts};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::timeouts::spread;
 
 mod election;
 mod record;
@@ -106,7 +106,7 @@ pub mod server;
 mod serving;
 mod work;
 
-pub use crate::values::kv::{Operation, Reply, RequestId};
+pub use quorate_values::kv::{Operation, Reply, RequestId};
 pub use record::{Record, Status, Term, Write};
 pub use work::{Action, Leader, Phase, Purpose, Request, Work};
 
@@ -127,7 +127,7 @@ pub const CLIENTS_MAX: u32 = 16;
 /// The [`Store::election_doublings_max`] of a deployment.
 pub const ELECTION_DOUBLINGS_MAX: u32 = 4;
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a member. Safety depends on none of them, and members may use different
     /// values.
     pub struct Timeouts {

@@ -1,7 +1,7 @@
 //! # Data synchronization
 //!
 //! Replicas of a map find their differences without sending the whole map. Each keeps a [keyed
-//! tree](crate::values::merkle::keyed) over its entries, and periodically sends each peer the
+//! tree](quorate_values::merkle::keyed) over its entries, and periodically sends each peer the
 //! digest of its root. Where digests differ, the two descend the tree, one level per message, and
 //! exchange the newer entries at the bottom.
 //!
@@ -21,7 +21,7 @@
 //!   spreads keys evenly: more than [`BUCKET_MAX`] keys that hash to the same one of the 2^64
 //!   positions are not reconciled.
 //! - **Leaves out.** Collecting tombstones, which takes proof that all replicas have them: see
-//!   [`crate::storage::gossip`]. Membership changes: peers are fixed.
+//!   [`crate::gossip`]. Membership changes: peers are fixed.
 //!
 //! # What is stored, and what frees it
 //!
@@ -40,10 +40,10 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::{spread, timeouts};
-use crate::values::clock::Stamp;
-use crate::values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::clock::Stamp;
+use quorate_values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
+use quorate_values::timeouts::spread;
 
 /// Longest key, in bytes.
 pub const KEY_BYTES_MAX: usize = 128;
@@ -70,7 +70,7 @@ pub struct Sync<H> {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of a replica. Safety depends on none of them.
     pub struct Timeouts {
         /// The interval between two comparisons with one peer. Each interval is drawn at random

@@ -26,7 +26,7 @@ use core::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 
-use crate::values::clock::{Exhausted, Siblings, Stamp, Vector};
+use crate::clock::{Exhausted, Siblings, Stamp, Vector};
 use quorate_machine::NodeId;
 
 mod set;

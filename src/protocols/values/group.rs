@@ -146,7 +146,7 @@ impl Group {
 
 /// Hashes a node id and a number with the finalizer of `SplitMix64`. For a fixed node, different
 /// numbers have different hashes.
-pub(crate) fn hash(node: NodeId, number: u64) -> u64 {
+pub fn hash(node: NodeId, number: u64) -> u64 {
     let mut bits = number.wrapping_add(node.0.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

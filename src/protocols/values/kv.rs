@@ -8,8 +8,8 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::values::ring::murmur3;
-use crate::values::transaction::{self, Action, Batch, Condition, Expiry, Outcome, Verdict};
+use crate::ring::murmur3;
+use crate::transaction::{self, Action, Batch, Condition, Expiry, Outcome, Verdict};
 use quorate_machine::Map;
 
 mod records;

@@ -9,7 +9,7 @@
 //!
 //! The replicas of a key are a pure function of the key and the ring, so no directory is needed.
 //! Each ring has an epoch, so that two nodes with different rings can tell which ring is older.
-//! [`crate::storage::rebalance`] moves data from one ring to the next.
+//! `storage::rebalance` moves data from one ring to the next.
 //!
 //! - **Source.** Karger et al., *Consistent Hashing and Random Trees*, STOC 1997; DeCandia et al.,
 //!   *Dynamo: Amazon's Highly Available Key-value Store*, SOSP 2007, §4.2 and §4.3; Lakshman and
@@ -41,7 +41,7 @@ mod moves;
 mod murmur;
 
 pub use moves::{Move, moves};
-pub(crate) use murmur::murmur3;
+pub use murmur::murmur3;
 
 /// Position on the ring.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl Token {
     /// `Murmur3Partitioner` computes. Only the empty key has the smallest token.
     ///
     /// ```
-    /// use quorate_protocols::values::ring::Token;
+    /// use quorate_values::ring::Token;
     ///
     /// assert_eq!(Token::of(b"test"), Token(-6_017_608_668_500_074_083));
     /// ```
@@ -125,7 +125,7 @@ impl Member {
 ///
 /// ```
 /// use quorate_machine::NodeId;
-/// use quorate_protocols::values::ring::{Member, Rack, Ring, Token};
+/// use quorate_values::ring::{Member, Rack, Ring, Token};
 ///
 /// let member = |node| (NodeId(node), Member::new(NodeId(node), Rack(0), 16));
 /// let ring = Ring::new(3, (0..5).map(member))?;
@@ -135,7 +135,7 @@ impl Member {
 /// let (node, sixth) = member(5);
 /// let next = ring.joined(node, &sixth)?;
 /// assert!(ring.epoch() < next.epoch());
-/// # Ok::<(), quorate_protocols::values::ring::RingError>(())
+/// # Ok::<(), quorate_values::ring::RingError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "SerializedRing", into = "SerializedRing")]
@@ -338,7 +338,11 @@ impl Ring {
     }
 
     /// The same ring in the next epoch.
-    pub(crate) fn renewed(&self) -> Result<Self, RingError> {
+    ///
+    /// # Errors
+    ///
+    /// If the epoch would overflow.
+    pub fn renewed(&self) -> Result<Self, RingError> {
         Ok(Self {
             epoch: self.next_epoch()?,
             ..self.clone()

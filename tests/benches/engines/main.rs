@@ -26,7 +26,7 @@ use quorate_checker::check::{Expected, Settings};
 use quorate_checker::engine::{Options, Verdict, ignore_progress, search};
 use quorate_checker::reference::Reference;
 use quorate_checker::world::AnyWorld;
-use quorate_models::{reference_models, registry};
+use quorate_models::registry;
 use stateright::{Checker, Model};
 
 use abd::Size;
@@ -99,7 +99,7 @@ fn main() {
 fn two_phase_commit(resources: usize) -> Space {
     let mut engines = Vec::from(stateright(BY_HAND, move || TwoPhase { resources }));
     engines.extend(quorate(move || {
-        reference_models::two_phase(resources).into()
+        quorate_reference_models::two_phase(resources).into()
     }));
     match Pan::compile(resources) {
         Ok(pan) => engines.push(Engine {

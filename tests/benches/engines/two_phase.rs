@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_models::reference_models::CONSISTENT;
+use quorate_reference_models::CONSISTENT;
 use stateright::{Model, Property};
 
 /// The number of states for three to nine resource managers; the first four are TLC's.

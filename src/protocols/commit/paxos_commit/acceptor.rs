@@ -5,7 +5,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Message, PaxosCommit};
-use crate::commit::two_phase_commit::{Transaction, Vote};
+use crate::two_phase_commit::{Transaction, Vote};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// A Paxos ballot, which covers all instances of one transaction. The ballot's owner proposes at

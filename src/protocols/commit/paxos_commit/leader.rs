@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::acceptor::{Ballot, Values};
 use super::{Message, PaxosCommit, Timer};
-use crate::commit::two_phase_commit::{Event, Outcome, Transaction};
+use crate::two_phase_commit::{Event, Outcome, Transaction};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, Quorums, State};
 
 /// A ballot that a node leads, for all instances of one transaction. This state is lost in a crash,

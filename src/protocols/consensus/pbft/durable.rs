@@ -10,9 +10,9 @@ use super::statements::{
     Batch, Certificate, Checkpoint, Client, Entry, NewView, Page, Request, Sequence, Stable, View,
     ViewStatus,
 };
-use crate::values::kv::{Record, Records, Reply, Seen};
-use crate::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_machine::{Element, Map};
+use quorate_values::kv::{Record, Records, Reply, Seen};
+use quorate_values::{bytes::Bytes, keyspace::Keyspace};
 
 /// The replicated state machine: a key-value store with client sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

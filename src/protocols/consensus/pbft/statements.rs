@@ -6,9 +6,9 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::keys::{Digest, Kind, Proof, Signature, Signed, Statement};
-use crate::values::bytes::Bytes;
-use crate::values::kv::{self, Operation, Record, Reply, RequestId};
 use quorate_machine::{Map, NodeId};
+use quorate_values::bytes::Bytes;
+use quorate_values::kv::{self, Operation, Record, Reply, RequestId};
 
 /// The number of a view. Each view has one primary (§4.1).
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

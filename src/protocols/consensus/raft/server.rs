@@ -26,10 +26,10 @@ use serde::{Deserialize, Serialize};
 use super::{
     Application as _, Chunk, Command, Index, Log, Piece, Reads, Refusal, Reply, Role, Snapshots,
 };
-use crate::timeouts::{spread, timeouts};
-use crate::values::keyspace::Keyspace;
-use crate::values::kv::{Operation, Seen};
 pub use poll::Poll;
+use quorate_values::keyspace::Keyspace;
+use quorate_values::kv::{Operation, Seen};
+use quorate_values::timeouts::spread;
 
 type Raft = super::Raft<Keyspace>;
 /// A call of a [`Server`]. Membership changes and transfers are not forwarded.
@@ -56,7 +56,7 @@ pub struct Server {
     pub timeouts: Timeouts,
 }
 
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of the calls that a [`Server`] takes.
     pub struct Timeouts {
         /// The time after which a member forwards an unanswered call to the leader again. A value

@@ -3,9 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::timeouts::timeouts;
-
-timeouts! {
+quorate_values::timeouts! {
     /// The timeouts of Raft. Leases are safe only with the same `election_ms` at all members.
     pub struct Timeouts {
         /// The shortest time without a message of the leader after which a member campaigns; the

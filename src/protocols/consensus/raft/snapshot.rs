@@ -22,8 +22,8 @@ use super::{
     Application, CurrentMembership, Event, Index, KeyValues, Leader, Message, Pace, Parts,
     Position, Progress, Raft, Rest, Role, Snapshots, Store, Term, Volatile,
 };
-use crate::values::kv::Record;
 use quorate_machine::{NodeId, NodeSet, Outbox, State, Value};
+use quorate_values::kv::Record;
 
 /// The state that results from applying all entries up to a position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -120,7 +120,7 @@ pub struct Chunk<A: Application = KeyValues> {
     /// The membership at that entry, or `None` if it is still the initial one.
     pub members: Option<CurrentMembership>,
     /// The index up to which sessions may have been dropped: see
-    /// [`crate::values::kv::Records::forgotten`].
+    /// [`quorate_values::kv::Records::forgotten`].
     pub forgotten: u64,
     /// The number of pieces before this chunk.
     pub offset: u64,

@@ -5,9 +5,9 @@ use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Index, Piece};
-use crate::values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
-use crate::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_machine::{Map, Value};
+use quorate_values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
+use quorate_values::{bytes::Bytes, keyspace::Keyspace};
 
 /// A deterministic state machine, with everything that Raft needs to replicate it. Its initial
 /// state is its `Default`. Each step of a node clones and compares the state, so clones should

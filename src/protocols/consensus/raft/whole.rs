@@ -7,9 +7,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Application, Parts, Piece, Store};
-use crate::values::kv::Digest;
-use crate::values::ring::murmur3;
 use quorate_machine::Data;
+use quorate_values::kv::Digest;
+use quorate_values::ring::murmur3;
 
 /// The size of one part of an encoded snapshot, in bytes. A part fits in a datagram.
 const PART_BYTES: usize = 1024;

@@ -10,7 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Message, Singleton, Timer};
-use crate::membership::lease::Part;
+use crate::lease::Part;
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// The number of pings in a row that may go unanswered. After one more, a link counts as down.

@@ -7,8 +7,8 @@ use core::iter::{once, successors};
 use serde::{Deserialize, Serialize};
 
 use super::{MemberStates, Message, Swim, Timer, Volatile};
-use crate::values::group::hash;
 use quorate_machine::{NodeId, Outbox, State};
+use quorate_values::group::hash;
 
 /// The maximum number of entries in [`Volatile::relays`].
 pub const RELAYS_MAX: usize = 64;

@@ -9,8 +9,8 @@ use super::{
     Cap, Effect, Epoch, Event, Goal, Level, Message, Operation, Pending, Phase, Refusal, Setting,
     Timer, Version, Volatile,
 };
-use crate::values::kv::{self, Record, Records, Reply, RequestId, Seen};
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
+use quorate_values::kv::{self, Record, Records, Reply, RequestId, Seen};
 
 /// Value and completion records of a key.
 type Content = (Option<String>, Records<u64>);

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use super::too_long;
 use super::{Cap, Message, SPREAD_BYTES_MAX, Timer};
-use crate::values::clock::Stamp;
-use crate::values::kv::Records;
 use quorate_machine::{Map, NodeId, Outbox, State};
+use quorate_values::clock::Stamp;
+use quorate_values::kv::Records;
 
 /// A period with at most one leader. Epochs are ordered by number, then by leader. Every node
 /// starts in the default epoch, and in a leaderless setting stays there.

@@ -7,8 +7,8 @@ use core::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use super::update::{Update, Version};
-use crate::values::clock::{Dot, Vector};
 use quorate_machine::{Map, NodeId};
+use quorate_values::clock::{Dot, Vector};
 
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

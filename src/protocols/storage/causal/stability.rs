@@ -3,8 +3,8 @@
 
 use super::update::is_counted;
 use super::{Causal, Durable, Message, PUSHED_MAX, Timer};
-use crate::values::clock::{Dot, Vector};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
+use quorate_values::clock::{Dot, Vector};
 
 impl Causal {
     /// Receives the vector of what a member has delivered.

@@ -5,8 +5,8 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::values::clock::{Dot, Stamp, Vector};
 use quorate_machine::{NodeId, NodeSet};
+use quorate_values::clock::{Dot, Stamp, Vector};
 
 /// The maximum length of a key, in bytes. The longest key, value and stamp together fit in one
 /// datagram.

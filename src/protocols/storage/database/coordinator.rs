@@ -10,8 +10,8 @@ use super::{
     Pending, Phase, QuorumMode, ReadRepair, Refusal, Seen, Stamp, Task, Timer, Token,
     VALUE_BYTES_MAX, Value, Version, Volatile, WRITE_BYTES_MAX, WRITE_KEYS_MAX,
 };
-use crate::values::clock::HybridTime;
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
+use quorate_values::clock::HybridTime;
 
 impl Database {
     /// Begins a write: gives it a stamp, keeps it as a hint, and sends it to all replicas of its
@@ -146,7 +146,7 @@ impl Database {
         }
         let mut siblings = match state.durable.table.cell(key) {
             Cell::Siblings(siblings) => siblings,
-            Cell::Empty | Cell::Last(_) => crate::values::clock::Siblings::default(),
+            Cell::Empty | Cell::Last(_) => quorate_values::clock::Siblings::default(),
         };
         let context = token.of(key).context;
         (siblings.write(self.me, &context, value.clone())).map_err(|_| Refusal::Exhausted)?;

@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Accepted, Cell, Key, Level, Outcome, Stamp, Token, Value, Version};
-use crate::values::kv::{self, RequestId};
-use crate::values::merkle::keyed::Place;
-pub use crate::values::operation_id::OperationId;
 use quorate_machine::{CallId, NodeId, NodeSet};
+use quorate_values::kv::{self, RequestId};
+use quorate_values::merkle::keyed::Place;
+pub use quorate_values::operation_id::OperationId;
 
 /// Calls of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -14,10 +14,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Cell, Database, Key, Message, Reply, Timer, WRITE_BYTES_MAX};
-use crate::values::merkle::Hasher;
-use crate::values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
-use crate::values::ring::murmur3;
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::merkle::Hasher;
+use quorate_values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
+use quorate_values::ring::murmur3;
 
 /// The maximum number of messages sent in answer to one message. The next comparison finds whatever
 /// is left.

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Key;
 use super::table::{Cell, Stamp};
-use crate::values::clock::{HybridTime, Vector};
 use quorate_machine::Map;
+use quorate_values::clock::{HybridTime, Vector};
 
 /// The maximum number of keys in a [`Token`].
 pub const TOKEN_KEYS_MAX: usize = 16;

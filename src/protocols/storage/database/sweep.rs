@@ -33,7 +33,7 @@
 //! value leaves a promise and no tombstone, so such a promise causes a collection too.
 //!
 //! Fences order writes by stamp. Messages from an old epoch of the ring are kept out by the *stage*
-//! that they carry: see [`crate::storage::rebalance`], which collects no tombstones if it has
+//! that they carry: see [`crate::rebalance`], which collects no tombstones if it has
 //! spares.
 
 use alloc::vec::Vec;

@@ -8,9 +8,9 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Key;
-use crate::values::clock::{Hybrid, HybridTime, Siblings, Vector};
-use crate::values::kv::Records;
 use quorate_machine::{Map, NodeId};
+use quorate_values::clock::{Hybrid, HybridTime, Siblings, Vector};
+use quorate_values::kv::Records;
 
 /// Position of a write in the total order: by time, then by writer. The coordinator gives each
 /// write one stamp, and no two writes share one.

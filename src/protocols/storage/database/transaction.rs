@@ -62,9 +62,9 @@ use super::{
     Message, OperationId, Pending, Refusal, Stamp, Task, Tombstones, VALUE_BYTES_MAX, Value,
     Version,
 };
-use crate::values::clock::HybridTime;
-use crate::values::kv::{self, Record, Records, Reply, RequestId, Seen};
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
+use quorate_values::clock::HybridTime;
+use quorate_values::kv::{self, Record, Records, Reply, RequestId, Seen};
 
 /// Paxos acceptor state of one key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -6,8 +6,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::level::Level;
-use crate::values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token, moves};
 use quorate_machine::{NodeId, NodeSet};
+use quorate_values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token, moves};
 
 /// The maximum number of tokens (virtual nodes) that a joining node may have.
 pub const VIRTUAL_NODES_MAX: u32 = 256;

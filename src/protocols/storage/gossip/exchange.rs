@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Cell, Gossip, Key, Message, Timer, Update, Volatile};
-use crate::values::clock::{Dot, Vector};
-use crate::values::group::Group;
 use quorate_machine::{Map, NodeId, Outbox, State};
+use quorate_values::clock::{Dot, Vector};
+use quorate_values::group::Group;
 
 /// The maximum size of the cells in a batch, in bytes, which lets the batch fit in one datagram. A
 /// bulk batch may be 16 times as large, and a single cell may exceed the limit.

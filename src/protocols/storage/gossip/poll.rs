@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use super::store::latest;
 use super::{Gossip, Message};
-use crate::values::clock::Vector;
-use crate::values::group::hash;
 use quorate_machine::{NodeId, Outbox, State};
+use quorate_values::clock::Vector;
+use quorate_values::group::hash;
 
 /// A node's knowledge of the progress of individual members, gathered by polls. It holds only times
 /// that are later than the stable time.

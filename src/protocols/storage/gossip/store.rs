@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Conflicts, Gossip, Key, Overwrites, Value};
-use crate::values::clock::{Dot, Exhausted, Siblings, Stamp, Vector, Version};
-use crate::values::group::{Group, hash};
 use quorate_machine::{Map, NodeId};
+use quorate_values::clock::{Dot, Exhausted, Siblings, Stamp, Vector, Version};
+use quorate_values::group::{Group, hash};
 
 /// The maximum length of a key, in bytes.
 pub const KEY_BYTES_MAX: usize = 64;

@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Gossip, Message, Tally, Timer, Volatile};
-use crate::values::clock::Vector;
 use quorate_machine::{Map, NodeId, Outbox, State};
+use quorate_values::clock::Vector;
 
 /// Knowledge of the members on one side of a link.
 #[derive(

@@ -6,7 +6,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::values::kv::Records;
+use quorate_values::kv::Records;
 
 /// A term, with at most one leader. Terms of a member only increase.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

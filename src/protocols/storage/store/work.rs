@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::record::too_long;
 use super::{REQUESTS_MAX, Record, Reply, Status, Store, Term, Write};
-use crate::values::kv::{self, Operation, Records, RequestId, Seen};
 use quorate_machine::{CallId, Map, NodeSet, Seq};
+use quorate_values::kv::{self, Operation, Records, RequestId, Seen};
 
 /// State of a leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

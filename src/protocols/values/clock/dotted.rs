@@ -61,7 +61,7 @@ impl<T> Version<T> {
 /// and so claims knowledge of all of that node's writes up to the count.
 ///
 /// ```
-/// use quorate_protocols::values::clock::{Siblings, Vector};
+/// use quorate_values::clock::{Siblings, Vector};
 /// use quorate_machine::NodeId;
 ///
 /// let replica = NodeId(0);
@@ -74,7 +74,7 @@ impl<T> Version<T> {
 /// let read = cart.context();
 /// cart.write(replica, &read, "milk and eggs")?;
 /// assert_eq!(cart.values().collect::<Vec<_>>(), [&"milk and eggs"]);
-/// # Ok::<(), quorate_protocols::values::clock::Exhausted>(())
+/// # Ok::<(), quorate_values::clock::Exhausted>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Version<T>>")]

@@ -13,14 +13,14 @@ use quorate_machine::NodeId;
 /// The clock of one node: the time of its last event, 0 before the first.
 ///
 /// ```
-/// use quorate_protocols::values::clock::Lamport;
+/// use quorate_values::clock::Lamport;
 /// use quorate_machine::NodeId;
 ///
 /// let (mut here, mut there) = (Lamport::default(), Lamport::default());
 /// let sent = here.tick(NodeId(0))?;
 /// let received = there.receive(NodeId(1), sent)?;
 /// assert!(sent < received);
-/// # Ok::<(), quorate_protocols::values::clock::Exhausted>(())
+/// # Ok::<(), quorate_values::clock::Exhausted>(())
 /// ```
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

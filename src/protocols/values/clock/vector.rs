@@ -20,7 +20,7 @@ use quorate_machine::{Map, NodeId};
 /// order.
 ///
 /// ```
-/// use quorate_protocols::values::clock::{Relation, Vector};
+/// use quorate_values::clock::{Relation, Vector};
 /// use quorate_machine::NodeId;
 ///
 /// let (mut here, mut there) = (Vector::default(), Vector::default());
@@ -29,7 +29,7 @@ use quorate_machine::{Map, NodeId};
 /// assert_eq!(here.compare(&there), Relation::Concurrent);
 /// there.receive(NodeId(1), &here)?;
 /// assert_eq!(here.compare(&there), Relation::Before);
-/// # Ok::<(), quorate_protocols::values::clock::Exhausted>(())
+/// # Ok::<(), quorate_values::clock::Exhausted>(())
 /// ```
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Map<NodeId, u64>", into = "Map<NodeId, u64>")]
@@ -129,7 +129,7 @@ impl Vector {
     }
 
     /// Raises the count of `node` to at least `count`.
-    pub(crate) fn raise(&mut self, node: NodeId, count: u64) {
+    pub fn raise(&mut self, node: NodeId, count: u64) {
         if self.get(node) < count {
             self.0.insert(node, count);
         }

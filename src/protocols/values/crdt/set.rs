@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::Join;
-use crate::values::clock::{Dot, Exhausted, Vector};
+use crate::clock::{Dot, Exhausted, Vector};
 use quorate_machine::{Element, Map, NodeId};
 
 /// An observed-remove (add-wins) set. Each add is identified by a unique [`Dot`]. A remove deletes
@@ -14,7 +14,7 @@ use quorate_machine::{Element, Map, NodeId};
 /// superseded.
 ///
 /// ```
-/// use quorate_protocols::values::crdt::{Join, OrSet};
+/// use quorate_values::crdt::{Join, OrSet};
 /// use quorate_machine::NodeId;
 ///
 /// let mut here = OrSet::default();
@@ -24,7 +24,7 @@ use quorate_machine::{Element, Map, NodeId};
 /// here.add(NodeId(0), "milk")?;
 /// there.join(&here);
 /// assert!(there.contains(&"milk"), "nobody removed the second milk");
-/// # Ok::<(), quorate_protocols::values::clock::Exhausted>(())
+/// # Ok::<(), quorate_values::clock::Exhausted>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound(

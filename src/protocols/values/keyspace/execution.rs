@@ -7,11 +7,9 @@ use alloc::vec::Vec;
 use super::glob::{is_match, spend};
 use super::rows::{ROW_BYTES, Rows, Table, split_number};
 use super::{Keyspace, Limits, QUOTA_BYTES_DEFAULT, deadline_bytes, row};
-use crate::values::bytes::Bytes;
-use crate::values::kv::{Operation, Reply};
-use crate::values::transaction::{
-    Abort, Action, Batch, Condition, Expiry, Outcome, Step, Verdict, writes,
-};
+use crate::bytes::Bytes;
+use crate::kv::{Operation, Reply};
+use crate::transaction::{Abort, Action, Batch, Condition, Expiry, Outcome, Step, Verdict, writes};
 
 /// The cost of looking at one watched key in a flush.
 const FLUSH_COST_PER_WATCH: usize = 16;

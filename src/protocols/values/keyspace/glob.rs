@@ -1,7 +1,7 @@
 //! The glob patterns of `SCAN` and `KEYS`.
 
 use super::Limits;
-use crate::values::transaction::Abort;
+use crate::transaction::Abort;
 
 /// Adds `work` to the cost of a batch. Fails once the current transaction is certain to have
 /// exceeded its own limit.

@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 
 use super::rows::{Table, split_number};
 use super::{Keyspace, Limits};
-use crate::values::bytes::Bytes;
-use crate::values::kv::{Record, Records, Reply};
+use crate::bytes::Bytes;
+use crate::kv::{Record, Records, Reply};
 use quorate_machine::Element;
 
 /// The largest [size](Reply::bytes) of a reply that does not count towards the quota.

@@ -15,7 +15,7 @@ use core::ops::{Deref, Range};
 
 use quorate_machine::Map;
 
-use crate::values::bytes::Bytes;
+use crate::bytes::Bytes;
 
 /// The first byte of every row of a [`Table`]. This byte never occurs in UTF-8 text, so text keys
 /// need no escaping.

@@ -19,7 +19,7 @@ use quorate_machine::{Seq, Value};
 ///
 /// ```
 /// # #[cfg(feature = "sha256")] {
-/// use quorate_protocols::values::merkle::{Log, Sha256};
+/// use quorate_values::merkle::{Log, Sha256};
 ///
 /// let mut log = Log::new();
 /// for entry in ["a", "b", "c"] {

@@ -12,7 +12,7 @@ const C2: u64 = 0x4cf5_ad43_2745_937f;
 /// Returns both halves of Cassandra's Murmur3 hash with seed 0. The hash is not cryptographic:
 /// anyone who chooses the input can produce collisions. Use it only for placement, and for
 /// comparisons among trusted nodes.
-pub(crate) fn murmur3(bytes: &[u8]) -> (u64, u64) {
+pub fn murmur3(bytes: &[u8]) -> (u64, u64) {
     let mut h1 = 0_u64;
     let mut h2 = 0_u64;
     let (blocks, tail) = bytes.as_chunks::<16>();

@@ -14,7 +14,7 @@ use quorate_machine::Outbox;
 use serde::{Deserialize, Serialize};
 
 use super::Server;
-use crate::storage::store::Timer;
+use crate::store::Timer;
 
 /// The growth of the election timeout of one member.
 #[derive(

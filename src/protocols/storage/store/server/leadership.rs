@@ -11,7 +11,7 @@
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 
 use super::Server;
-use crate::storage::store::{Message, Store, Term, Timer};
+use crate::store::{Message, Store, Term, Timer};
 
 impl Server {
     /// Handles the election timer. Asks for pre-votes at once, unless the timeout has grown, in

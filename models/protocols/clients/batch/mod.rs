@@ -1,0 +1,356 @@
+//! The model of [`quorate_clients::batch`].
+//!
+//! A *batcher* collects the items that clients append, and sends them in batches to a *server*,
+//! which appends them to its log. A read returns a *page* of that log.
+
+use quorate_checker::state::WithoutMessages;
+use quorate_clients::batch::{Batch, Call, Event, Message, Timer};
+
+mod bugs;
+mod history;
+mod served;
+
+use bugs::Bug;
+use history::{History, Reached};
+
+use crate::prelude::*;
+
+/// No item is appended twice.
+const DONE_ONCE: &str = "executed at most once";
+/// The items of one batcher are appended in the order of its calls.
+const ORDER: &str = "order is kept";
+/// No call returns twice.
+const ANSWERED_ONCE: &str = "answered once";
+/// The index in a reply is the index of the call's own item. An item is refused as too long only if
+/// it exceeds the limit.
+const ITS_OWN: &str = "each item gets its own outcome";
+/// No batch exceeds its limits of items and bytes.
+const BOUNDS: &str = "bounds are kept";
+/// A page is a contiguous part of the log that starts at the requested index.
+const READ: &str = "reads return appended items";
+/// A page has as many items as the log, the call and the limits of a page allow.
+const FULL_PAGES: &str = "pages are full";
+/// A call is refused exactly if one of the documented reasons applies, and the refusal names that
+/// reason.
+const REFUSALS: &str = "refusals have their reason";
+/// A batcher that has enough items for a full batch has a batch in flight. This is checked only
+/// where the server has capacity for all items.
+const PROMPT: &str = "full batches do not linger";
+/// A node has exactly the timers that its work needs, each with a valid range of delays. The server
+/// keeps the outcomes of one batch for each batcher.
+const TIDY: &str = "nothing is left over";
+/// Once faults end, every call at a live batcher returns.
+const CALLS_RETURN: &str = "calls return";
+
+const SERVER: NodeId = NodeId(0);
+
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. Each item takes one timer that sends it, and one that restores the server's capacity.
+const ROUNDS: u32 = 12;
+
+type Model = World<Variant<Batch>, History>;
+
+/// The items that each client appends, one after the other.
+type Scripts = &'static [&'static [&'static str]];
+
+const THREE: Scripts = &[&["a"], &["b"], &["c"]];
+const FOUR: Scripts = &[&["a"], &["b"], &["c"], &["d"]];
+const TWO_EACH: Scripts = &[&["a", "b"], &["c", "d"]];
+const ONE_TOO_LONG: Scripts = &[&["a"], &["bb"], &["c"]];
+const TWO: Scripts = &[&["a"], &["b"]];
+const ONE: Scripts = &[&["a", "b"]];
+
+/// The settings of a node: a batch has at most two items and three bytes, and the server refuses
+/// items longer than one byte. `room` is the number of items that the server has capacity for at a
+/// time.
+fn small(me: NodeId, members: NodeSet, room: u32) -> Batch {
+    Batch {
+        items_max: 2,
+        bytes_max: 3,
+        item_bytes_max: 1,
+        room,
+        linger_ms: 5,
+        ..Batch::new(me, members)
+    }
+}
+
+fn world(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_, Batch>) -> Model {
+    let members = NodeSet::first(1 + batchers);
+    let machines = members.iter().map(|me| make(small(me, members, room)));
+    world_of(name, machines.collect(), batchers, scripts)
+}
+
+/// A world of these machines, with all properties. Clients call the first `batchers` batchers.
+fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts: Scripts) -> Model {
+    let settings = machines[0].machine().clone();
+    let batchers: NodeSet = settings.batchers.iter().take(batchers).collect();
+    let items = scripts.iter().copied().flatten();
+    let fitting = items
+        .filter(|item| item.len() <= settings.bytes_max as usize)
+        .count();
+    let has_capacity = fitting <= settings.room as usize;
+    let mut world = World::new(name, machines, History::new(settings)).contacts(batchers);
+    let mut call_ids = 0..;
+    for values in scripts {
+        let calls = values.iter().zip(&mut call_ids);
+        world = world.client(calls.map(|(value, call_id)| Call::Append {
+            call_id,
+            value: (*value).to_owned(),
+        }));
+    }
+    for property in [
+        DONE_ONCE,
+        ORDER,
+        ANSWERED_ONCE,
+        ITS_OWN,
+        BOUNDS,
+        READ,
+        FULL_PAGES,
+        REFUSALS,
+    ] {
+        world = world.always_observed(property, move |seen| !seen.ghost.violated.of(property));
+    }
+    if has_capacity {
+        world = world.always_without_messages(PROMPT, no_full_batch_lingers);
+    }
+    world
+        .always_without_messages(TIDY, nothing_is_left_over)
+        .recovers_with(
+            CALLS_RETURN,
+            ROUNDS,
+            |state| nobody_waits(state.clients),
+            |recovery| {
+                let call_id = 99;
+                let value = "z".into();
+                recovery
+                    .without_history()
+                    .despite(batchers.len() - 1, batchers)
+                    .then_serves(batchers, Call::Append { call_id, value }, |event| {
+                        matches!(event, Event::Returned { .. })
+                    })
+            },
+        )
+        .sometimes_observed("all calls return", move |seen| {
+            seen.ghost.returned.len() == fitting
+        })
+}
+
+fn no_full_batch_lingers(world: &WithoutMessages<'_, Variant<Batch>, History>) -> bool {
+    let settings = &world.ghost.settings;
+    world.running().all(|(_, state)| {
+        let queue = &state.volatile.queue;
+        let bytes: usize = queue.iter().map(|(_, item)| item.len()).sum();
+        state.volatile.in_flight > 0
+            || queue.len() < settings.items_max as usize && bytes < settings.bytes_max as usize
+    })
+}
+
+fn nothing_is_left_over(world: &WithoutMessages<'_, Variant<Batch>, History>) -> bool {
+    let settings = &world.ghost.settings;
+    let items_max = settings.items_max as usize;
+    world.nodes().all(|node| {
+        let Some(State { durable, volatile }) = node.up() else {
+            return true;
+        };
+        let needed: &[Timer] = if volatile.taken > 0 {
+            &[Timer::Drain]
+        } else if volatile.in_flight > 0 {
+            &[Timer::Retry]
+        } else if volatile.queue.is_empty() {
+            &[]
+        } else {
+            &[Timer::Linger]
+        };
+        let mut records = durable.batchers.values();
+        node.timers() == needed
+            && needed.iter().all(|timer| !settings.delay(timer).is_empty())
+            && records.all(|record| record.outcomes.len() <= items_max)
+    })
+}
+
+/// Adds a client that reads at the server, starting at each of the given indices.
+fn with_reads(world: Model, places: &[u64]) -> Model {
+    let calls = places.iter().zip(100..).map(|(first, call_id)| Call::Read {
+        call_id,
+        first: *first,
+        count: 9,
+    });
+    let world = world.client_at(SERVER, calls);
+    reaches(world, "something is read", Reached::Page)
+}
+
+fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
+    world.sometimes_observed(name, move |seen| seen.ghost.reached.contains(&what))
+}
+
+/// True if the message can no longer affect its receiver, because it belongs to a batch that was
+/// answered, or to an earlier incarnation of the batcher.
+fn is_obsolete(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Batch>>) -> bool {
+    let Some(durable) = to.durable() else {
+        return false;
+    };
+    match sent.message {
+        Message::Items {
+            incarnation, first, ..
+        } => durable
+            .batchers
+            .get(&sent.from)
+            .is_some_and(|batcher| (*incarnation, *first) < (batcher.incarnation, batcher.first)),
+        Message::Taken {
+            incarnation, first, ..
+        } => to.up().is_none_or(|state| {
+            *incarnation < durable.incarnation || *first < state.volatile.first
+        }),
+    }
+}
+
+fn correct(name: &str, batchers: usize, room: u32, scripts: Scripts) -> Model {
+    // The sender never matters: an obsolete message has no effect, whoever sent it.
+    world(name, batchers, room, scripts, &Variant::correct).drop_obsolete(|_, _| true, is_obsolete)
+}
+
+fn buggy(bug: Bug, room: u32, scripts: Scripts) -> Model {
+    world(&name_of(bug), 1, room, scripts, &with(bug))
+}
+
+/// Batching, its worlds and its seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "batch",
+        summary: "batching: each item is appended once, in order, and answered once",
+        worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
+        bugs: [bugs(), served::bugs(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
+        obligations: vec![
+            Obligation::obsolete("obsolete partial batches", || correct("", 1, 1, TWO)),
+            Obligation::obsolete("obsolete with a crash", || {
+                correct("", 1, 9, ONE).crashes(NodeSet::first(2), 1)
+            }),
+        ],
+    }
+}
+
+fn worlds() -> Vec<Check> {
+    let full = |world| {
+        let world = reaches(world, "a batch is full", Reached::FullBatch);
+        reaches(
+            world,
+            "a call returns while another waits",
+            Reached::Partial,
+        )
+    };
+    vec![
+        Check::holds(move || {
+            full(correct("two-clients", 1, 9, TWO_EACH))
+                .describe("one batcher; two clients append two items each")
+        }),
+        Check::holds(move || {
+            full(correct("partial", 1, 1, THREE))
+                .describe("one batcher; the server has capacity for one item at a time")
+        })
+        .cross_checked(),
+        Check::holds(move || {
+            let world = full(correct("too-long", 1, 1, ONE_TOO_LONG));
+            reaches(world, "an item is refused", Reached::TooLong)
+                .describe("the same, and one of the items is too long")
+        }),
+        Check::holds(move || {
+            full(correct("two-batchers", 2, 1, THREE))
+                .describe("two batchers; the server has capacity for one item at a time")
+        }),
+        Check::holds(|| {
+            with_reads(correct("read", 1, 9, ONE), &[0, 1])
+                .describe(
+                    "one batcher; a client appends, another reads the log; one crash of any node",
+                )
+                .crashes(NodeSet::first(2), 1)
+        }),
+        Check::holds(|| {
+            correct("crash", 1, 1, TWO)
+                .describe(
+                    "one batcher; the server has capacity for one item at a time; two crashes",
+                )
+                .crashes(NodeSet::first(2), 2)
+        })
+        .cross_checked(),
+    ]
+}
+
+fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(DONE_ONCE, || {
+            buggy(Bug::RetryWithNewSerials, 1, TWO)
+                .describe("a batcher sends all of a partly appended batch again, under new serials")
+        }),
+        Check::violates(DONE_ONCE, || {
+            buggy(Bug::NoSerials, 9, ONE).describe("the server appends repeated items")
+        }),
+        Check::violates(DONE_ONCE, || {
+            buggy(Bug::SerialsNotPersisted, 9, ONE)
+                .describe("the server forgets in a crash which items it appended")
+                .crashes(NodeSet::first(1), 1)
+        }),
+        Check::violates(ORDER, || {
+            buggy(Bug::RequeuesAtTheEnd, 1, THREE)
+                .describe("items that the server had no capacity for go to the end of the queue")
+        }),
+        Check::violates(ORDER, || {
+            buggy(Bug::NewestFirst, 9, TWO).describe("a batcher sends the newest item first")
+        }),
+        Check::violates(ITS_OWN, || {
+            buggy(Bug::IgnoresPartialAppend, 1, TWO)
+                .describe("a batcher takes a partly appended batch for complete")
+        }),
+        Check::violates(ITS_OWN, || {
+            buggy(Bug::AcceptsStaleReply, 9, ONE)
+                .describe("a batcher takes the answer to an earlier batch for the present one's")
+        }),
+        Check::violates(ITS_OWN, || {
+            buggy(Bug::OneFailsAll, 9, ONE_TOO_LONG)
+                .describe("the server refuses a whole batch because one item is too long")
+        }),
+        Check::violates(ITS_OWN, || {
+            buggy(Bug::IncarnationForgotten, 9, ONE)
+                .describe("a batcher that restarts uses the serials of its last incarnation again")
+                .crashes(NodeSet::first(2), 1)
+        }),
+        Check::violates(ANSWERED_ONCE, || {
+            buggy(Bug::RepliesTwice, 9, ONE)
+                .describe("a batcher replies to its calls once for each answer that arrives")
+        }),
+        Check::violates(BOUNDS, || {
+            buggy(Bug::UnboundedBatch, 9, FOUR)
+                .describe("a batcher sends its whole queue in one batch")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(Bug::NeverLingers, 9, ONE)
+                .named("waits-until-full")
+                .describe("a batch that is not full waits for more items without a timer")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(Bug::NoRetry, 9, ONE).describe("a batcher does not send a lost batch again")
+        }),
+    ]
+}
+
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+fn weakened() -> Vec<Check> {
+    vec![
+        Check::violates(CALLS_RETURN, || {
+            world("lying-disk", 1, 9, ONE, &Variant::correct)
+                .describe("the server's disk loses an answered item, and the server waits for it")
+                .crashes(NodeSet::first(1), 1)
+                .disk(DiskModel::Lying)
+        }),
+        Check::violates(READ, || {
+            with_reads(world("lying-disk-read", 2, 9, TWO, &Variant::correct), &[0])
+                .describe(
+                    "the server's disk loses an item that was read, and another takes its place",
+                )
+                .crashes(NodeSet::first(1), 1)
+                .disk(DiskModel::Lying)
+        }),
+    ]
+}

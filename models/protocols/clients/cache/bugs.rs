@@ -1,0 +1,249 @@
+//! Seeded bugs of the cache.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "each seeded bug changes one thing and leaves the rest alone"
+)]
+
+use quorate_checker::variant::Modification;
+use quorate_clients::cache::{
+    Age, Cache, Call, Durable, Event, Fallback, Message, Need, Reach, Timer, Volatile, Waiting,
+};
+use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+
+/// A seeded bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    /// A cache accepts the answer to a fetch that was sent before an invalidation.
+    StaleSet,
+    /// The store reports that all caches have invalidated a put's key before they have done so.
+    AckBeforeInvalidation,
+    /// The store assumes that a cache which does not answer in time holds no older values.
+    TimeoutCountsAsAck,
+    /// A value's age is counted from the arrival of the answer instead of from the request.
+    AgeFromAnswer,
+    /// Cached values do not age.
+    NeverAges,
+    /// A cache returns any cached value if the store does not answer.
+    AlwaysFallsBack,
+    /// A cache returns a value of any age if the caller accepts some staleness.
+    TooOld,
+    /// If a get falls back to a cached value because the store does not answer, the value is marked
+    /// as current.
+    FallbackMarkedCurrent,
+    /// A get that needs the current value accepts the answer to an earlier fetch.
+    JoinsEarlierFetch,
+    /// A cache that restarts uses the request ids of its last incarnation again.
+    IncarnationForgotten,
+    /// A cache accepts the answer to any earlier fetch.
+    AcceptsStaleReply,
+    /// The store executes repeated puts.
+    NoDeduplication,
+    /// A cache waits for the store without a timeout.
+    NoTimeout,
+    /// A cache reports a put that has timed out as stored.
+    TimeoutCountsAsStored,
+    /// A cache asks the store although it has a value within its lifetime.
+    NeverHits,
+    /// A cache does not set its timer again after a tick.
+    TicksOnce,
+    /// Each fetch restarts the tick timer.
+    FetchPostponesTick,
+    /// The store answers a put only when all caches have confirmed the invalidation.
+    WaitsForAllCaches,
+    /// A value that is too old for every fallback stays in the cache.
+    KeepsExpiredValues,
+}
+
+impl Modification<Cache> for Bug {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Cache>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Cache>,
+    ) -> Volatile {
+        if *self == Self::IncarnationForgotten {
+            durable.incarnation = 0;
+        }
+        correct(durable, out)
+    }
+
+    fn modify_input(
+        &self,
+        correct: &Cache,
+        state: &mut State<Cache>,
+        mut input: Input<Cache>,
+        out: &mut Outbox<Cache>,
+    ) -> Option<Input<Cache>> {
+        match &mut input {
+            Input::Call(call) if *self == Self::JoinsEarlierFetch => {
+                join_any(correct, state, call, out);
+                return None;
+            }
+            Input::Call(Call::Get { need, .. }) if *self == Self::NeverHits => {
+                *need = Need::Current;
+            }
+            Input::Message { from, message } => self.modify_message(state, *from, message, out),
+            Input::Timer(timer @ Timer::Settle(..)) if *self == Self::WaitsForAllCaches => {
+                out.set_timer(timer.clone());
+                return None;
+            }
+            Input::Timer(Timer::Timeout(call_id)) => {
+                if *self == Self::FallbackMarkedCurrent {
+                    let mut inner = Outbox::default();
+                    correct.on_timer(state, Timer::Timeout(*call_id), &mut inner);
+                    for mut output in inner.drain() {
+                        if let Output::Event(Event::Got { age, .. }) = &mut output {
+                            *age = Age::Current;
+                        }
+                        out.push(output);
+                    }
+                    return None;
+                }
+                if let Some(Waiting::Get { fallback, .. }) = state.volatile.waiting.get_mut(call_id)
+                    && (*self == Self::AlwaysFallsBack
+                        || (*self == Self::TooOld && *fallback != Fallback::Never))
+                {
+                    *fallback = Fallback::Within(u32::MAX);
+                }
+            }
+            _ => {}
+        }
+        Some(input)
+    }
+
+    fn modify_output(
+        &self,
+        _: &Cache,
+        before: &State<Cache>,
+        state: &mut State<Cache>,
+        mut outputs: Vec<Output<Cache>>,
+    ) -> Vec<Output<Cache>> {
+        let before = &before.volatile;
+        match self {
+            Self::NoTimeout => {
+                outputs.retain(|output| !matches!(output, Output::SetTimer(Timer::Timeout(_))));
+            }
+            Self::FetchPostponesTick if outputs.iter().any(is_fetch) => {
+                outputs.push(Output::SetTimer(Timer::Tick));
+            }
+            Self::KeepsExpiredValues if outputs.contains(&Output::Event(Event::Ticked)) => {
+                for (key, entry) in &before.entries {
+                    if !state.volatile.entries.contains_key(key) {
+                        state.volatile.entries.insert(key.clone(), entry.clone());
+                        outputs.push(Output::SetTimer(Timer::Tick));
+                    }
+                }
+            }
+            Self::TicksOnce if outputs.contains(&Output::Event(Event::Ticked)) => {
+                outputs.retain(|output| *output != Output::SetTimer(Timer::Tick));
+            }
+            Self::TimeoutCountsAsStored => {
+                for output in &mut outputs {
+                    if let Output::Event(Event::Unknown { call_id }) = *output {
+                        let reach = Reach::Store;
+                        *output = Output::Event(Event::Put { call_id, reach });
+                    }
+                }
+            }
+            Self::TimeoutCountsAsAck => {
+                for output in &mut outputs {
+                    if let Output::Send {
+                        message: Message::Written { reach, .. },
+                        ..
+                    } = output
+                    {
+                        *reach = Reach::Everywhere;
+                    }
+                }
+            }
+            Self::NeverAges if outputs.contains(&Output::Event(Event::Ticked)) => {
+                state.volatile.entries = before.entries.clone();
+                state.volatile.fetches = before.fetches.clone();
+            }
+            // The cache drops its value, and keeps waiting for the answer to its fetch.
+            Self::StaleSet if outputs.iter().any(is_invalidated) => {
+                state.volatile.fetches = before.fetches.clone();
+                state.volatile.waiting = before.waiting.clone();
+                state.volatile.requests = before.requests;
+                outputs.retain(|output| !is_fetch(output));
+            }
+            _ => {}
+        }
+        outputs
+    }
+}
+
+impl Bug {
+    fn modify_message(
+        self,
+        state: &mut State<Cache>,
+        from: NodeId,
+        message: &mut Message,
+        out: &mut Outbox<Cache>,
+    ) {
+        match (self, message) {
+            (Self::AgeFromAnswer, Message::Fetched { key, .. }) => {
+                if let Some(fetch) = state.volatile.fetches.get_mut(key) {
+                    fetch.ticks = 0;
+                }
+            }
+            (Self::AcceptsStaleReply, Message::Fetched { key, request, .. }) => {
+                if let Some(fetch) = state.volatile.fetches.get(key) {
+                    request.number = fetch.number;
+                }
+            }
+            (Self::NoDeduplication, Message::Write { .. }) => {
+                state.durable.latest = Durable::default().latest;
+            }
+            (Self::AckBeforeInvalidation, Message::Write { request, .. }) => {
+                let written = Message::Written {
+                    request: *request,
+                    reach: Reach::Everywhere,
+                };
+                out.send(from, written);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Handles a call with the bug `JoinsEarlierFetch`: a get that needs the current value accepts the
+/// answer to a fetch that is already in progress.
+fn join_any(correct: &Cache, state: &mut State<Cache>, call: &Call, out: &mut Outbox<Cache>) {
+    let fetch = match call {
+        Call::Get {
+            call_id,
+            key,
+            need: Need::Current,
+            ..
+        } => (state.volatile.fetches.get(key)).map(|fetch| (*call_id, fetch.number)),
+        _ => None,
+    };
+    correct.on_call(state, call.clone(), out);
+    if let Some((call_id, number)) = fetch
+        && let Some(Waiting::Get { since, .. }) = state.volatile.waiting.get_mut(&call_id)
+    {
+        *since = number;
+    }
+}
+
+fn is_fetch(output: &Output<Cache>) -> bool {
+    matches!(
+        output,
+        Output::Send {
+            message: Message::Fetch { .. },
+            ..
+        }
+    )
+}
+
+fn is_invalidated(output: &Output<Cache>) -> bool {
+    matches!(
+        output,
+        Output::Send {
+            message: Message::Invalidated { .. },
+            ..
+        }
+    )
+}

@@ -1,0 +1,409 @@
+//! The model of [`quorate_clients::cache`].
+//!
+//! *Caches* answer gets from memory, and *fetch* missing values from one *store*. They count the
+//! age of a value in *ticks* of a timer. If the store does not answer, a get may *fall back* to an
+//! older cached value.
+
+use quorate_checker::state::WithoutMessages;
+use quorate_clients::cache::{
+    Cache, Call, Event, Fallback, Message, Need, RequestId, Timer, Waiting,
+};
+
+mod bugs;
+mod history;
+mod served;
+
+use bugs::Bug;
+use history::{History, Reached};
+
+use crate::prelude::*;
+
+/// A value with age `a` was the store's current value less than `a + 1` ticks ago.
+const AGE: &str = "reported age is an upper bound";
+/// No get returns a value that is older than the configured lifetime, unless its caller allowed an
+/// older value and the value is within that bound.
+const BOUND: &str = "bounded staleness";
+/// An answer marked current is at least as new as the store's value at the time of the call.
+const CURRENT: &str = "current reads are not stale";
+/// Once a put's reply says that all caches have invalidated the key, no later get returns an older
+/// value.
+const EVERYWHERE: &str = "acknowledged invalidation is complete";
+/// No get at a cache returns an older value than an earlier get there.
+const NEVER_BACK: &str = "a cache never goes back";
+/// The value that a get returns is the one that was put under the returned version.
+const WHAT_WAS_PUT: &str = "gets return written values";
+/// No put is executed twice.
+const DONE_ONCE: &str = "puts are executed at most once";
+/// A call gets at most one answer, of its own kind and at its own node. A put succeeds only if it
+/// was stored. A call is refused exactly if its node is not a cache, or has too many calls in
+/// progress.
+const ANSWERS_FIT: &str = "answers fit their calls";
+/// No get waits for the store while its cache has a value that would serve it.
+const HITS: &str = "hits do not wait";
+/// A cache has exactly the timers that it needs. While it holds a value or has a fetch in progress,
+/// its tick timer is set, since its ages would otherwise be wrong. Each call and each invalidation
+/// has a timer exactly while it is in progress. Also, some call waits for each fetch, and each
+/// timer has a valid range of delays.
+const TIMERS: &str = "timers match the work";
+/// Once faults end, every call at a live cache returns.
+const CALLS_RETURN: &str = "calls return";
+
+const STORE: NodeId = NodeId(0);
+const KEY: &str = "k";
+
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. These are the ticks while a call is in progress, and the timeout of each call.
+const ROUNDS: u32 = 40;
+
+type Model = World<Variant<Cache>, History>;
+
+#[derive(Clone, Copy)]
+enum Operation {
+    Put,
+    Get(Need, Fallback),
+    /// A get of a key that is never put.
+    GetOther,
+}
+
+const PUT: Operation = Operation::Put;
+const GET: Operation = Operation::Get(Need::Cached, Fallback::Never);
+const GET_CURRENT: Operation = Operation::Get(Need::Current, Fallback::Never);
+/// A get of the current value, which may fall back to a cached value that is at most one tick old.
+const GET_OR_OLD: Operation = Operation::Get(Need::Current, Fallback::Within(1));
+/// A get of the current value, which may fall back to a cached value that is zero ticks old.
+const GET_OR_FRESH: Operation = Operation::Get(Need::Current, Fallback::Within(0));
+
+/// The calls of each client, one after the other.
+type Scripts = &'static [&'static [Operation]];
+
+const PUT_AND_GETS: Scripts = &[&[PUT], &[GET, GET]];
+const PUT_AND_CURRENT: Scripts = &[&[PUT], &[GET_CURRENT], &[GET]];
+const PUT_AND_OLD: Scripts = &[&[PUT], &[GET, GET_OR_OLD]];
+const GET_AND_FRESH: Scripts = &[&[GET, GET_OR_FRESH]];
+const GETS: Scripts = &[&[GET, GET_CURRENT]];
+const PUT_AND_GET: Scripts = &[&[PUT], &[GET_CURRENT]];
+const PUT_THEN_GET: Scripts = &[&[PUT, GET], &[GET]];
+const TWO_PUTS: Scripts = &[&[PUT], &[PUT]];
+const PUT_ALONE: Scripts = &[&[PUT]];
+const TWO_CURRENT: Scripts = &[&[PUT], &[GET_CURRENT, GET_CURRENT]];
+
+/// The value that a call puts.
+fn value_of(call_id: CallId) -> String {
+    format!("put{call_id}")
+}
+
+/// A world of one store and `caches` caches. A cached value serves gets until the next tick, and is
+/// kept for one more tick as a fallback.
+fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> Model {
+    let members = NodeSet::first(1 + caches);
+    let machines = members.iter().map(|me| {
+        make(Cache {
+            lifetime_ticks: 0,
+            kept_ticks: 1,
+            tick_ms: 50,
+            ..Cache::new(me, members)
+        })
+    });
+    world_of(name, machines.collect(), scripts)
+}
+
+/// A world of these machines, with all properties.
+fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Model {
+    let settings = machines[0].machine().clone();
+    let caches = settings.caches;
+    let mut world = World::new(name, machines, History::new(settings)).contacts(caches);
+    let mut call_ids = 0..;
+    for script in scripts {
+        let calls = script.iter().zip(&mut call_ids);
+        world = world.client(calls.map(|(operation, call_id)| {
+            let key = KEY.to_owned();
+            match *operation {
+                Operation::Put => Call::Put {
+                    call_id,
+                    key,
+                    value: value_of(call_id),
+                },
+                Operation::Get(need, fallback) => Call::Get {
+                    call_id,
+                    key,
+                    need,
+                    fallback,
+                },
+                Operation::GetOther => Call::Get {
+                    call_id,
+                    key: "other".into(),
+                    need: Need::Cached,
+                    fallback: Fallback::Never,
+                },
+            }
+        }));
+    }
+    let properties = [
+        AGE,
+        BOUND,
+        CURRENT,
+        EVERYWHERE,
+        NEVER_BACK,
+        WHAT_WAS_PUT,
+        DONE_ONCE,
+        ANSWERS_FIT,
+    ];
+    for property in properties {
+        world = world.always_observed(property, move |seen| !seen.ghost.violated.of(property));
+    }
+    let world = world
+        .always_without_messages(HITS, no_hit_waits)
+        .always_without_messages(TIMERS, |it| {
+            it.nodes()
+                .all(|node| timers_match(node, &it.ghost.settings))
+        });
+    world.recovers_with(
+        CALLS_RETURN,
+        ROUNDS,
+        |state| nobody_waits(state.clients),
+        |recovery| {
+            let call_id = 99;
+            let key = KEY.into();
+            let value = value_of(99);
+            recovery
+                .without_history()
+                .despite(caches.len() - 1, caches)
+                .then_serves(
+                    caches,
+                    Call::Put {
+                        call_id,
+                        key,
+                        value,
+                    },
+                    |event| matches!(event, Event::Put { .. }),
+                )
+        },
+    )
+}
+
+fn no_hit_waits(world: &WithoutMessages<'_, Variant<Cache>, History>) -> bool {
+    let lifetime = world.ghost.settings.lifetime_ticks;
+    world.running().all(|(_, state)| {
+        let is_hit = |(call_id, waiting): (&CallId, &Waiting)| {
+            let Waiting::Get { key, .. } = waiting else {
+                return false;
+            };
+            let entry = state.volatile.entries.get(key);
+            world.ghost.accepts_cached(*call_id) && entry.is_some_and(|it| it.ticks <= lifetime)
+        };
+        !state.volatile.waiting.iter().any(is_hit)
+    })
+}
+
+fn timers_match(node: &NodeState<Variant<Cache>>, settings: &Cache) -> bool {
+    let Some(State { volatile, .. }) = node.up() else {
+        return true;
+    };
+    let timeouts = volatile.waiting.keys().map(|id| Timer::Timeout(*id));
+    let invalidations = volatile.invalidations.keys();
+    let settles = invalidations.map(|(key, version)| Timer::Settle(key.clone(), *version));
+    // The tick timer is left out of the comparison, because it may still be set after the cache has
+    // become empty.
+    let others = node.timers().iter().filter(|timer| **timer != Timer::Tick);
+    let is_empty = volatile.entries.is_empty() && volatile.fetches.is_empty();
+    let is_awaited = |fetched: &String| {
+        let mut calls = volatile.waiting.values();
+        calls.any(|call| matches!(call, Waiting::Get { key, .. } if key == fetched))
+    };
+    others.cloned().eq(timeouts.chain(settles))
+        && (is_empty || node.timers().contains(&Timer::Tick))
+        && volatile.fetches.keys().all(is_awaited)
+        && node
+            .timers()
+            .iter()
+            .all(|timer| !settings.delay(timer).is_empty())
+}
+
+fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
+    world.sometimes_observed(name, move |seen| seen.ghost.reached.contains(&what))
+}
+
+/// True if the cache runs and waits for the answer to this request.
+fn waits_for(cache: &NodeState<Variant<Cache>>, request: RequestId) -> bool {
+    cache.up().is_some_and(|state| {
+        let number = request.number;
+        let mut fetches = state.volatile.fetches.values();
+        let mut waiting = state.volatile.waiting.values();
+        request.incarnation == state.durable.incarnation
+            && (fetches.any(|fetch| fetch.number == number)
+                || waiting.any(|one| *one == Waiting::Put { number }))
+    })
+}
+
+/// True if the sender no longer waits for an answer to the message. A message is dropped from the
+/// search if it is obsolete both at its sender and at its receiver.
+fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Cache>>) -> bool {
+    match sent.message {
+        Message::Fetch { request, .. } => !waits_for(from, *request),
+        Message::Fetched { .. }
+        | Message::Write { .. }
+        | Message::Written { .. }
+        | Message::Invalidate { .. }
+        | Message::Invalidated { .. } => true,
+    }
+}
+
+/// True if the message can no longer change its receiver's state: the receiver ignores it, or only
+/// answers it.
+fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cache>>) -> bool {
+    match sent.message {
+        Message::Fetch { .. } => true,
+        Message::Fetched { request, .. } | Message::Written { request, .. } => {
+            !waits_for(to, *request)
+        }
+        Message::Write { request, .. } => to.durable().is_some_and(|durable| {
+            (durable.latest.get(&sent.from)).is_some_and(|latest| request <= latest)
+        }),
+        Message::Invalidated { key, version } => to.up().is_none_or(|state| {
+            let put = (key.clone(), *version);
+            !state.volatile.invalidations.contains_key(&put)
+        }),
+        Message::Invalidate { .. } => false,
+    }
+}
+
+fn correct(name: &str, caches: usize, scripts: Scripts) -> Model {
+    world(name, caches, scripts, &Variant::correct)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
+
+fn buggy(bug: Bug, scripts: Scripts) -> Model {
+    world(&name_of(bug), 1, scripts, &with(bug))
+}
+
+/// The cache, its worlds and its seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "cache",
+        summary: "a read-through cache: values of known age, and stale ones only if allowed",
+        worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
+        bugs: [bugs(), served::bugs(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
+        obligations: vec![
+            Obligation::obsolete("obsolete put and get", || correct("", 1, PUT_AND_GET)),
+            Obligation::obsolete("obsolete with a crash", || {
+                correct("", 1, PUT_ALONE).crashes(NodeSet::first(2), 1)
+            }),
+        ],
+    }
+}
+
+fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            let world = correct("one-cache", 1, PUT_AND_GETS)
+                .describe("one cache; one client puts, another gets twice");
+            let world = reaches(world, "a put is everywhere", Reached::Everywhere);
+            let world = reaches(world, "a put is not everywhere", Reached::NotEverywhere);
+            let behind = "a get is behind, and within its bound";
+            reaches(world, behind, Reached::Behind)
+        }),
+        Check::holds_by_subsumption(|| {
+            let world = correct("two-caches", 2, PUT_THEN_GET)
+                .describe("two caches; one client puts and then gets, another gets");
+            reaches(world, "a put is everywhere", Reached::Everywhere)
+        }),
+        Check::holds(|| {
+            let world = correct("current", 1, PUT_AND_CURRENT).describe(
+                "one cache; one client puts, another gets the current value, a third a cached one",
+            );
+            reaches(world, "a get is not answered", Reached::Unanswered)
+        }),
+        Check::holds(|| {
+            let world = correct("falls-back", 1, PUT_AND_OLD)
+                .describe("one cache; one client puts; another gets, and accepts an older value");
+            reaches(world, "a get falls back", Reached::FellBack)
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct("crash", 1, PUT_AND_OLD)
+                .describe("the same, and one crash of any node")
+                .crashes(NodeSet::first(2), 1)
+        }),
+        Check::holds(|| {
+            correct("two-puts", 2, TWO_PUTS)
+                .describe("two caches; two clients put; one crash of any node")
+                .crashes(NodeSet::first(3), 1)
+        }),
+    ]
+}
+
+fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(EVERYWHERE, || {
+            buggy(Bug::StaleSet, PUT_AND_GETS)
+                .describe("a cache keeps the answer to a fetch that it sent before an invalidation")
+        }),
+        Check::violates(EVERYWHERE, || {
+            buggy(Bug::AckBeforeInvalidation, PUT_AND_GETS).describe(
+                "the store reports a put to be everywhere before the caches have invalidated",
+            )
+        }),
+        Check::violates(EVERYWHERE, || {
+            buggy(Bug::TimeoutCountsAsAck, PUT_AND_GETS).describe(
+                "the store takes a cache that does not answer in time for one without older values",
+            )
+        }),
+        Check::violates(AGE, || {
+            buggy(Bug::AgeFromAnswer, PUT_AND_GETS)
+                .describe("the age counts from the store's answer, not from the request")
+        }),
+        Check::violates(AGE, || {
+            buggy(Bug::NeverAges, PUT_AND_GETS).describe("cached values do not age")
+        }),
+        Check::violates(BOUND, || {
+            buggy(Bug::AlwaysFallsBack, GETS)
+                .describe("if the store does not answer, every get falls back to a cached value")
+        }),
+        Check::violates(BOUND, || {
+            buggy(Bug::TooOld, GET_AND_FRESH)
+                .named("falls-back-too-far")
+                .describe("a get that accepts some staleness gets a value of any age")
+        }),
+        Check::violates(CURRENT, || {
+            buggy(Bug::FallbackMarkedCurrent, PUT_AND_OLD)
+                .describe("a fallback is marked as current")
+        }),
+        Check::violates(CURRENT, || {
+            buggy(Bug::JoinsEarlierFetch, PUT_AND_CURRENT)
+                .describe("a get of the current value accepts the answer to an earlier fetch")
+        }),
+        Check::violates(CURRENT, || {
+            buggy(Bug::IncarnationForgotten, TWO_CURRENT)
+                .describe(
+                    "a cache that restarts uses the request ids of its last incarnation again",
+                )
+                .crashes(NodeSet::first(2), 1)
+        }),
+        Check::violates(NEVER_BACK, || {
+            buggy(Bug::AcceptsStaleReply, TWO_CURRENT)
+                .describe("a cache accepts the answer to an earlier fetch")
+        }),
+        Check::violates(DONE_ONCE, || {
+            buggy(Bug::NoDeduplication, PUT_ALONE).describe("the store executes repeated puts")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(Bug::NoTimeout, PUT_AND_GET)
+                .describe("a cache waits for the store without a time-out")
+        }),
+    ]
+}
+
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+fn weakened() -> Vec<Check> {
+    vec![Check::violates(WHAT_WAS_PUT, || {
+        world("lying-disk", 1, TWO_PUTS, &Variant::correct)
+            .describe(
+                "the store's disk loses an acknowledged write, and another value gets its version",
+            )
+            .crashes(NodeSet::first(1), 1)
+            .disk(DiskModel::Lying)
+    })]
+}

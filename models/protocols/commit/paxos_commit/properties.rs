@@ -1,0 +1,178 @@
+//! The properties of Paxos Commit: those of two-phase commit, and *AC5*.
+
+use quorate_commit::paxos_commit::{Ballot, PaxosCommit, Phase};
+
+use super::cluster::Cluster;
+use super::{Member, Model, Participant};
+use crate::prelude::*;
+use crate::two_phase_commit::script::Op::Transact;
+use crate::two_phase_commit::script::Script;
+use crate::two_phase_commit::{
+    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, History, RECOVERY, UNDER_CUTS, then_commits,
+    with_properties,
+};
+
+/// A participant remembers each transaction for which it voted yes.
+pub(super) const VOTES_KEPT: &str = "yes votes are kept";
+
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. For each of two transactions, a coordinator resends its requests up to twenty times
+/// before it begins a ballot. Each node in doubt also begins a ballot, and may be preempted.
+pub(super) const ROUNDS: u32 = 80;
+
+/// A world of this cluster, with the properties that hold whether or not crashed nodes restart.
+fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
+    let world = cluster.world(name, clients, make);
+    let world = with_properties(world, clients, |durable| &durable.branches)
+        // A crash alone causes no abort, unlike in two-phase commit.
+        .always_observed(AC3, |seen| seen.ghost.aborts_have_causes())
+        .sometimes(
+            "a later ballot finds every participant prepared",
+            |snapshot| {
+                led(snapshot).any(|(participants, phase)| {
+                matches!(phase, Phase::Two { values, .. } if values.prepared == participants)
+            })
+            },
+        )
+        .sometimes("two nodes lead at once", |snapshot| {
+            led(snapshot).count() > 1
+        })
+        .sometimes("a leader is overtaken", |snapshot| {
+            led(snapshot).any(|(_, phase)| matches!(phase, Phase::Overtaken { .. }))
+        });
+    if clients.concat().len() < 2 {
+        return world;
+    }
+    world.sometimes_observed("a participant whose key is locked votes no", |seen| {
+        seen.ghost.has_no_vote()
+    })
+}
+
+/// A world in which nodes that crash restart.
+pub(super) fn restarting(
+    name: &str,
+    cluster: Cluster,
+    clients: &[Script],
+    make: Make<'_, PaxosCommit>,
+) -> Model {
+    world(name, cluster, clients, make)
+        .always(VOTES_KEPT, every_vote_is_kept)
+        .recovers_with(RECOVERY, ROUNDS, everything_is_settled, |recovery| {
+            let others = cluster.all().difference(cluster.acceptors());
+            recovery
+                .without_history()
+                .despite(cluster.tolerated(), cluster.acceptors())
+                .despite(1, others)
+        })
+        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+}
+
+/// Adds [`UNDER_CUTS`] to a world in which every node is an acceptor.
+pub(super) fn with_lasting_cuts(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    world.tolerates_cuts(
+        UNDER_CUTS,
+        Duration::from_secs(5),
+        Cut::partial(all),
+        move |state, cut| {
+            let mut able = cut.with_majority(all).iter();
+            able.all(|id| state.node(id).is_some_and(is_settled))
+        },
+        |recovery, cut| {
+            // The coordinator must reach every participant. The participants need not reach each
+            // other.
+            let coordinator = cut.well_connected(all).iter().take(1).collect();
+            then_commits(recovery, coordinator, cut.with_majority(all))
+        },
+    )
+}
+
+/// A world in which nodes that crash never restart. The check of *recovery* would restart these
+/// nodes, so *AC5* (non-blocking) replaces it: the surviving nodes decide every transaction that
+/// has begun, as long as at most `tolerated` acceptors have crashed.
+pub(super) fn stopping(
+    name: &str,
+    cluster: Cluster,
+    tolerated: usize,
+    make: Make<'_, PaxosCommit>,
+) -> Model {
+    let make: Make<'_, PaxosCommit> = &|correct| {
+        make(correct).bounded(CrashStop::<PaxosCommit>(|durable| &mut durable.incarnation))
+    };
+    let has_crashed =
+        |snapshot: &Snapshot<'_, _, _>, id: NodeId| !snapshot.node(id).is_some_and(is_alive);
+    let crashed = move |snapshot: &Snapshot<'_, _, _>| {
+        let acceptors = cluster.acceptors().iter();
+        acceptors.filter(|id| has_crashed(snapshot, *id)).count()
+    };
+    world(name, cluster, &[&[Transact("A")]], make)
+        .recovers_with(AC5, ROUNDS, survivors_are_settled, |recovery| {
+            recovery
+                .without_history()
+                .without_calls()
+                .when(move |snapshot| crashed(snapshot) <= tolerated)
+        })
+        .sometimes("as many acceptors are dead as may be", move |snapshot| {
+            crashed(snapshot) == tolerated
+        })
+        .sometimes(
+            "the coordinator is dead, and a participant in doubt",
+            move |snapshot| {
+                let mut coordinators = cluster.contacts().iter();
+                coordinators.all(|id| has_crashed(snapshot, id))
+                    && snapshot.running().any(|(_, state)| {
+                        state.durable.incarnation == ALIVE
+                            && state.durable.branches.in_doubt().next().is_some()
+                    })
+            },
+        )
+}
+
+/// The participants and the phase of each ballot above 0 that a running node leads.
+fn led<'a>(
+    snapshot: &Snapshot<'a, Participant, History>,
+) -> impl Iterator<Item = (NodeSet, &'a Phase)> {
+    let leading = snapshot
+        .running()
+        .flat_map(|(_, state)| state.volatile.leading.values());
+    let higher = leading.filter(|leading| leading.ballot != Ballot::Zero);
+    higher.map(|leading| (leading.participants, &leading.phase))
+}
+
+/// True if each participant that voted yes for a transaction still has that transaction on its
+/// disk.
+fn every_vote_is_kept(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+    snapshot.ghost.yes_votes().all(|(transaction, node)| {
+        let durable = snapshot.node(node).and_then(|node| node.durable());
+        durable.is_some_and(|durable| durable.branches.known.contains_key(&transaction))
+    })
+}
+
+/// True if the node runs and has never crashed.
+pub(super) fn is_alive(node: &Member) -> bool {
+    (node.up()).is_some_and(|state| state.durable.incarnation == ALIVE)
+}
+
+/// True if the node runs, is not in doubt, and waits for no outcome.
+fn is_settled(node: &Member) -> bool {
+    node.up().is_some_and(|state| {
+        state.durable.branches.in_doubt().next().is_none()
+            && state.volatile.pending.is_empty()
+            && state.volatile.leading.is_empty()
+    })
+}
+
+/// The goal of the property *recovery*: no client waits, and every node that runs is settled.
+fn everything_is_settled(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+    nobody_waits(snapshot.clients)
+        && snapshot
+            .nodes()
+            .all(|node| node.up().is_none() || is_settled(node))
+}
+
+/// Goal of *AC5*: every node that has never crashed is settled.
+fn survivors_are_settled(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+    snapshot
+        .nodes()
+        .all(|node| !is_alive(node) || is_settled(node))
+}

@@ -1,0 +1,270 @@
+//! Seeded bugs of two-phase commit.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "each seeded bug changes one thing and leaves the rest alone"
+)]
+
+use quorate_checker::variant::Modification;
+use quorate_commit::two_phase_commit::{
+    Branch, Commit, Durable, Event, Message, Outcome, Timer, Transaction, Volatile, Vote,
+};
+use quorate_machine::{Input, Machine as _, NodeId, Outbox, State};
+
+/// A seeded bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    /// The coordinator commits on the first yes.
+    FirstVoteDecides,
+    /// The coordinator counts participants that do not vote in time as yes.
+    CountsOnlyReachable,
+    /// A participant votes yes without a durable record.
+    VoteNotLogged,
+    /// A participant forgets its yes votes in a crash.
+    VoteForgotten,
+    /// A participant in doubt aborts after a timeout.
+    AbortInDoubt,
+    /// A participant in doubt commits after a timeout.
+    CommitInDoubt,
+    /// A coordinator that still counts votes answers an inquiry with a presumed abort.
+    PresumesTooSoon,
+    /// A participant in doubt aborts when another participant asks it for the outcome.
+    InDoubtPeersAbort,
+    /// A participant that answers an inquiry with an abort, before it was asked to vote, does not
+    /// record its no vote.
+    RefusalNotLogged,
+    /// The commit record is lost in a crash.
+    RecordNotForced,
+    /// The coordinator deletes the commit record at the first acknowledgement.
+    EndAtFirstAcknowledgement,
+    /// A coordinator that restarts uses the transaction ids of its last incarnation again.
+    IncarnationForgotten,
+    /// An abort ends every in-doubt transaction that locks one of the aborted transaction's keys.
+    /// In these worlds all transactions write the same key, so it ends all of them.
+    AbortByKey,
+    /// A participant that has aborted votes again.
+    PreparesAgain,
+    /// A participant votes yes although another transaction holds the keys.
+    LocksNothing,
+    /// The decision is sent once, and no participant asks for it.
+    DecisionSentOnce,
+    /// A participant in doubt does not ask for the outcome.
+    NoInquiry,
+    /// The coordinator sends the request to prepare once, and waits for votes without a timeout.
+    NoRetries,
+    /// The coordinator ignores acknowledgements, and so keeps every commit record.
+    RecordNeverEnded,
+    /// A participant in doubt asks the coordinator, and no other participant.
+    AsksOnlyTheCoordinator,
+}
+
+impl Modification<Commit> for Bug {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Commit>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Commit>,
+    ) -> Volatile {
+        match self {
+            Self::VoteForgotten => {
+                let known = &mut durable.branches.known;
+                known.retain(|_, branch| !matches!(branch, Branch::Prepared { .. }));
+            }
+            Self::RecordNotForced => durable.commits = Durable::default().commits,
+            _ => {}
+        }
+        let volatile = correct(durable, out);
+        if *self == Self::IncarnationForgotten {
+            durable.incarnation = 1;
+        }
+        volatile
+    }
+
+    fn modify_input(
+        &self,
+        correct: &Commit,
+        state: &mut State<Commit>,
+        input: Input<Commit>,
+        out: &mut Outbox<Commit>,
+    ) -> Option<Input<Commit>> {
+        let is_handled = match &input {
+            Input::Message { from, message } => {
+                self.modify_message(correct, state, *from, message, out)
+            }
+            Input::Timer(timer) => self.modify_timer(correct, state, timer, out),
+            Input::Call(_) => false,
+        };
+        (!is_handled).then_some(input)
+    }
+}
+
+impl Bug {
+    /// Modifies the handling of a timer. Returns true if the timer was fully handled here.
+    fn modify_timer(
+        self,
+        correct: &Commit,
+        state: &mut State<Commit>,
+        timer: &Timer,
+        out: &mut Outbox<Commit>,
+    ) -> bool {
+        match (self, timer) {
+            (Self::CountsOnlyReachable, Timer::TimeOut(transaction)) => {
+                assume_yes(correct, state, *transaction, out);
+            }
+            (Self::AbortInDoubt, Timer::Inquire(transaction)) => {
+                decide(state, *transaction, Outcome::Abort, out);
+            }
+            (Self::CommitInDoubt, Timer::Inquire(transaction)) => {
+                decide(state, *transaction, Outcome::Commit, out);
+            }
+            (Self::AsksOnlyTheCoordinator, Timer::Inquire(transaction)) => {
+                let transaction = *transaction;
+                out.set_timer(Timer::Inquire(transaction));
+                out.send(transaction.coordinator, Message::Inquire { transaction });
+            }
+            (Self::DecisionSentOnce, Timer::Retry(transaction)) => {
+                return state.volatile.unacknowledged.contains_key(transaction);
+            }
+            (Self::DecisionSentOnce | Self::NoInquiry, Timer::Inquire(_))
+            | (Self::NoRetries, Timer::Retry(_) | Timer::TimeOut(_)) => {}
+            _ => return false,
+        }
+        true
+    }
+
+    /// Modifies the handling of a message. Returns true if the message was fully handled here.
+    fn modify_message(
+        self,
+        correct: &Commit,
+        state: &mut State<Commit>,
+        from: NodeId,
+        message: &Message,
+        out: &mut Outbox<Commit>,
+    ) -> bool {
+        match (self, message) {
+            (
+                Self::FirstVoteDecides,
+                Message::Vote {
+                    transaction,
+                    vote: Vote::Yes,
+                },
+            ) => assume_yes(correct, state, *transaction, out),
+            (Self::VoteNotLogged, Message::Prepare { transaction, .. }) => {
+                let transaction = *transaction;
+                let vote = Vote::Yes;
+                out.emit(Event::Voted { transaction, vote });
+                out.send(from, Message::Vote { transaction, vote });
+            }
+            (Self::LocksNothing, Message::Prepare { .. }) => {
+                let all = state.durable.branches.known.clone();
+                let known = &mut state.durable.branches.known;
+                known.retain(|_, branch| !matches!(branch, Branch::Prepared { .. }));
+                correct.on_message(state, from, message.clone(), out);
+                state.durable.branches.known.merge_left(&all);
+            }
+            (Self::RefusalNotLogged | Self::PresumesTooSoon, Message::Inquire { transaction })
+                if self.presumes_abort(correct, state, *transaction) =>
+            {
+                let decision = Message::Decision {
+                    transaction: *transaction,
+                    outcome: Outcome::Abort,
+                };
+                out.send(from, decision);
+            }
+            (Self::RecordNeverEnded, Message::Acknowledge { .. }) => {}
+            (Self::EndAtFirstAcknowledgement, Message::Acknowledge { transaction }) => {
+                let missing = state.volatile.unacknowledged.get(transaction).copied();
+                for other in missing.unwrap_or_default() {
+                    correct.on_message(state, other, message.clone(), out);
+                }
+            }
+            _ => {
+                self.modify_branches(correct, state, message, out);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Changes the votes and locks of a participant before it handles a message.
+    fn modify_branches(
+        self,
+        correct: &Commit,
+        state: &mut State<Commit>,
+        message: &Message,
+        out: &mut Outbox<Commit>,
+    ) {
+        let branches = &mut state.durable.branches;
+        match (self, message) {
+            (Self::PreparesAgain, Message::Prepare { transaction, .. })
+                if branches.outcome(*transaction) == Some(Outcome::Abort) =>
+            {
+                branches.known.remove(transaction);
+            }
+            (Self::InDoubtPeersAbort, Message::Inquire { transaction })
+                if branches.prepared(*transaction).is_some()
+                    && transaction.coordinator != correct.me =>
+            {
+                decide(state, *transaction, Outcome::Abort, out);
+            }
+            (
+                Self::AbortByKey,
+                Message::Decision {
+                    outcome: Outcome::Abort,
+                    ..
+                },
+            ) => {
+                for transaction in branches.in_doubt().collect::<Vec<_>>() {
+                    decide(state, transaction, Outcome::Abort, out);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// True if a node with this bug answers the inquiry with an abort, and does nothing else.
+    fn presumes_abort(
+        self,
+        correct: &Commit,
+        state: &State<Commit>,
+        transaction: Transaction,
+    ) -> bool {
+        let is_coordinator = transaction.coordinator == correct.me;
+        if self == Self::PresumesTooSoon {
+            is_coordinator && state.volatile.voting.contains_key(&transaction)
+        } else {
+            !is_coordinator && !state.durable.branches.known.contains_key(&transaction)
+        }
+    }
+}
+
+/// Counts every participant that has not voted as one that voted yes.
+fn assume_yes(
+    correct: &Commit,
+    state: &mut State<Commit>,
+    transaction: Transaction,
+    out: &mut Outbox<Commit>,
+) {
+    let voting = state.volatile.voting.get(&transaction);
+    let missing = voting.map(|voting| voting.participants().difference(voting.yes));
+    for other in missing.unwrap_or_default() {
+        let vote = Vote::Yes;
+        correct.on_message(state, other, Message::Vote { transaction, vote }, out);
+    }
+}
+
+/// Decides at this participant, whatever the others do.
+fn decide(
+    state: &mut State<Commit>,
+    transaction: Transaction,
+    outcome: Outcome,
+    out: &mut Outbox<Commit>,
+) {
+    if state.durable.branches.decide(transaction, outcome) {
+        out.cancel_timer(Timer::Inquire(transaction));
+        out.emit(Event::Decided {
+            transaction,
+            outcome,
+        });
+    }
+}

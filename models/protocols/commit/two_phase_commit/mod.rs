@@ -1,0 +1,594 @@
+//! The model of [`quorate_commit::two_phase_commit`], and the parts that
+//! [`crate::paxos_commit`] shares.
+
+use quorate_checker::property::Recovery;
+use quorate_commit::two_phase_commit::{Branches, Call, Commit, Event, Outcome, Timeouts, Writes};
+
+mod bugs;
+mod crash_stop;
+mod history;
+mod obsolete;
+pub(crate) mod script;
+pub mod specification;
+
+use bugs::Bug;
+pub(crate) use crash_stop::{ALIVE, CrashStop};
+pub use history::History;
+use obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use specification::{Stage, refines};
+
+use crate::prelude::*;
+use script::Op::Transact;
+use script::Script;
+
+/// No two nodes decide differently.
+pub(crate) const AC1: &str = "AC1 agreement";
+/// A commit is decided only if every participant voted yes.
+pub(crate) const AC2: &str = "AC2 unanimity";
+/// An abort is decided only if a participant voted no, a node timed out, or a node crashed.
+pub(crate) const AC3: &str = "AC3 no abort without a cause";
+/// A node that has decided neither changes its decision nor votes again.
+pub(crate) const AC4: &str = "AC4 decisions are stable";
+/// Every participant that stays up decides, whichever nodes stay down.
+pub(crate) const AC5: &str = "AC5 non-blocking";
+/// No two transactions that are in doubt at a node write the same key there.
+pub(crate) const ONE_LOCK: &str = "one lock per key";
+/// If two transactions conflict at two nodes, they take effect in the same order at both nodes.
+pub(crate) const ONE_ORDER: &str = "one order";
+/// Once faults end, every participant decides, and no key stays locked.
+pub(crate) const RECOVERY: &str = "recovery";
+/// On every fair run every participant decides, and no key stays locked.
+const TERMINATION: &str = "termination";
+/// Once faults end, every call at a live node returns.
+pub(crate) const CALLS_RETURN: &str = "calls return";
+/// While a cut lasts, the nodes that are connected to a majority decide, and commit a new
+/// transaction.
+pub(crate) const UNDER_CUTS: &str = "decides while a cut lasts";
+
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. It covers the inquiries of each node in doubt, the retries of each decision, and the
+/// timeout of a vote, during which retries continue.
+const ROUNDS: u32 = 24;
+
+type Model = World<Variant<Commit>, History>;
+type Member = NodeState<Variant<Commit>>;
+
+/// The nodes of a world. The participants come first. The coordinator is one of them, or a separate
+/// last node.
+#[derive(Clone, Copy)]
+struct Cluster {
+    participants: usize,
+    coordinators_apart: usize,
+}
+
+const THREE: Cluster = Cluster {
+    participants: 3,
+    coordinators_apart: 1,
+};
+const THREE_OF_THREE: Cluster = Cluster {
+    coordinators_apart: 0,
+    ..THREE
+};
+const TWO: Cluster = Cluster {
+    participants: 2,
+    ..THREE
+};
+const TWO_OF_TWO: Cluster = Cluster {
+    coordinators_apart: 0,
+    ..TWO
+};
+
+impl Cluster {
+    fn all(self) -> NodeSet {
+        NodeSet::first(self.participants + self.coordinators_apart)
+    }
+
+    fn contacts(self) -> NodeSet {
+        let participants = NodeSet::first(self.participants);
+        match self.coordinators_apart {
+            0 => participants,
+            _ => self.all().difference(participants),
+        }
+    }
+}
+
+/// Adds a client for each script. Each transaction writes its value under the
+/// key *x* of every participant, so that any two transactions conflict everywhere.
+pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
+    mut world: World<M, History>,
+    participants: usize,
+    clients: &[Script],
+) -> World<M, History> {
+    let mut call_ids = 0..;
+    for ops in clients {
+        let calls = ops
+            .iter()
+            .copied()
+            .zip(&mut call_ids)
+            .map(|(Transact(value), call_id)| {
+                let writes = Writes::from_iter([("x".to_owned(), value.to_owned())]);
+                let participants = NodeSet::first(participants).iter();
+                Call::Begin {
+                    call_id,
+                    branches: participants.map(|node| (node, writes.clone())).collect(),
+                }
+            });
+        world = world.client(calls.collect::<Vec<_>>());
+    }
+    world
+}
+
+/// Extends a progress check: once its goal is reached, a new transaction of these participants must
+/// commit. The transaction writes the same key as the scripts, so their locks must have been
+/// released.
+pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
+    recovery: Recovery<M, History>,
+    coordinator: NodeSet,
+    participants: NodeSet,
+) -> Recovery<M, History> {
+    let writes = Writes::from_iter([("x".to_owned(), "new".to_owned())]);
+    let branches = participants.iter().map(|node| (node, writes.clone()));
+    let begin = Call::Begin {
+        call_id: CallId::MAX,
+        branches: branches.collect(),
+    };
+    recovery.without_history().then_serves(
+        coordinator,
+        begin,
+        |event| matches!(event, Event::Done { outcome, .. } if *outcome == Outcome::Commit),
+    )
+}
+
+/// Adds the properties of every protocol of atomic commit. `branches` finds the votes and locks on
+/// a node's disk.
+pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
+    world: World<M, History>,
+    clients: &[Script],
+    branches: fn(&M::Durable) -> &Branches,
+) -> World<M, History> {
+    let world = world
+        .always_observed(AC1, |seen| seen.ghost.agrees())
+        .always_observed(AC2, |seen| seen.ghost.is_unanimous())
+        .always_observed(AC4, |seen| seen.ghost.is_stable())
+        .always_of_nodes(ONE_LOCK, move |nodes| {
+            let mut disks = nodes.iter().filter_map(|node| node.durable());
+            disks.all(|durable| branches(durable).locks_are_exclusive())
+        })
+        .sometimes_observed("everybody commits", |seen| seen.ghost.has_commit())
+        .sometimes_observed("everybody votes yes, and yet it aborts", |seen| {
+            seen.ghost.has_needless_abort()
+        });
+    if clients.concat().len() < 2 {
+        return world;
+    }
+    world
+        .always_observed(ONE_ORDER, |seen| seen.ghost.has_one_order())
+        .sometimes_observed("two transactions that meet take effect", |seen| {
+            seen.ghost.has_conflicting_commits()
+        })
+}
+
+fn world(
+    name: &str,
+    cluster: Cluster,
+    clients: &[Script],
+    crashes: u32,
+    make: Make<'_, Commit>,
+) -> Model {
+    let members = cluster.all();
+    let machines = members.iter().map(|me| {
+        make(Commit {
+            me,
+            members,
+            timeouts: Timeouts::DEFAULT,
+        })
+    });
+    let world = World::new(name, machines.collect(), History::default())
+        .contacts(cluster.contacts())
+        .crashes(members, crashes);
+    let world = with_clients(world, cluster.participants, clients);
+    with_properties(world, clients, |durable| &durable.branches)
+        .always_observed(AC3, move |seen| {
+            // The adversary counts the crashes that are left. A lower count means that a node has
+            // crashed, which is a cause for an abort.
+            seen.adversary.crashes < crashes || seen.ghost.aborts_have_causes()
+        })
+        .recovers(RECOVERY, ROUNDS, everything_is_settled)
+        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+        .sometimes_observed("a participant that was asked by another votes no", |seen| {
+            seen.ghost.has_no_vote()
+        })
+}
+
+/// The goal of the property *recovery*: no node counts votes, is in doubt or has a commit record.
+fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
+    (snapshot.nodes()).all(|node| {
+        is_settled(node)
+            && node
+                .durable()
+                .is_some_and(|durable| durable.commits.is_empty())
+    })
+}
+
+/// Goal of *AC5*: no node that has never crashed counts votes or is in doubt.
+fn survivors_are_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
+    let mut nodes = snapshot.nodes();
+    nodes.all(|node| {
+        let is_survivor = (node.up()).is_some_and(|state| state.durable.incarnation == ALIVE);
+        !is_survivor || is_settled(node)
+    })
+}
+
+fn is_settled(node: &Member) -> bool {
+    node.up().is_some_and(|state| {
+        state.volatile.voting.is_empty() && state.durable.branches.in_doubt().next().is_none()
+    })
+}
+
+/// Adds [`UNDER_CUTS`] to a world of [`TWO`]. No participant can learn the outcome from a
+/// coordinator that cannot receive, cannot send or is isolated, so these three cuts are left out.
+fn with_lasting_cuts(world: Model) -> Model {
+    let all = TWO.all();
+    let coordinator = NodeId(2);
+    let mut cuts = Cut::partial(all);
+    cuts.retain(|cut| cut.with_majority(all).contains(coordinator));
+    world.tolerates_cuts(
+        UNDER_CUTS,
+        Duration::from_secs(3),
+        cuts,
+        move |state, cut| {
+            let mut able = cut.with_majority(all).iter();
+            able.all(|id| state.node(id).is_some_and(is_settled))
+        },
+        |recovery, cut| {
+            let reached = all.iter().filter(|id| cut.connects(coordinator, *id));
+            then_commits(recovery, coordinator.into(), reached.collect())
+        },
+    )
+}
+
+fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
+    world(name, cluster, clients, crashes, &Variant::correct)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        // A retry only repeats messages that are already in the network, so retries matter only
+        // when progress is checked.
+        .never("fire Retry")
+}
+
+fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
+    world(&name_of(bug), cluster, clients, crashes, &with(bug))
+}
+
+/// A world with one transaction, in which a node that crashes never restarts. *AC5* is checked in
+/// its weakest form, so that a violation is as convincing as possible: all faults end, the messages
+/// in flight are lost, and a participant that has not voted is free to abort.
+fn crash_stop(name: &str) -> Model {
+    world(name, THREE, &[&[Transact("A")]], 1, &|correct| {
+        Variant::correct(correct).bounded(CrashStop::<Commit>(|durable| &mut durable.incarnation))
+    })
+    .except(RECOVERY)
+    // A client may call a node that has stopped.
+    .except(CALLS_RETURN)
+    .never("fire Retry")
+    .recovers_with(
+        AC5,
+        ROUNDS,
+        survivors_are_settled,
+        Recovery::without_messages,
+    )
+}
+
+/// Two-phase commit, its worlds and its seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "commit",
+        summary: "two-phase commit: all or nothing, unless the coordinator stays down",
+        worlds: worlds(),
+        bugs: [vote_bugs(), decision_bugs(), lock_bugs(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
+        obligations: obligations(),
+    }
+}
+
+fn worlds() -> Vec<Check> {
+    let mut all = single_transactions();
+    all.extend(conflicts_and_lasting_cuts());
+    all
+}
+
+fn single_transactions() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct("no-crash", THREE, &[&[Transact("A")]], 0)
+                .describe("three participants and a coordinator; one transaction")
+                .eventually(TERMINATION, everything_is_settled)
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct("crash", THREE, &[&[Transact("A")]], 1)
+                .describe("the same, and one crash of any node")
+                .eventually(TERMINATION, everything_is_settled)
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct("cut", THREE, &[&[Transact("A")]], 0)
+                .describe("the same without the crash, and one partition of any shape")
+                .eventually(TERMINATION, everything_is_settled)
+                .cuts(Cut::all(4), 1)
+        }),
+        Check::holds_by_subsumption(|| {
+            correct("crash-and-cut", THREE, &[&[Transact("A")]], 1)
+                .describe("the same, with one crash and one partition")
+                .cuts(Cut::all(4), 1)
+        }),
+        Check::holds(|| {
+            crash_stop("crash-stop")
+                .describe("three participants and a coordinator; any node may crash permanently")
+                .except(AC5)
+        }),
+        Check::holds(|| {
+            correct(
+                "coordinator-takes-part",
+                THREE_OF_THREE,
+                &[&[Transact("A")]],
+                1,
+            )
+            .describe("three participants, any of them the coordinator; one crash, one partition")
+            .cuts(Cut::all(3), 1)
+        }),
+    ]
+}
+
+fn conflicts_and_lasting_cuts() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct(
+                "two-transactions",
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe("two participants, any of them the coordinator; two conflicting transactions")
+            // A participant would ask the coordinator, whose decision is in the network
+            // already.
+            .never("deliver Inquire")
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct(
+                "two-transactions-crash",
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                1,
+            )
+            .describe("the same, and one crash of any node")
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "two-of-three",
+                THREE_OF_THREE,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe(
+                "three participants, any of them the coordinator; two conflicting transactions",
+            )
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "two-of-three-crash",
+                THREE_OF_THREE,
+                &[&[Transact("A")], &[Transact("B")]],
+                1,
+            )
+            .describe("the same, and one crash of any node")
+        }),
+        Check::holds(|| {
+            with_lasting_cuts(correct("lasting-cuts", TWO, &[&[Transact("A")]], 1)).describe(
+                "two participants and a coordinator; one transaction, one crash; then a cut lasts",
+            )
+        }),
+        Check::holds(|| {
+            correct("two-in-a-row", TWO, &[&[Transact("A"), Transact("B")]], 1).describe(
+                "two participants and a coordinator; two transactions in a row; one crash",
+            )
+        }),
+    ]
+}
+
+fn vote_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(AC2, || {
+            buggy(Bug::FirstVoteDecides, TWO, &[&[Transact("A")]], 0)
+                .describe("the coordinator commits on the first yes")
+        }),
+        Check::violates(AC2, || {
+            buggy(Bug::CountsOnlyReachable, TWO, &[&[Transact("A")]], 0).describe(
+                "the coordinator commits without the participants that do not vote in time",
+            )
+        }),
+        Check::violates(AC4, || {
+            buggy(Bug::VoteNotLogged, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant votes yes without a durable record")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::VoteForgotten, TWO, &[&[Transact("A")]], 1)
+                .describe("a participant forgets its yes votes in a crash")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::AbortInDoubt, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant aborts after a time-out although it voted yes")
+        }),
+        Check::violates(AC2, || {
+            buggy(Bug::CommitInDoubt, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant commits after a time-out because it voted yes")
+        }),
+        Check::violates(AC4, || {
+            buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant that has aborted votes again when it is asked again")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(Bug::NoRetries, TWO, &[&[Transact("A")]], 0)
+                .describe("the coordinator sends the request to prepare once, and has no time-out")
+        }),
+    ]
+}
+
+fn decision_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(AC1, || {
+            buggy(Bug::PresumesTooSoon, TWO, &[&[Transact("A")]], 0)
+                .describe("the coordinator presumes an abort while it still counts votes")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::InDoubtPeersAbort, THREE, &[&[Transact("A")]], 0).describe(
+                "two participants in doubt abort without the third, which knows the outcome",
+            )
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::RefusalNotLogged, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant answers an inquiry with an abort, and votes yes later")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::RecordNotForced, TWO, &[&[Transact("A")]], 1)
+                .describe("the coordinator sends the decision before the commit record is durable")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::EndAtFirstAcknowledgement, TWO, &[&[Transact("A")]], 0)
+                .named("end-too-early")
+                .describe("the coordinator drops the commit record at the first acknowledgement")
+        }),
+        Check::violates(AC2, || {
+            buggy(
+                Bug::IncarnationForgotten,
+                TWO,
+                &[&[Transact("A"), Transact("B")]],
+                1,
+            )
+            .describe("a coordinator that restarts uses earlier transaction ids again")
+        }),
+        Check::violates(RECOVERY, || {
+            buggy(Bug::DecisionSentOnce, TWO, &[&[Transact("A")]], 0)
+                .describe("the coordinator sends the decision once, and no participant asks for it")
+        }),
+        Check::violates(RECOVERY, || {
+            buggy(Bug::NoInquiry, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant in doubt does not ask for the outcome")
+        }),
+        Check::violates(RECOVERY, || {
+            buggy(Bug::RecordNeverEnded, TWO, &[&[Transact("A")]], 0)
+                .describe("the coordinator keeps a commit record that all have acknowledged")
+        }),
+        Check::violates(UNDER_CUTS, || {
+            with_lasting_cuts(buggy(
+                Bug::AsksOnlyTheCoordinator,
+                TWO,
+                &[&[Transact("A")]],
+                0,
+            ))
+            .describe("a participant in doubt does not ask the other participants")
+        }),
+        Check::violates(TERMINATION, || {
+            buggy(Bug::NoInquiry, TWO, &[&[Transact("A")]], 1)
+                .named("in-doubt-for-ever")
+                .describe(
+                    "nobody in doubt asks, and the coordinator forgets the transaction in a crash",
+                )
+                .eventually(TERMINATION, everything_is_settled)
+        }),
+    ]
+}
+
+fn lock_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(AC3, || {
+            buggy(
+                Bug::AbortByKey,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe("an abort names a key, and ends whichever transaction holds it")
+        }),
+        Check::violates(ONE_LOCK, || {
+            buggy(
+                Bug::LocksNothing,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe("a participant votes yes although another transaction holds the keys")
+        }),
+        Check::violates(ONE_ORDER, || {
+            buggy(
+                Bug::LocksNothing,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .named("last-writer-wins")
+            .describe("without locks, commits overwrite each other in the order of their arrival")
+        }),
+    ]
+}
+
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+fn weakened() -> Vec<Check> {
+    vec![
+        Check::violates(AC5, || {
+            crash_stop("coordinator-stays-down").describe(
+                "every participant has voted yes, and the coordinator crashes permanently",
+            )
+        }),
+        Check::violates(TERMINATION, || {
+            crash_stop("blocked-for-ever")
+                .describe("the coordinator stays down, and the survivors stay in doubt forever")
+                .eventually(TERMINATION, survivors_are_settled)
+        }),
+        Check::violates(AC1, || {
+            world("lying-disk", TWO, &[&[Transact("A")]], 1, &Variant::correct)
+                .describe("a disk loses an acknowledged vote")
+                .disk(DiskModel::Lying)
+        }),
+    ]
+}
+
+fn obligations() -> Vec<Obligation> {
+    vec![
+        Obligation::obsolete("obsolete with a crash", || {
+            correct("", TWO, &[&[Transact("A")]], 1)
+        }),
+        Obligation::obsolete("obsolete with a participating coordinator", || {
+            correct("", THREE_OF_THREE, &[&[Transact("A")]], 0)
+        }),
+        Obligation::obsolete("obsolete with two transactions", || {
+            correct("", TWO_OF_TWO, &[&[Transact("A")], &[Transact("B")]], 0)
+        }),
+        Obligation::obsolete("requests to prepare are obsolete after an abort", || {
+            buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        })
+        .refuted(),
+        Obligation::new("refines the specification", || {
+            let world = world(
+                "",
+                THREE_OF_THREE,
+                &[&[Transact("A")]],
+                0,
+                &Variant::correct,
+            );
+            refines(&world, |state| {
+                world.view(state, |snapshot| {
+                    let disks = snapshot.durable_states();
+                    disks
+                        .map(|(_, durable)| Stage::of(&durable.branches))
+                        .collect()
+                })
+            })
+            .map_err(Into::into)
+        }),
+    ]
+}

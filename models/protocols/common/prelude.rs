@@ -1,0 +1,41 @@
+//! The names that most models need.
+
+pub use std::collections::{BTreeMap, BTreeSet};
+pub use std::fmt;
+pub use std::ops::Range;
+pub use std::time::Duration;
+
+pub use quorate_checker::action::Cut;
+pub use quorate_checker::check::{Check, Obligation, Suite};
+pub use quorate_checker::ghost::{Ghost, Violations};
+pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
+pub use quorate_checker::variant::{Make, Modification, Variant};
+pub use quorate_checker::world::{DiskModel, World};
+pub use quorate_machine::{CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
+pub use serde::{Deserialize, Serialize};
+
+/// Returns a [`Make`] (a function that wraps each machine of a world) that seeds `bug` into every
+/// node.
+pub fn with<M: Machine>(bug: impl Modification<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
+    move |correct| Variant::buggy(correct, bug)
+}
+
+/// Those of `nodes`, other than `server`, whose link to `server` works in both directions despite
+/// `cut`.
+pub fn connected_to(server: NodeId, nodes: NodeSet, cut: &Cut) -> NodeSet {
+    let others = nodes.difference(server.into()).iter();
+    others.filter(|node| cut.connects(*node, server)).collect()
+}
+
+/// Converts a seeded bug's name to kebab case, such as `NoRetry` to `no-retry`. This is the name of
+/// the bug's world, unless the world is [named](World::named) otherwise.
+pub fn name_of(bug: impl fmt::Debug) -> String {
+    let mut name = String::new();
+    for letter in format!("{bug:?}").chars() {
+        if letter.is_uppercase() && !name.is_empty() {
+            name.push('-');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
+}

@@ -1,0 +1,191 @@
+//! Worlds with correct clients, which wait for their replies.
+
+use quorate_checker::property::Recovery;
+use quorate_checker::state::{Envelope, nobody_waits};
+use quorate_checker::variant::Variant;
+use quorate_checker::world::{Byzantine, World};
+use quorate_consensus::pbft::{
+    Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer,
+};
+use quorate_machine::{NodeId, NodeSet};
+use quorate_values::kv::{Operation, Reply, RequestId};
+
+use super::bounds::Scope;
+use super::byzantine::Forger;
+use super::history::Clients;
+use super::script::Op::{Get, Increment, Put};
+use super::script::{Op, Script};
+use super::{Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds};
+use crate::kv::RETRY;
+
+/// Once faults end, every call must return before more than this many timers have fired.
+const ROUNDS: u32 = 60;
+
+/// The messages that Byzantine replicas send to correct ones, in a world with correct clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Behaviour {
+    /// No messages, as if the replica had crashed permanently.
+    Silent,
+    /// Replies to clients.
+    Replies,
+    /// Pre-prepares, prepares and commits, in addition to replies.
+    Votes,
+    /// Everything that Byzantine replicas can sign.
+    All,
+}
+
+struct Silent;
+
+impl Byzantine<Variant<Replica>> for Silent {
+    fn forge(
+        &self,
+        _: NodeId,
+        _: &mut dyn Iterator<Item = Envelope<'_, Message>>,
+    ) -> Vec<(NodeId, Message)> {
+        Vec::new()
+    }
+}
+
+/// A world with one client for each script. All operations are on the key `x`.
+pub(super) fn clients(
+    name: &str,
+    cluster: &Cluster,
+    scripts: &[Script],
+) -> World<Variant<Replica>, Clients> {
+    let first = cluster.sizes.replicas.len() as u64;
+    let nodes = || (first..).map(NodeId).zip(scripts);
+    let ordered = scripts.iter().flat_map(|script| script.iter().copied());
+    // Allow one sequence number for each request, even if the correct protocol needs fewer, because
+    // seeded bugs may use the others.
+    let count = ordered.filter(|op| cluster.orders(*op)).count() as u64;
+    let mut cluster = Cluster {
+        requests: Vec::new(),
+        last_sequence: Sequence(count),
+        ..cluster.clone()
+    };
+    cluster.watermarks.window = count;
+    let mut forger = cluster.forger();
+    let contacts: NodeSet = nodes().map(|(node, _)| node).collect();
+    let machines = cluster.machines(Scope::Whole, contacts);
+    let mut world = World::new(name, machines, Clients::default()).contacts(contacts);
+    for (node, script) in nodes() {
+        let calls = calls(&cluster, node, node.0 - first, script, &mut forger);
+        world = if cluster.changes_contact {
+            world.client(calls)
+        } else {
+            world.client_at(node, calls)
+        };
+    }
+    if !cluster.byzantine.is_empty() {
+        forger.changes_views = cluster.behaviour != Behaviour::Votes;
+        if cluster.behaviour == Behaviour::Replies {
+            forger.batches = Vec::new();
+        }
+        world = match cluster.behaviour {
+            Behaviour::Silent => world.byzantine(cluster.byzantine, Silent).never("forge"),
+            Behaviour::Replies | Behaviour::Votes | Behaviour::All => {
+                world.byzantine(cluster.byzantine, forger)
+            }
+        };
+    }
+    if 1 < cluster.symmetric().len() {
+        world = world.symmetric(cluster.symmetric());
+    }
+    if cluster.last_view.0 == 0 {
+        world = world.never("fire Suspect");
+    }
+    let obsolete = cluster.obsolete(Scope::Whole);
+    cluster
+        .recovering(world, Scope::Whole)
+        // The last primary is correct, so a further view change must not be needed. Allowing one
+        // would hide a bug.
+        .recovers_with(
+            EXECUTED,
+            ROUNDS,
+            move |state| {
+                nobody_waits(state.clients)
+                    && state
+                        .durable_states()
+                        .all(|(_, durable)| durable.view <= cluster.last_view)
+            },
+            Recovery::without_history,
+        )
+        .drop_obsolete(
+            |_, _| true,
+            move |envelope, to| obsolete.holds(envelope, to),
+        )
+        .fires_only_in_recovery(|timer| *timer == Timer::Resend)
+        .never("deliver Status")
+        .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)
+}
+
+/// A world with one client that uses optimistic reads. The world has sequence numbers only for the
+/// client's writes. So a read cannot fall back to being ordered like a write, except in the
+/// fault-free runs that check progress.
+pub(super) fn optimistic_reader(
+    name: &str,
+    cluster: &Cluster,
+    script: Script,
+) -> World<Variant<Replica>, Clients> {
+    let cluster = Cluster {
+        reads: Reads::Optimistic,
+        readings: vec![Reply::Value(None)],
+        orders_reads: false,
+        ..cluster.clone()
+    };
+    clients(name, &cluster, &[script])
+        .sometimes_observed("a read returns that was not ordered", |seen| {
+            seen.ghost.0.has_read()
+        })
+}
+
+/// Translates a script into the calls of a client, and tells the `forger` of its requests.
+fn calls(
+    cluster: &Cluster,
+    node: NodeId,
+    client: u64,
+    script: Script,
+    forger: &mut Forger,
+) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for (count, op) in (1..).zip(script.iter().copied()) {
+        let (serial, call_id) = match cluster.request_ids {
+            RequestIds::Distinct => (count, client * 8 + count),
+            RequestIds::Shared => (1, client * 8 + count),
+            RequestIds::Retried => (1, client * 8 + 1 + (count - 1) * RETRY),
+        };
+        let request = Request {
+            request_id: RequestId::new(client, serial),
+            operation: operation(op),
+        };
+        calls.push(Call {
+            call_id,
+            request_id: request.request_id,
+            operation: request.operation.clone(),
+        });
+        if op == Get {
+            forger.reads.push((node, request.clone()));
+        }
+        if cluster.orders(op) {
+            forger.batches.push(Batch(vec![Signed {
+                by: node,
+                value: request.clone(),
+                signature: Signature::default(),
+            }]));
+            forger.ordered.push((node, request));
+        }
+    }
+    calls
+}
+
+fn operation(op: Op) -> Operation {
+    let key = "x".to_owned();
+    match op {
+        Increment => Operation::Increment { key, by: 1 },
+        Get => Operation::Get { key },
+        Put(value) => Operation::Put {
+            key,
+            value: value.to_owned(),
+        },
+    }
+}

@@ -1,0 +1,763 @@
+//! Worlds, properties and seeded bugs of [`quorate_consensus::pbft`].
+//!
+//! There are two kinds of worlds. In the worlds about safety ([`properties`]) up to f replicas and
+//! all clients are Byzantine, and send everything that they can sign ([`byzantine`]). In the others
+//! (`clients.rs`) correct clients wait for replies, so linearizability and the return of every call
+//! are checked too.
+//!
+//! The worlds of [`served`] check the properties of both kinds, with the settings of a deployment.
+//! There Byzantine replicas send invalid messages that must be refused ([`forgeries`]), and every
+//! step is [audited](audit).
+//!
+//! A world has a last view, in which nobody suspects the primary, and a few sequence numbers
+//! ([`bounds`]).
+//!
+//! In these modules, an *order* is a pre-prepare: the primary's assignment of a batch to a sequence
+//! number. A *vote* is a prepare, a commit or a checkpoint message. An *answer* is a replica's
+//! reply to an ordered request, and a *reading* is its reply to an optimistic read. A *recovery* is
+//! a fair run without further faults, which the checker starts from every reachable state to check
+//! progress.
+
+use quorate_checker::action::Cut;
+use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::ghost::Ghost;
+use quorate_checker::obsolete as reduction;
+use quorate_checker::state::nobody_waits;
+use quorate_checker::variant::Variant;
+use quorate_checker::world::{AnyWorld, World};
+use quorate_consensus::pbft::{
+    Batch, Call, Event, Pbft, Reads, Request, Sequence, Signature, Signed, Sizes, TimeoutReset,
+    View, Watermarks,
+};
+use quorate_machine::{NodeId, NodeSet};
+use quorate_values::kv::{Operation, Reply, RequestId};
+
+mod audit;
+mod bounds;
+mod bugs;
+mod byzantine;
+mod clients;
+mod forgeries;
+mod history;
+mod obsolete;
+mod properties;
+mod rules;
+mod script;
+mod served;
+mod symbolic;
+mod validity;
+mod violations;
+
+use bounds::{Bounds, Scope};
+use bugs::Bug;
+use byzantine::Forger;
+use clients::{Behaviour, clients, optimistic_reader};
+use obsolete::Obsolete;
+use properties::{check, reduced, safety};
+use script::Op;
+use script::Op::{Get, Increment, Put};
+pub use symbolic::Symbolic;
+
+/// No two correct replicas execute different batches at one sequence number.
+pub const AGREEMENT: &str = "Agreement";
+/// In one view, no two correct replicas prepare different batches at one sequence number.
+pub const UNIQUE: &str = "prepared certificates are unique";
+/// A replica skips no sequence number, and no request takes effect at two sequence numbers.
+pub const IN_ORDER: &str = "exactly once, in order";
+/// Every executed request was signed by its client.
+pub const VALIDITY: &str = "validity";
+/// Correct replicas that executed up to the same sequence number have equal stores.
+pub const ONE_STATE: &str = "one state";
+/// Enough correct replicas have executed up to a stable checkpoint.
+pub const STABLE: &str = "stable checkpoints are correct";
+/// A replica keeps no pre-prepare beyond its high watermark.
+pub const BOUNDED: &str = "the log is bounded";
+/// Clients see one store, on which each command takes effect once.
+pub const LINEARIZABLE: &str = "linearizable";
+/// Once faults end, every call returns.
+pub const EXECUTED: &str = "requests are executed";
+/// Once faults end, a new request is executed, even if the maximum tolerated number of replicas
+/// stay down.
+pub const SERVES: &str = "a quorum serves";
+/// Every call returns, in whatever order messages arrive and timers fire, if the last primary is
+/// correct.
+pub const FAIR_RUNS: &str = "requests are executed on every fair run";
+/// A message that is invalid, stale or repeated changes nothing and causes no output.
+pub const REFUSES: &str = "invalid messages have no effect";
+/// The signatures, proofs and sizes in each message of a correct node are valid, and each vote that
+/// the node sends is backed by the state on its disk.
+pub const SENDS_VALID: &str = "sent messages are valid";
+/// A node uses each valid message. The node takes each action, and sends the resulting messages, in
+/// the first step in which it can.
+pub const PROMPT: &str = "no step is put off";
+/// A retransmission consists of exactly the messages that the receiver may lack.
+pub const REPAIRS: &str = "retransmission is exact";
+/// The state of a node, in memory and on disk, holds nothing that the node no longer needs, and
+/// stays within its limits.
+pub const TIDY: &str = "nothing obsolete is kept";
+/// A timer runs exactly while something waits for it, and restarts only after progress.
+pub const TIMERS: &str = "timers run while something waits";
+/// A call is refused, or an ordered request has no effect, if and only if there is a documented
+/// reason.
+pub const REASONS: &str = "refusals have their reasons";
+/// Whatever requests a client sends to correct replicas, the replicas keep their view, and no
+/// request stays pending.
+pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
+/// While some links stay down permanently, the replicas that still reach a quorum serve, and their
+/// views stop changing.
+pub const SERVES_DESPITE_CUT: &str = "serves while a cut lasts";
+/// In a view with a working primary, each replica returns to the shortest timeout, even if no
+/// client calls.
+pub const TIMEOUTS_SHRINK: &str = "timeouts shrink again";
+
+const REPLACED: &str = "another batch is prepared in a later view";
+
+/// The number of timers that fire in a recovery of about seven seconds, in which two primaries are
+/// replaced. Most of these timers are retransmissions.
+const ROUNDS_OF_TWO_VIEWS: u32 = 220;
+
+type Replica = Pbft<Symbolic>;
+
+/// A cluster, its Byzantine nodes and its bounds.
+#[derive(Clone)]
+struct Cluster {
+    sizes: Sizes,
+    /// The Byzantine replicas.
+    byzantine: NodeSet,
+    last_view: View,
+    /// The only replica that may suspect a primary before the recovery. `None` means that every
+    /// replica may.
+    isolated: Option<NodeId>,
+    last_sequence: Sequence,
+    watermarks: Watermarks,
+    crashes: u32,
+    clients_max: u32,
+    reads: Reads,
+    keys: Symbolic,
+    bug: Option<Bug>,
+    /// The requests of Byzantine clients.
+    requests: Vec<Signed<Request>>,
+    /// True if Byzantine replicas also send messages that correct replicas refuse. See
+    /// [`Forger::forges`].
+    forges: bool,
+    /// The messages that Byzantine replicas send in a world with correct clients.
+    behaviour: Behaviour,
+    /// The replies that Byzantine replicas give to ordered requests.
+    replies: Vec<Reply>,
+    /// The replies that Byzantine replicas give to optimistic reads.
+    readings: Vec<Reply>,
+    request_ids: RequestIds,
+    /// True if a correct client may retry at another node, which signs the request as its own.
+    changes_contact: bool,
+    /// True if the world has a sequence number for each read.
+    orders_reads: bool,
+}
+
+/// The request ids that a correct client uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RequestIds {
+    Distinct,
+    /// Different requests have one id, which is a bug of the client.
+    Shared,
+    /// Every call retries the same request.
+    Retried,
+}
+
+/// A request of a Byzantine client, which puts `value` under the key `x`.
+fn put(client: u64, value: &str) -> Signed<Request> {
+    let key = "x".into();
+    let value = value.into();
+    Signed {
+        by: NodeId(client),
+        value: Request {
+            request_id: RequestId::new(0, 1),
+            operation: Operation::Put { key, value },
+        },
+        signature: Signature::default(),
+    }
+}
+
+/// The reply to an increment.
+fn sum(sum: i64) -> Reply {
+    Reply::Value(Some(sum.to_string()))
+}
+
+fn nodes(nodes: &[u64]) -> NodeSet {
+    nodes.iter().copied().map(NodeId).collect()
+}
+
+impl Cluster {
+    /// Four replicas in `views` views. The replica with the id `byzantine` is Byzantine.
+    fn four(byzantine: u64, views: u64) -> Self {
+        Self::new(Sizes::of(4), &[byzantine], views)
+    }
+
+    /// A cluster with one sequence number, for which the requests of two clients compete.
+    fn new(sizes: Sizes, byzantine: &[u64], views: u64) -> Self {
+        let client = sizes.replicas.len() as u64;
+        Self {
+            sizes,
+            byzantine: nodes(byzantine),
+            last_view: View(views - 1),
+            isolated: None,
+            last_sequence: Sequence(1),
+            watermarks: Watermarks {
+                interval: 1_000,
+                window: 1,
+            },
+            crashes: 0,
+            clients_max: u32::MAX,
+            reads: Reads::Ordered,
+            keys: Symbolic::Checked,
+            bug: None,
+            requests: vec![put(client, "A"), put(client + 1, "B")],
+            forges: false,
+            behaviour: Behaviour::All,
+            replies: Vec::new(),
+            readings: Vec::new(),
+            request_ids: RequestIds::Distinct,
+            changes_contact: false,
+            orders_reads: true,
+        }
+    }
+
+    /// Two replicas that keep the session of one client only, and clients that retry.
+    fn one_session() -> Self {
+        let mut cluster = Self::new(Sizes::with_quorum(2, 0, 2), &[], 1);
+        cluster.request_ids = RequestIds::Retried;
+        cluster.clients_max = 1;
+        // A retry may also come after a checkpoint has discarded its first batch.
+        cluster.watermarks.interval = 2;
+        cluster
+    }
+
+    /// Allows `count` sequence numbers, all within the watermarks.
+    fn sequences(mut self, count: u64) -> Self {
+        self.last_sequence = Sequence(count);
+        self.watermarks.window = count;
+        self
+    }
+
+    /// Allows `count` sequence numbers, with a checkpoint at each.
+    fn checkpoints(mut self, count: u64) -> Self {
+        self.last_sequence = Sequence(count);
+        self.watermarks.interval = 1;
+        self
+    }
+
+    fn one_request(mut self) -> Self {
+        self.requests.truncate(1);
+        self
+    }
+
+    fn with(self, bug: Bug) -> Self {
+        Self {
+            bug: Some(bug),
+            ..self
+        }
+    }
+
+    fn replica(&self, me: NodeId) -> Replica {
+        Pbft {
+            batch_requests_max: 1,
+            orders_max: u64::MAX,
+            clients_max: self.clients_max,
+            reads: self.reads,
+            timeout_reset: TimeoutReset::AfterExecution,
+            ..Pbft::new(me, self.sizes, self.watermarks, self.keys)
+        }
+    }
+
+    /// The machines of all nodes: first the replicas, then the nodes of the clients.
+    fn machines(&self, scope: Scope, clients: NodeSet) -> Vec<Variant<Replica>> {
+        let nodes = self.sizes.replicas.union(clients);
+        let machine = |me| {
+            let suspects = self.isolated.is_none_or(|isolated| isolated == me);
+            let last_view = if suspects { self.last_view } else { View(0) };
+            self.machine(me).bounded(Bounds { last_view, scope })
+        };
+        nodes.iter().map(machine).collect()
+    }
+
+    fn machine(&self, me: NodeId) -> Variant<Replica> {
+        match self.bug {
+            Some(bug) => Variant::buggy(self.replica(me), bug),
+            None => Variant::correct(self.replica(me)),
+        }
+    }
+
+    /// Adds [`SERVES`].
+    ///
+    /// Its recoveries run the whole replica, without a last view. If the world has no checkpoints
+    /// to free sequence numbers, recoveries also get a wider window between the watermarks. Worlds
+    /// of [`Scope::Safety`] leave out the replica's timers, so there all replicas restart first,
+    /// which sets the timers.
+    fn recovering<G: Ghost<Variant<Replica>>>(
+        &self,
+        world: World<Variant<Replica>, G>,
+        scope: Scope,
+    ) -> World<Variant<Replica>, G> {
+        let mut unbounded = self.clone();
+        if !self.has_checkpoints() {
+            unbounded.watermarks.window += 4;
+        }
+        let nodes = NodeSet::first(world.len());
+        let correct = self.sizes.replicas.difference(self.byzantine);
+        let spare = correct.len().saturating_sub(self.sizes.commits);
+        let (contacts, rounds) = match scope {
+            Scope::Whole => (nodes.difference(self.sizes.replicas), ROUNDS_OF_TWO_VIEWS),
+            Scope::Safety => (
+                correct.iter().take(spare + 1).collect(),
+                4 * ROUNDS_OF_TWO_VIEWS,
+            ),
+        };
+        let call = Call {
+            call_id: 999,
+            request_id: RequestId::new(9, 1),
+            operation: put(0, "Z").value.operation,
+        };
+        let machines = nodes.iter().map(|me| unbounded.machine(me)).collect();
+        world.recovery_machines(machines).recovers_with(
+            SERVES,
+            rounds,
+            |state| nobody_waits(state.clients),
+            |recovery| {
+                let recovery = match scope {
+                    Scope::Whole => recovery.without_messages(),
+                    Scope::Safety => recovery.from_durable_states(),
+                };
+                let mut recovery = recovery.without_history().despite(spare, correct);
+                for contacts in self.symmetric_images(contacts) {
+                    recovery = recovery.then_serves(contacts, call.clone(), |event| {
+                        matches!(event, Event::Replied { .. })
+                    });
+                }
+                recovery
+            },
+        )
+    }
+
+    fn forger(&self) -> Forger {
+        let batches = self.requests.iter().map(|one| Batch(vec![one.clone()]));
+        Forger {
+            correct: self.replica(NodeId(0)),
+            byzantine: self.byzantine,
+            last_view: self.last_view,
+            last_sequence: self.last_sequence,
+            requests: self.requests.clone(),
+            batches: batches.collect(),
+            ordered: Vec::new(),
+            replies: self.replies.clone(),
+            reads: Vec::new(),
+            readings: self.readings.clone(),
+            forges: self.forges,
+            changes_views: true,
+        }
+    }
+
+    fn obsolete(&self, scope: Scope) -> Obsolete {
+        let mut primaries = (0..=self.last_view.0).map(|view| self.sizes.primary(View(view)));
+        let orders_early = matches!(self.behaviour, Behaviour::Votes | Behaviour::All)
+            && primaries.any(|primary| self.byzantine.contains(primary));
+        Obsolete {
+            sizes: self.sizes,
+            byzantine: self.byzantine,
+            last_view: self.last_view,
+            has_checkpoints: self.has_checkpoints(),
+            follows: scope == Scope::Whole,
+            keeps_votes: self.crashes == 0,
+            answers_follow_calls: self.request_ids == RequestIds::Distinct && !orders_early,
+        }
+    }
+
+    fn has_checkpoints(&self) -> bool {
+        self.watermarks.interval <= self.last_sequence.0
+    }
+
+    /// True if the request for this operation gets a sequence number.
+    fn orders(&self, op: Op) -> bool {
+        self.orders_reads || op != Get
+    }
+
+    /// The correct replicas that are never primary.
+    fn symmetric(&self) -> NodeSet {
+        let primaries = (0..=self.last_view.0).map(|view| self.sizes.primary(View(view)));
+        let correct = self.sizes.replicas.difference(self.byzantine);
+        correct.difference(primaries.collect())
+    }
+
+    /// All sets that result from permuting the symmetric replicas in `nodes`. A search keeps only
+    /// one permutation of each state, so a question about `nodes` must be asked of all these sets.
+    fn symmetric_images(&self, nodes: NodeSet) -> Vec<NodeSet> {
+        let mut sets = vec![nodes.difference(self.symmetric())];
+        for node in self.symmetric() {
+            sets.extend(sets.clone().iter().map(|set| set.union(node.into())));
+        }
+        sets.retain(|set| set.len() == nodes.len());
+        sets
+    }
+}
+
+/// PBFT, with its worlds and seeded bugs.
+pub fn protocol() -> Suite {
+    let worlds = [
+        safety_worlds(),
+        client_worlds(),
+        served::worlds(),
+        large_worlds(),
+    ];
+    Suite {
+        name: "pbft",
+        summary: "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas",
+        worlds: worlds.into_iter().flatten().collect(),
+        bugs: violations::checks()
+            .into_iter()
+            .chain(served::bugs())
+            .collect(),
+        obligations: obligations(),
+    }
+}
+
+fn safety_worlds() -> Vec<Check> {
+    let four = Cluster::four;
+    let one_request_id = Cluster {
+        requests: vec![put(4, "A"), put(4, "B")],
+        ..four(0, 1).sequences(2)
+    };
+    vec![
+        check("byzantine-primary-one-view", four(0, 1))
+            .describe("4 replicas, 1 view, 2 requests, Byzantine primary")
+            .holds()
+            .cross_checked(),
+        check("byzantine-backup-one-view", four(1, 1))
+            .describe("4 replicas, 1 view, 2 requests, Byzantine backup")
+            .holds()
+            .cross_checked(),
+        check("byzantine-first-primary", four(0, 2))
+            .describe("4 replicas, 2 views, 2 requests, Byzantine first primary")
+            .holds(),
+        check("byzantine-second-primary", four(1, 2))
+            .describe("4 replicas, 2 views, 2 requests, Byzantine second primary")
+            .holds(),
+        check("byzantine-backup", four(2, 2))
+            .describe("4 replicas, 2 views, 2 requests, Byzantine backup")
+            .holds(),
+        check("all-correct", Cluster::new(Sizes::of(4), &[], 2))
+            .describe("4 replicas, 2 views, 2 requests, Byzantine clients only")
+            .holds(),
+        check("one-id-two-requests", one_request_id)
+            .describe("4 replicas, 2 requests with one id, Byzantine primary")
+            .holds(),
+        check(
+            "checkpoint-byzantine-primary",
+            four(0, 1).checkpoints(2).one_request(),
+        )
+        .describe("4 replicas, 1 view, 2 checkpoints, Byzantine primary")
+        .holds(),
+        check(
+            "five-replicas-need-four",
+            Cluster::new(Sizes::of(5), &[0], 1),
+        )
+        .describe("5 replicas with quorums of 4, 1 view, Byzantine primary")
+        .holds(),
+        Check::holds(|| {
+            reduced("three-replicas-need-three", &three(0, 2))
+                .describe("3 replicas with quorums of 3, 2 views, Byzantine first primary")
+                // A new view needs the view change of every replica, so it carries every
+                // certificate, and no batch is replaced.
+                .except(REPLACED)
+                .except(SERVES)
+        })
+        .cross_checked(),
+        check("crash", crash())
+            .describe("4 replicas, 1 view, 2 requests, Byzantine backup, 1 crash")
+            .holds(),
+        Check::holds(move || {
+            let isolations = NodeSet::first(4).iter().map(Cut::Isolate).collect();
+            reduced("partition", &four(0, 1))
+                .cuts(isolations, 1)
+                .describe("4 replicas, 1 view, 2 requests, Byzantine primary, 1 partition")
+        }),
+    ]
+}
+
+/// Three replicas, one of them Byzantine, with quorums of three.
+fn three(byzantine: u64, views: u64) -> Cluster {
+    Cluster::new(Sizes::with_quorum(3, 1, 3), &[byzantine], views)
+}
+
+fn crash() -> Cluster {
+    Cluster {
+        crashes: 1,
+        ..Cluster::four(3, 1)
+    }
+}
+
+fn client_worlds() -> Vec<Check> {
+    let mut all = request_worlds();
+    all.extend(faulty_replica_worlds());
+    all
+}
+
+fn request_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            clients("one-client", &replying(sum(5)), &[&[Increment, Get]])
+                .describe("1 view, a write and a read; a backup sends false replies")
+        }),
+        Check::holds(|| {
+            optimistic_reader("reads", &replying(sum(1)), &[Increment, Get])
+                .describe("1 view, a write and an optimistic read; a backup sends false replies")
+        }),
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster {
+                reads: Reads::Optimistic,
+                readings: vec![sum(1)],
+                ..replying(sum(1))
+            };
+            clients("reads-alone", &cluster, &[&[Get]])
+                .describe("1 view, an optimistic or ordered read; a backup sends false replies")
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                request_ids: RequestIds::Shared,
+                ..replying(Reply::Done)
+            };
+            clients("id-conflict", &cluster, &[&[Increment, Put("A")]])
+                .sometimes_observed("a conflicting request id is refused", |seen| {
+                    seen.ghost.0.has_conflict()
+                })
+                .describe("1 view, 2 requests with one id; a backup confirms both")
+        }),
+        Check::holds(|| {
+            clients(
+                "session-expiry",
+                &Cluster::one_session(),
+                &[&[Increment, Increment], &[Increment]],
+            )
+            .sometimes_observed("a client retries in an expired session", |seen| {
+                seen.ghost.0.forgotten
+            })
+            .describe("2 correct replicas that keep one session; 2 clients, one retries")
+        }),
+    ]
+}
+
+fn faulty_replica_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            clients(
+                "silent-primary",
+                &first_primary(Behaviour::Silent),
+                &[&[Increment]],
+            )
+            .eventually_for_clients(FAIR_RUNS, nobody_waits)
+            .describe("2 views, 1 request; the first primary is silent")
+        }),
+        Check::holds_by_subsumption(|| {
+            clients("isolated-replica", &isolated(), &[&[Increment]])
+ .describe("4 correct replicas, 1 request; one alone suspects the primary, as often as it will")
+        }),
+        Check::holds_by_subsumption(|| {
+            clients(
+                "voting-primary",
+                &first_primary(Behaviour::Votes),
+                &[&[Increment]],
+            )
+            .describe("2 views, 1 request; the first primary sends any orders and votes")
+        }),
+        Check::holds_by_subsumption(|| {
+            clients(
+                "arbitrary-primary",
+                &first_primary(Behaviour::All),
+                &[&[Increment]],
+            )
+            .describe("2 views, 1 request; the first primary sends all that it can sign")
+        })
+        .deep(),
+    ]
+}
+
+/// Four replicas in one view, the last of them Byzantine.
+fn last_backup(behaviour: Behaviour) -> Cluster {
+    Cluster {
+        behaviour,
+        ..Cluster::four(3, 1)
+    }
+}
+
+/// Four replicas in one view. The last replica is Byzantine, and sends this reply to clients.
+fn replying(reply: Reply) -> Cluster {
+    Cluster {
+        replies: vec![reply],
+        ..last_backup(Behaviour::Replies)
+    }
+}
+
+/// Four replicas in two views, the first primary Byzantine.
+fn first_primary(behaviour: Behaviour) -> Cluster {
+    Cluster {
+        behaviour,
+        ..Cluster::four(0, 2)
+    }
+}
+
+/// Four correct replicas, the last of which may time out five times.
+fn isolated() -> Cluster {
+    Cluster {
+        isolated: Some(NodeId(3)),
+        ..Cluster::new(Sizes::of(4), &[], 6)
+    }
+}
+
+/// Worlds that have millions of states, unless each step that sends and emits nothing is fused with
+/// the visible step that it leads to.
+fn large_worlds() -> Vec<Check> {
+    let three_views = |byzantine| Cluster::four(byzantine, 3);
+    let checkpoints = |byzantine| Cluster::four(byzantine, 2).checkpoints(2).one_request();
+    let twice = [
+        check("three-views-byzantine-first", three_views(0))
+            .describe("4 replicas, 3 views, 2 requests, Byzantine first primary")
+            .holds_twice(),
+        check("three-views-byzantine-second", three_views(1))
+            .describe("4 replicas, 3 views, 2 requests, Byzantine second primary")
+            .holds_twice(),
+        check("three-views-byzantine-third", three_views(2))
+            .describe("4 replicas, 3 views, 2 requests, Byzantine third primary")
+            .holds_twice(),
+        check("three-views-byzantine-backup", three_views(3))
+            .describe("4 replicas, 3 views, 2 requests, Byzantine backup")
+            .holds_twice(),
+        check("checkpoint-byzantine-backup", checkpoints(2))
+            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine backup")
+            .holds_twice(),
+        check("checkpoint-byzantine-first", checkpoints(0))
+            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine first primary")
+            .holds_twice(),
+        check("checkpoint-byzantine-second", checkpoints(1))
+            .describe("4 replicas, 2 views, 2 checkpoints, Byzantine second primary")
+            .holds_twice(),
+    ];
+    let mut list = vec![
+        check("three-views", three_views(2).one_request())
+            .describe("4 replicas, 3 views, 1 request, Byzantine third primary")
+            .holds(),
+        check("seven-replicas", Cluster::new(Sizes::of(7), &[0, 1], 1))
+            .describe("7 replicas, 1 view, 2 requests, Byzantine primary and backup")
+            .holds_fused(),
+        check("four-views", Cluster::four(3, 4))
+            .describe("4 replicas, 4 views, 2 requests, Byzantine fourth primary")
+            .holds_fused()
+            .deep(),
+        check(
+            "seven-replicas-two-views",
+            Cluster::new(Sizes::of(7), &[0, 6], 2),
+        )
+        .describe("7 replicas, 2 views, 2 requests, Byzantine first primary and backup")
+        .holds_fused()
+        .deep(),
+        check(
+            "two-sequence-numbers",
+            Cluster::four(0, 2).sequences(2).one_request(),
+        )
+        .describe("4 replicas, 2 views, 2 sequence numbers, 1 request, Byzantine first primary")
+        .holds_fused(),
+        check(
+            "two-sequence-numbers-two-requests",
+            Cluster::four(0, 2).sequences(2),
+        )
+        .describe("4 replicas, 2 views, 2 sequence numbers, 2 requests, Byzantine first primary")
+        .holds_fused()
+        .deep(),
+        check(
+            "crash-two-views",
+            Cluster {
+                crashes: 1,
+                ..Cluster::four(0, 2)
+            },
+        )
+        .describe("4 replicas, 2 views, 2 requests, Byzantine first primary, 1 crash")
+        .holds_fused(),
+    ];
+    list.extend(twice.into_iter().flatten());
+    list
+}
+
+/// Checks that dropping obsolete messages is sound in a world with one view. Unlike
+/// `Obligation::obsolete`, this does not require that dropping saves states. It saves none in such
+/// a world, where the messages in flight follow from the states of the replicas.
+fn obsolete_in_one_view<W: Into<AnyWorld>>(
+    name: &'static str,
+    make: impl Fn() -> W + Send + Sync + 'static,
+) -> Obligation {
+    Obligation::new(name, move || {
+        let done = reduction::obligations(&make)?;
+        if 0 < done.inert && 0 < done.stays {
+            return Ok(());
+        }
+        Err(format!("nothing was proven: {done:?}").into())
+    })
+}
+
+fn obligations() -> Vec<Obligation> {
+    let one_view =
+        |name, cluster: Cluster| obsolete_in_one_view(name, move || reduced(name, &cluster));
+    let obsolete =
+        |name, cluster: Cluster| Obligation::obsolete(name, move || reduced(name, &cluster));
+    let symmetric =
+        |name, cluster: Cluster| Obligation::symmetric(name, move || reduced(name, &cluster));
+    let fused = |name, cluster: Cluster| {
+        Obligation::fused(name, move || {
+            reduced(name, &cluster)
+                .only_observed()
+                .fuse_invisible_steps()
+        })
+    };
+    let silent = || clients("silent", &first_primary(Behaviour::Silent), &[&[Increment]]);
+    let checkpoint = Cluster::four(3, 1).checkpoints(1).one_request();
+    let mut list = vec![
+        one_view("obsolete with a Byzantine primary", Cluster::four(0, 1)),
+        one_view("obsolete with a Byzantine backup", Cluster::four(3, 1)),
+        obsolete("obsolete after a Byzantine primary", three(0, 2)),
+        obsolete("obsolete before a Byzantine primary", three(1, 2)),
+        one_view("obsolete with a checkpoint", three(0, 1).checkpoints(1)),
+        one_view("obsolete with a crash", crash()),
+        Obligation::obsolete("obsolete with a client", silent),
+        obsolete_in_one_view("obsolete with one request id", || {
+            let cluster = Cluster {
+                request_ids: RequestIds::Shared,
+                ..Cluster::one_session()
+            };
+            clients("shared", &cluster, &[&[Increment, Put("A")]])
+        }),
+        Obligation::new("counted votes are obsolete despite a crash", || {
+            let obsolete = Obsolete {
+                keeps_votes: true,
+                ..crash().obsolete(Scope::Safety)
+            };
+            let world = || {
+                safety("crash", &crash()).drop_obsolete(
+                    |_, _| true,
+                    move |envelope, to| obsolete.holds(envelope, to),
+                )
+            };
+            reduction::obligations(world)?;
+            Ok(())
+        })
+        .refuted(),
+        symmetric("symmetric backups", Cluster::four(0, 1)),
+        symmetric("symmetric correct backups", Cluster::four(3, 1)),
+        symmetric("symmetric with a checkpoint", checkpoint),
+        Obligation::symmetric("symmetric with a client", silent),
+        fused("fused with a Byzantine primary", Cluster::four(0, 1)),
+        fused("fused after a Byzantine primary", three(0, 2)),
+        fused("fused before a Byzantine primary", three(1, 2)),
+        fused("fused with a checkpoint", three(0, 1).checkpoints(1)),
+        fused("fused with a crash", crash()),
+        Obligation::new("fused steps hide no seeded bug", || {
+            Ok(violations::are_found_fused()?)
+        }),
+    ];
+    list.extend(violations::obligations());
+    list
+}

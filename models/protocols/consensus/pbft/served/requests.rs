@@ -1,0 +1,315 @@
+//! Worlds in which all replicas are correct, and a client chooses every field of its requests.
+//!
+//! A Byzantine node of the checker has no state, so it could send each replica a different request,
+//! and the world would grow exponentially in the number of replicas. Here the Byzantine node only
+//! picks requests, and the [`ByzantineClient`] sends the picked ones to all replicas. The network
+//! then delivers them to any subset of the replicas, in any order and any number of times.
+//!
+//! A request id has a field `since`: the last sequence number that the client claims to have seen
+//! executed. An id is *from the future* if no replica has reached that number.
+
+use std::time::Duration;
+
+use quorate_checker::check::Check;
+use quorate_checker::state::NodeState;
+use quorate_checker::value::fingerprint;
+use quorate_checker::variant::{Modification, Variant};
+use quorate_checker::world::World;
+use quorate_consensus::pbft::{
+    Call, Message, OPERATION_BYTES_MAX, Request, Signed, Timer, View, Watermarks,
+};
+use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
+
+use super::{
+    Model, N0, N3, Past, Scenario, call, get, increment, message, put, request, retry, scaled,
+    since, three_puts, unknown, with_history_and_audit, without,
+};
+use crate::pbft::bugs::Bug;
+use crate::pbft::forgeries::{Forgeries, OUTSIDER};
+use crate::pbft::symbolic::forged;
+use crate::pbft::{EXECUTED, NOT_DEPOSED, Replica};
+
+/// The Byzantine node that picks the requests of the client.
+const ADVERSARY: NodeId = NodeId(5);
+
+/// The last sequence number that was executed before a world begins.
+const NOW: u64 = 3;
+
+/// A sequence number that no run reaches.
+const FUTURE: u64 = 1_000;
+
+/// A client that sends the requests that the adversary picks. Any call makes the client send these
+/// requests again.
+#[derive(Debug)]
+struct ByzantineClient {
+    /// The number of different requests that the adversary may pick.
+    requests_max: usize,
+}
+
+impl Modification<Replica> for ByzantineClient {
+    fn modify_input(
+        &self,
+        node: &Replica,
+        state: &mut State<Replica>,
+        input: Input<Replica>,
+        out: &mut Outbox<Replica>,
+    ) -> Option<Input<Replica>> {
+        let picked = &mut state.volatile.pending;
+        match input {
+            Input::Message {
+                message: Message::Request(request),
+                ..
+            } if picked.len() < self.requests_max => {
+                picked.insert((node.me, fingerprint(&request)), request);
+            }
+            Input::Call(_) => {}
+            Input::Message { .. } | Input::Timer(_) => return None,
+        }
+        for request in picked.values() {
+            out.broadcast(node.sizes.replicas, &Message::Request(request.clone()));
+            out.broadcast(node.sizes.replicas, &Message::Read(request.clone()));
+        }
+        None
+    }
+
+    fn modifies_outputs(&self) -> bool {
+        false
+    }
+}
+
+/// Loses all messages that a replica sends during the search. The fault-free run that checks
+/// progress then has to retransmit them.
+#[derive(Debug)]
+struct MessagesLost;
+
+impl Modification<Replica> for MessagesLost {
+    fn modify_output(
+        &self,
+        _: &Replica,
+        _: &State<Replica>,
+        _: &mut State<Replica>,
+        mut outputs: Vec<Output<Replica>>,
+    ) -> Vec<Output<Replica>> {
+        outputs.retain(|output| !matches!(output, Output::Send { .. }));
+        outputs
+    }
+}
+
+/// True if the running replicas are still in the first view, and store no request.
+fn is_undisturbed(nodes: &[&NodeState<Variant<Replica>>]) -> bool {
+    let mut replicas = nodes[..4].iter().filter_map(|node| node.up());
+    replicas.all(|State { durable, volatile }| {
+        durable.view == View(0) && volatile.pending.is_empty() && volatile.reads.is_empty()
+    })
+}
+
+/// Four replicas that have room for two sessions and one pending request.
+///
+/// The request of client 1 claimed a future sequence number. Its session has expired, but its batch
+/// is still in the log. Client 3 has a session, with serial number 2.
+fn after_three_clients(bug: Option<Bug>) -> Scenario {
+    let mut scenario = Scenario::four(|_, _, input| message(input).is_some(), bug);
+    scenario.is_audited = bug.is_none();
+    for node in &mut scenario.nodes {
+        node.clients_max = 2;
+        node.pending_max = 1;
+        // No checkpoint is reached. It would discard the log, and so hide the bug in which a
+        // primary refuses to order a request again because its log already has it.
+        node.watermarks = Watermarks {
+            interval: 8,
+            window: 16,
+        };
+    }
+    let calls = [
+        since(FUTURE, call(1, 2, put("x", "1"))),
+        since(1, call(2, 1, put("y", "2"))),
+        since(2, call(3, 2, put("x", "1"))),
+    ];
+    scenario.past = Past::of(&scenario.nodes, &calls, |_, _| false);
+    scenario
+}
+
+/// A world in which the client sends up to `requests_max` of these requests.
+fn sending(
+    name: &str,
+    bug: Option<Bug>,
+    requests: Vec<Signed<Request>>,
+    requests_max: usize,
+) -> Model {
+    let scenario = after_three_clients(bug);
+    let clients = [
+        Variant::correct(scaled(OUTSIDER, 4)).bounded(ByzantineClient { requests_max }),
+        Variant::correct(scaled(ADVERSARY, 4)),
+    ];
+    let bounded = scenario.bounded(NodeSet::EMPTY).into_iter();
+    let bounded = bounded.map(|replica| replica.bounded(MessagesLost));
+    let unbounded = scenario.nodes.iter().map(|node| scenario.audited(node));
+    let to_client = |request| (OUTSIDER, Message::Request(request));
+    let picks = Forgeries {
+        messages: requests.into_iter().map(to_client).collect(),
+        checkpoint: unknown(0),
+    };
+    let machines = bounded.chain(clients.clone()).collect();
+    let world = World::new(name, machines, scenario.past.history.clone())
+        .byzantine(ADVERSARY.into(), picks)
+        .recovery_machines(unbounded.chain(clients).collect());
+    let world = with_history_and_audit(world).recovers_with(
+        NOT_DEPOSED,
+        Duration::from_secs(1),
+        |now| is_undisturbed(&now.nodes().collect::<Vec<_>>()),
+        |recovery| {
+            recovery
+                .without_messages()
+                .without_history()
+                .despite(1, N3.into())
+                // The goal includes the view, so there is no further value to watch.
+                .then_keeps(Duration::from_secs(5), |_| ())
+                // The client sends its requests again, after their execution.
+                .then_reaches(OUTSIDER.into(), call(0, 1, get("x")), is_undisturbed)
+        },
+    );
+    without(world, &["deliver Read", "fire Resend", "fire Suspect"])
+}
+
+/// A request in which the client has chosen all fields except the signature.
+///
+/// `proxy` is the node that signs the request. A replica signs whatever request id a client's
+/// session token contains, so the proxy may be a correct replica.
+fn chosen(proxy: NodeId, serial: u64, call: &Call) -> Signed<Request> {
+    let mut call = call.clone();
+    call.request_id.serial = serial;
+    request(proxy, &call)
+}
+
+/// A request for each combination of the field values that replicas treat differently.
+fn all_requests() -> Vec<Signed<Request>> {
+    // The three senders have a session that has expired, a session that exists, and no session.
+    let senders = [(N0, 1), (N0, 3), (OUTSIDER, 3)];
+    let operations = [
+        // The operation of the earlier requests.
+        put("x", "1"),
+        // The first of these is too long to share a batch, and the second is too long for any
+        // batch.
+        get("longer"),
+        put("x", &"v".repeat(OPERATION_BYTES_MAX)),
+    ];
+    let mut requests = Vec::new();
+    for (proxy, client) in senders {
+        for serial in [1, 2, u64::MAX] {
+            for sequence in [0, NOW, NOW + 1, FUTURE, u64::MAX] {
+                for operation in &operations {
+                    let call = since(sequence, call(client, 0, operation.clone()));
+                    let genuine = chosen(proxy, serial, &call);
+                    requests.push(Signed {
+                        signature: forged(),
+                        ..genuine.clone()
+                    });
+                    requests.push(genuine);
+                }
+            }
+        }
+    }
+    requests
+}
+
+fn any_request(name: &str, bug: Option<Bug>) -> Model {
+    sending(name, bug, all_requests(), 1)
+        .sometimes_without_messages("one backup alone has a request from the future", |now| {
+            let replicas = now.running().filter(|(node, _)| *node != OUTSIDER);
+            let with_future = replicas.filter(|(_, state)| {
+                let mut pending = state.volatile.pending.values();
+                pending.any(|it| NOW < it.value.request_id.since)
+            });
+            with_future.map(|(node, _)| node).eq([N3])
+        })
+        .describe(
+            "served settings, 4 correct replicas; a client sends any replicas a request with any \
+             proxy, id, operation, size and signature; ordering waits for the recovery",
+        )
+}
+
+fn conflicting_requests(name: &str) -> Model {
+    let first = since(NOW, call(3, 3, increment("x")));
+    let calls = [
+        Call {
+            operation: put("x", "2"),
+            ..first.clone()
+        },
+        since(FUTURE, first.clone()),
+        since(FUTURE, call(3, 4, increment("x"))),
+        since(NOW, call(4, 3, increment("x"))),
+        first,
+    ];
+    let requests = calls.iter().map(|call| request(N0, call)).collect();
+    sending(name, None, requests, 2)
+        .sometimes_without_messages("two replicas have different requests with one id", |now| {
+            let pending = || {
+                let replicas = now.running().filter(|(node, _)| *node != OUTSIDER);
+                replicas.flat_map(|(_, state)| state.volatile.pending.values())
+            };
+            pending().any(|one| {
+                pending().any(|it| one != it && one.value.request_id == it.value.request_id)
+            })
+        })
+        .describe(
+            "served settings, 4 correct replicas with room for 1 request; a client sends any \
+             replicas 2 requests that conflict or compete; ordering waits for the recovery",
+        )
+}
+
+/// A world in which a client of a correct replica first resumes an outdated session token, and so
+/// sends an old serial number. It then resumes a token from before the cluster was restored from a
+/// backup, whose request id is from the future.
+fn stale_tokens(name: &str, bug: Option<Bug>) -> Model {
+    let happens = |me, _: &State<Replica>, input: &Input<Replica>| {
+        matches!(input, Input::Timer(Timer::Retry))
+            || me != N3
+                && matches!(
+                    message(input),
+                    Some(Message::Request(_) | Message::Answer(_))
+                )
+    };
+    let mut scenario = Scenario::four(happens, bug);
+    scenario.is_audited = bug.is_none();
+    let earlier = three_puts();
+    scenario.past = Past::of(&scenario.nodes, &earlier, |_, _| false);
+    let from_future = since(FUTURE, call(2, 1, increment("x")));
+    let script = [
+        retry(&earlier[1]),
+        from_future.clone(),
+        retry(&from_future),
+        since(NOW, call(2, 2, increment("x"))),
+    ];
+    without(
+        scenario.world(name).client_at(N0, script),
+        &["deliver PrePrepare", "fire Resend", "fire Suspect"],
+    )
+    .sometimes_observed("a call is answered as forgotten", |seen| {
+        seen.ghost.clients.0.forgotten
+    })
+    .describe(
+        "served settings, 4 correct replicas; a client calls with an old serial number, then \
+         twice with an id from the future; ordering waits for the recovery",
+    )
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| any_request("served-any-request", None)),
+        Check::holds(|| conflicting_requests("served-conflicting-requests")),
+        Check::holds(|| stale_tokens("served-stale-tokens", None)),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(NOT_DEPOSED, || {
+            any_request("future-id-stays-pending", Some(Bug::FutureIdStaysPending))
+                .describe("a request from the future that is sent again stays pending")
+        }),
+        Check::violates(EXECUTED, || {
+            stale_tokens("old-serial-unanswered", Some(Bug::OldSerialUnanswered))
+                .describe("a request that a later one of its client has overtaken gets no answer")
+        }),
+    ]
+}

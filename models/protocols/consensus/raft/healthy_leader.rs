@@ -1,0 +1,118 @@
+//! Pre-votes (thesis §4.2.3, §9.6): a member that has lost contact with the leader must not depose
+//! it while a majority still follows that leader.
+//!
+//! Each world begins once node 0 leads and node 1 follows it. From then on the election timers of
+//! these two nodes do not fire, because they receive each other's messages in time. Node 2 may be
+//! partitioned, crash, restart or be removed, and its election timer may fire at any time.
+
+use quorate_checker::check::Check;
+use quorate_checker::state::NodeState;
+use quorate_checker::variant::{Make, Variant};
+use quorate_consensus::raft::{Elections, MemberChange, MemberChanges, Raft, Role};
+use quorate_machine::{NodeId, NodeSet};
+
+use super::bugs::{Bug, make};
+use super::members::{CHANGED, changing};
+use super::properties::{NOT_DEPOSED, is_leader};
+use super::{
+    Candidates, Cluster, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN, TWO_LEADERS, drop_obsolete,
+};
+
+const CAMPAIGNS: &str = "the isolated member requests votes";
+
+const HEALTHY: Cluster = Cluster {
+    terms: 3,
+    crashes: 1,
+    elections: Elections::PreVote,
+    changes: MemberChanges::OneByOne,
+    candidates: Candidates::FirstAndLast,
+    ..NO_OPS
+};
+
+/// The steps with which a world begins: node 1 elects node 0, and receives its first entry.
+const ELECTION: [&str; 6] = [
+    "n0's timer fires: Election",
+    "n1 receives from n0: RequestPreVote",
+    "n0 receives from n1: PreVote",
+    "n1 receives from n0: RequestVote",
+    "n0 receives from n1: Vote",
+    "n1 receives from n0: AppendEntries",
+];
+
+/// The steps of `ELECTION` for a cluster without pre-votes.
+const DIRECT_ELECTION: [&str; 4] = [ELECTION[0], ELECTION[3], ELECTION[4], ELECTION[5]];
+
+fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_, Raft>) -> Model {
+    let election = match cluster.elections {
+        Elections::PreVote => &ELECTION[..],
+        Elections::Direct => &DIRECT_ELECTION,
+    };
+    changing(name, cluster, &[changes], make)
+        .contacts(NodeSet::first(1))
+        .without_crashes()
+        .crashes(NodeSet::from_iter([NodeId(2)]), cluster.crashes)
+        .begins_after(election)
+        .always_of_nodes(NOT_DEPOSED, is_led_by_first)
+        .sometimes(CAMPAIGNS, |snapshot| {
+            let mut running = snapshot.running();
+            running.any(|(_, state)| match state.volatile.role {
+                Role::PreCandidate { .. } | Role::Candidate { .. } => true,
+                Role::Follower { .. } | Role::Leader(_) => false,
+            })
+        })
+        .except(TWO_LEADERS)
+        .except(OVERWRITTEN)
+        .except(INDIRECTLY)
+}
+
+/// True if node 0 leads and node 1 is in its term.
+fn is_led_by_first(nodes: &[&NodeState<Member>]) -> bool {
+    let [Some(leader), Some(follower)] = [0, 1].map(|place| nodes.get(place)?.up()) else {
+        return false;
+    };
+    is_leader(&leader.volatile) && leader.durable.term == follower.durable.term
+}
+
+fn correct(name: &str, changes: &[MemberChange]) -> Model {
+    drop_obsolete(healthy(name, HEALTHY, changes, &Variant::correct), HEALTHY)
+        // The election is over.
+        .never("deliver PreVote")
+        .never("deliver Vote")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct("healthy-leader", &[])
+                .describe(
+                    "three members; one leads, one follows, the third is out of reach and crashes \
+                     once",
+                )
+                .except(CHANGED)
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct("removed-member", &[MemberChange::Remove(NodeId(2))])
+                .describe("the same, and the third is removed, and may never learn that")
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(NOT_DEPOSED, || {
+            let cluster = Cluster {
+                elections: Elections::Direct,
+                ..HEALTHY
+            };
+            healthy("no-pre-vote", cluster, &[], &Variant::correct).describe(
+                "a member starts a term as soon as its election timer fires, as in the paper",
+            )
+        }),
+        Check::violates(NOT_DEPOSED, || {
+            let make = make(Bug::PreVotesForAnyone);
+            healthy("pre-votes-for-anyone", HEALTHY, &[], &make)
+                .describe("a member that follows a leader would vote for another all the same")
+        }),
+    ]
+}

@@ -1,0 +1,788 @@
+//! The model of [`quorate_consensus::raft`].
+//!
+//! Terms are unbounded, so each world has a last term: an election timer that would begin a later
+//! term does not fire. This also bounds the logs, because entries come only from a finite number of
+//! calls and from one no-op per term. The search reaches all states within the bound, so its
+//! verdict is EXHAUSTED.
+//!
+//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
+//! from every reachable state. A recovery may continue beyond the last term.
+
+use std::ops::RangeInclusive;
+
+use quorate_checker::action::Cut;
+use quorate_checker::bounded::Bound;
+use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::ghost::Ghost;
+use quorate_checker::state::{NodeState, Snapshot};
+use quorate_checker::variant::{Make, Variant};
+use quorate_checker::world::World;
+use quorate_consensus::raft::obsolete::{Rules, View};
+use quorate_consensus::raft::{
+    Call, Elections, Event, FirstEntry, Flow, KeyValues, Leadership, MemberChanges, NO_WINDOW,
+    Operation, PENDING_MAX, Raft, Reads, RequestId, Snapshots, Timeouts, Timer,
+};
+use quorate_machine::{Machine, NodeId, NodeSet, State};
+
+mod all_options;
+mod bugs;
+mod byzantine;
+mod healthy_leader;
+mod history;
+mod leases;
+mod members;
+mod pipelining;
+mod properties;
+mod request_ids;
+mod rules;
+mod script;
+pub mod served;
+mod snapshots;
+mod transfer;
+mod write_behind;
+
+use bugs::Bug;
+use history::{ClientHistory, History, call_id};
+use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
+use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
+use script::Script;
+
+const TWO_LEADERS: &str = "two leaders of different terms at once";
+const COMMITTED: &str = "an entry is committed";
+const OVERWRITTEN: &str = "a leader's entry is overwritten";
+const INDIRECTLY: &str = "an entry is committed in a later term than its own";
+
+/// A member, with or without a seeded bug, that stays within the bounds of its world.
+type Member = Variant<Raft>;
+type Model<G = History> = World<Member, G>;
+
+/// The settings and the bounds of a cluster.
+#[derive(Clone, Copy)]
+struct Cluster {
+    members: usize,
+    /// The number of nodes that may become members.
+    spares: usize,
+    /// The last term that an election timer may begin.
+    terms: u64,
+    crashes: u32,
+    candidates: Candidates,
+    elections: Elections,
+    first_entry: FirstEntry,
+    leadership: Leadership,
+    reads: Reads,
+    /// The maximum number of entries in one message.
+    batch: u32,
+    flow: Flow,
+    snapshots: Snapshots,
+    changes: MemberChanges,
+    clients_max: u32,
+}
+
+/// The nodes that may campaign, and for which terms.
+#[derive(Clone, Copy)]
+enum Candidates {
+    Anyone,
+    /// Node 0 campaigns for the first term, node 1 for the second, and so on.
+    InTurn,
+    /// Node 0 campaigns for the first term, and the last node for any term.
+    FirstAndLast,
+}
+
+/// Three members and two terms, with all optional features off.
+const THREE: Cluster = Cluster {
+    members: 3,
+    spares: 0,
+    terms: 2,
+    crashes: 0,
+    candidates: Candidates::Anyone,
+    elections: Elections::Direct,
+    first_entry: FirstEntry::Client,
+    leadership: Leadership::UntilDeposed,
+    reads: Reads::Log,
+    batch: 2,
+    flow: Flow::StopAndWait,
+    snapshots: Snapshots::Never,
+    changes: MemberChanges::Never,
+    clients_max: u32::MAX,
+};
+
+const TWO: Cluster = Cluster {
+    members: 2,
+    ..THREE
+};
+
+const ONE_TERM: Cluster = Cluster { terms: 1, ..THREE };
+
+/// Two members, one term.
+const PAIR: Cluster = Cluster { terms: 1, ..TWO };
+
+const NO_OPS: Cluster = Cluster {
+    first_entry: FirstEntry::NoOp,
+    ..THREE
+};
+
+const READS: Cluster = Cluster {
+    reads: Reads::ReadIndex,
+    ..NO_OPS
+};
+
+const TWO_READ: Cluster = Cluster {
+    members: 2,
+    ..READS
+};
+
+const FOUR_TERMS: Cluster = Cluster { terms: 4, ..THREE };
+
+/// Once faults end, a leader must commit before more than this many timers have fired. The number
+/// covers an election, a second election if another log is more up to date, and the heartbeats in
+/// between.
+const ROUNDS: u32 = 24;
+
+impl Cluster {
+    fn raft(self, me: NodeId) -> Raft {
+        let members = NodeSet::first(self.members);
+        Raft {
+            me,
+            members,
+            spares: self.nodes().difference(members),
+            elections: self.elections,
+            first_entry: self.first_entry,
+            leadership: self.leadership,
+            reads: self.reads,
+            application: std::marker::PhantomData,
+            batch_entries_max: self.batch,
+            batch_bytes_max: u32::MAX,
+            window_bytes_max: NO_WINDOW,
+            timeouts: Timeouts::DEFAULT,
+            election_doublings_max: 0,
+            flow: self.flow,
+            snapshots: self.snapshots,
+            changes: self.changes,
+            clients_max: self.clients_max,
+            pending_max: PENDING_MAX,
+        }
+    }
+
+    fn nodes(self) -> NodeSet {
+        NodeSet::first(self.members + self.spares)
+    }
+
+    /// The terms that a node may begin when its election timer fires.
+    fn terms_of(self, me: NodeId) -> Terms {
+        let is_last = self.nodes().iter().last() == Some(me);
+        Terms(match self.candidates {
+            Candidates::Anyone => 1..=self.terms,
+            Candidates::InTurn => me.0 + 1..=self.terms.min(me.0 + 1),
+            Candidates::FirstAndLast if me.0 == 0 => 1..=1,
+            Candidates::FirstAndLast if is_last => 1..=self.terms,
+            // This range allows no election, because the next term is never 0.
+            Candidates::FirstAndLast => 0..=0,
+        })
+    }
+
+    fn machines(self, make: Make<'_, Raft>) -> Vec<Member> {
+        let nodes = self.nodes().iter();
+        nodes
+            .map(|me| make(self.raft(me)).within(self.terms_of(me)))
+            .collect()
+    }
+}
+
+/// The terms that a node may begin when its election timer fires. A transfer of the leadership may
+/// begin a later term. Terms are still bounded, because a world has only a finite number of
+/// transfer calls.
+#[derive(Debug)]
+struct Terms(RangeInclusive<u64>);
+
+impl Bound<Raft> for Terms {
+    fn is_beyond(&self, state: &State<Raft>, timer: &Timer) -> bool {
+        *timer == Timer::Election && !self.0.contains(&(state.durable.term.0 + 1))
+    }
+}
+
+/// Translates a script into the calls of a client.
+fn calls(client: u64, script: Script) -> Vec<Call> {
+    let mut request_id = RequestId::new(client, 0);
+    let mut number = 0;
+    let mut attempt = 0;
+    let mut calls: Vec<Call> = Vec::new();
+    for &op in script {
+        match op {
+            Since(since) => {
+                request_id.since = since;
+                continue;
+            }
+            ReuseRequestId => {
+                request_id.serial -= 1;
+                continue;
+            }
+            Retry => attempt += 1,
+            Put(_) | Get | Increment => {
+                request_id.serial += 1;
+                number += 1;
+                attempt = 0;
+            }
+        }
+        let call_id = call_id(client, number, attempt);
+        let key = "x".to_owned();
+        let operation = match (op, calls.last()) {
+            (Get, _) => {
+                calls.push(Call::Read { call_id, key });
+                continue;
+            }
+            (Retry, Some(Call::Command { operation, .. })) => operation.clone(),
+            (Increment, _) => Operation::Increment { key, by: 1 },
+            (Put(value), _) => Operation::Put {
+                key,
+                value: value.into(),
+            },
+            (Retry, _) => unreachable!("a retry follows a command"),
+            (Since(_) | ReuseRequestId, _) => unreachable!("{op:?} makes no call"),
+        };
+        calls.push(Call::Command {
+            call_id,
+            request_id,
+            operation,
+        });
+    }
+    calls
+}
+
+/// A world with the properties of Figure 3 of the Raft paper. Its only faults are network faults
+/// and the crashes that `cluster` allows.
+fn world<G: Ghost<Member> + AsRef<History> + Default>(
+    name: &str,
+    cluster: Cluster,
+    clients: &[Script],
+    make: Make<'_, Raft>,
+) -> Model<G> {
+    let first = NodeSet::first(cluster.members);
+    let world = World::new(name, cluster.machines(make), G::default());
+    let world = if cluster.changes == MemberChanges::Never {
+        recovering(
+            world,
+            cluster.first_entry == FirstEntry::NoOp,
+            properties::a_leader_committed,
+            is_new_reply,
+        )
+    } else {
+        world
+    };
+    let clients = (0..).zip(clients);
+    let world = clients
+        .fold(world, |world, (id, script)| world.client(calls(id, script)))
+        .crashes(cluster.nodes(), cluster.crashes);
+    properties::with_safety(world, first)
+        .sometimes(TWO_LEADERS, properties::two_leaders)
+        .sometimes_observed(COMMITTED, |seen| !seen.ghost.as_ref().committed.is_empty())
+        .sometimes_observed(OVERWRITTEN, |seen| seen.ghost.as_ref().has_overwritten())
+        .sometimes_observed(INDIRECTLY, |seen| {
+            seen.ghost.as_ref().has_committed_indirectly()
+        })
+}
+
+/// A world whose clients wait for replies.
+fn serving(
+    name: &str,
+    cluster: Cluster,
+    clients: &[Script],
+    make: Make<'_, Raft>,
+) -> Model<ClientHistory> {
+    world::<ClientHistory>(name, cluster, clients, make)
+        .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.linearizable)
+}
+
+fn drop_obsolete<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
+    fn view(node: &NodeState<Member>) -> View<'_, KeyValues> {
+        (node.durable(), node.up().map(|state| &state.volatile))
+    }
+    let rules = Rules::new(&cluster.raft(NodeId(0)), cluster.crashes);
+    world.drop_obsolete(
+        move |sent, from| rules.obsolete_at_sender(sent.message, sent.to, view(from)),
+        move |sent, to| rules.obsolete_at_receiver(sent.message, sent.from, view(to)),
+    )
+}
+
+/// Adds all reductions to a world: obsolete messages are dropped, and the members are symmetric.
+fn reduced<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
+    drop_obsolete(world, cluster).symmetric(NodeSet::first(cluster.members))
+}
+
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
+    reduced(world(name, cluster, clients, &Variant::correct), cluster)
+}
+
+fn correct_serving(name: &str, cluster: Cluster, clients: &[Script]) -> Model<ClientHistory> {
+    reduced(serving(name, cluster, clients, &Variant::correct), cluster)
+}
+
+/// Adds [`A_LEADER_COMMITS`] for a fixed membership. The cluster must recover even with a minority
+/// down, and must then serve a new command.
+///
+/// The recovery loses the messages in flight. If `delivers` is set, a recovery that delivers those
+/// messages is checked as well; this is too slow for large worlds.
+fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
+    world: World<M, G>,
+    delivers: bool,
+    has_converged: fn(&Snapshot<'_, M, G>) -> bool,
+    is_reply: fn(&M::Event) -> bool,
+) -> World<M, G> {
+    let all = NodeSet::first(world.len());
+    world.recovers_with(A_LEADER_COMMITS, ROUNDS, has_converged, |recovery| {
+        let recovery = if delivers {
+            recovery
+        } else {
+            recovery.without_messages()
+        };
+        recovery
+            .without_history()
+            .without_calls()
+            .despite(all.len() - all.majority(), all)
+            .then_serves(all, calls(NEW_CLIENT, &[Put("Z")]).remove(0), is_reply)
+    })
+}
+
+/// The id of the client that makes a new call once faults have ended, to show that the cluster
+/// still serves.
+const NEW_CLIENT: u64 = 9;
+
+fn is_new_reply(event: &Event) -> bool {
+    matches!(event, Event::Replied { call_id: id, .. } if *id == call_id(NEW_CLIENT, 1, 0))
+}
+
+/// Raft, its worlds and its seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "raft",
+        summary: "Raft: a replicated log, and the key-value store that it makes",
+        worlds: [
+            core_worlds(),
+            option_worlds(),
+            all_options::worlds(),
+            served::worlds(),
+            request_ids::worlds(),
+            pipelining::worlds(),
+            snapshots::worlds(),
+            transfer::worlds(),
+            members::worlds(),
+            write_behind::worlds(),
+            healthy_leader::worlds(),
+            leases::worlds(),
+            deep_worlds(),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
+        bugs: [
+            bugs::checks(),
+            byzantine::bugs(),
+            request_ids::bugs(),
+            pipelining::bugs(),
+            snapshots::bugs(),
+            transfer::bugs(),
+            members::bugs(),
+            write_behind::bugs(),
+            healthy_leader::bugs(),
+            leases::bugs(),
+            served::bugs(),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
+        obligations: [
+            obligations(),
+            pipelining::obligations(),
+            snapshots::obligations(),
+            transfer::obligations(),
+            members::obligations(),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
+    }
+}
+
+/// Worlds with only elections and replication. Their sizes are those that published models of Raft
+/// use, so that results can be compared.
+fn core_worlds() -> Vec<Check> {
+    let mut all = small_clusters();
+    all.extend(larger_clusters());
+    all
+}
+
+fn small_clusters() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct(
+                "one-by-one",
+                Cluster { batch: 1, ..THREE },
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, two terms; three commands, one entry per message")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "three-terms",
+                Cluster { terms: 3, ..THREE },
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms; three commands, one for each leader")
+        }),
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster {
+                crashes: 2,
+                ..THREE
+            };
+            correct("two-crashes", cluster, &[&[Put("A"), Put("B")]])
+                .describe("three members, two terms, two crashes of any; two commands")
+        }),
+        Check::holds(|| {
+            let isolations = NodeSet::first(3).iter().map(Cut::Isolate).collect();
+            correct("partition", THREE, &[&[Put("A")]])
+                .cuts(isolations, 1)
+                .describe("three members, two terms; any one is cut off for a while; one command")
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                crashes: 1,
+                ..THREE
+            };
+            correct("crash", cluster, &[&[Put("A")]])
+                .describe("three members, two terms, one crash of any; one command")
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+        }),
+        Check::holds_by_subsumption(|| {
+            let world: Model = world(
+                "figure-8",
+                FOUR_TERMS,
+                &[&[Put("A"), Put("B"), Put("C")]],
+                &Variant::correct,
+            );
+            drop_obsolete(world, FOUR_TERMS)
+                .begins_after(&FIGURE_8)
+                .describe(
+                    "three members, four terms, from the beginning of Figure 8; three commands",
+                )
+        }),
+    ]
+}
+
+fn larger_clusters() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster {
+                members: 4,
+                ..THREE
+            };
+            correct("four-members", cluster, &[&[Put("A"), Put("B")]])
+                .describe("four members, two terms; two commands")
+        }),
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster {
+                members: 5,
+                ..THREE
+            };
+            correct("five-members", cluster, &[&[Put("A")]])
+                .describe("five members, two terms; one command")
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+        }),
+    ]
+}
+
+/// The beginning of Figure 8 of the paper, with three members. Node 0 leads, and appends an entry
+/// that no other node has. Node 1 leads the next term, and appends a different entry. Then node 0
+/// learns of the later term.
+const FIGURE_8: [&str; 9] = [
+    "n0's timer fires: Election",
+    "n1 receives from n0: RequestVote",
+    "n0 receives from n1: Vote",
+    "client 0 calls n0",
+    "n1's timer fires: Election",
+    "n2 receives from n1: RequestVote",
+    "n1 receives from n2: Vote",
+    "client 0 calls n1",
+    "n0 receives from n1: RequestVote",
+];
+
+/// The steps in which node 1 elects node 0, and node 0 commits its no-op.
+const FIRST_COMMIT: [&str; 5] = [
+    FIGURE_8[0],
+    FIGURE_8[1],
+    FIGURE_8[2],
+    "n1 receives from n0: AppendEntries",
+    "n0 receives from n1: Appended",
+];
+
+/// A world with two reads at a leader, which may be deposed between them while acknowledgements for
+/// the first read are still in flight.
+fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
+    let cluster = Cluster {
+        candidates: Candidates::InTurn,
+        ..READS
+    };
+    serving(name, cluster, &[], make)
+        .client_at(NodeSet::first(1), calls(0, &[Get, Get]))
+        .client_at(NodeSet::from_iter([NodeId(1)]), calls(1, &[Put("A")]))
+        .begins_after(&FIRST_COMMIT)
+}
+
+/// A world with [`FAIR_RUNS`]. No protocol can guarantee that elections end on every fair run
+/// (Fischer, Lynch and Paterson, 1985), so the world begins with the leader of the last term, which
+/// does not crash.
+fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
+    world(
+        name,
+        Cluster { batch: 1, ..THREE },
+        &[&[Put("A"), Put("B"), Put("C")]],
+        make,
+    )
+    .crashes(NodeSet::from_iter([0, 2].map(NodeId)), 1)
+    .begins_after(&FIGURE_8)
+    .eventually(FAIR_RUNS, properties::a_leader_committed)
+}
+
+fn three_terms(crashes: u32) -> Cluster {
+    Cluster {
+        terms: 3,
+        crashes,
+        ..THREE
+    }
+}
+
+/// Worlds that take minutes.
+fn deep_worlds() -> Vec<Check> {
+    let worlds = vec![
+        Check::holds_by_subsumption(|| {
+            correct(
+                "two-entries",
+                THREE,
+                &[&[Put("A"), Put("B"), Put("C"), Put("D")]],
+            )
+            .describe("three members, two terms; four commands, two for each leader")
+        }),
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster {
+                crashes: 4,
+                ..THREE
+            };
+            correct("four-crashes", cluster, &[&[Put("A"), Put("B"), Put("C")]])
+                .describe("three members, two terms, four crashes of any; three commands")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "three-terms-crash",
+                three_terms(1),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, one crash of any; three commands")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "three-terms-two-crashes",
+                three_terms(2),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, two crashes of any; three commands")
+        }),
+        Check::holds(|| {
+            correct(
+                "three-terms-five-crashes",
+                three_terms(5),
+                &[&[Put("A"), Put("B"), Put("C")]],
+            )
+            .describe("three members, three terms, five crashes of any; three commands")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "three-terms-four-commands",
+                Cluster { terms: 3, ..THREE },
+                &[&[Put("A"), Put("B"), Put("C"), Put("D")]],
+            )
+            .describe("three members, three terms; four commands")
+        }),
+    ];
+    worlds.into_iter().map(Check::deep).collect()
+}
+
+/// Worlds that each enable one more option.
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
+fn option_worlds() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster { terms: 3, ..NO_OPS };
+            correct("no-ops", cluster, &[])
+                .describe("three members, three terms, each begun with a no-op")
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                crashes: 1,
+                ..NO_OPS
+            };
+            correct("no-ops-crash", cluster, &[])
+                .describe("three members, two terms, each begun with a no-op; one crash of any")
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                members: 2,
+                elections: Elections::PreVote,
+                ..NO_OPS
+            };
+            correct("pre-vote", cluster, &[])
+                .describe("two members, two terms, elections with pre-votes")
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster {
+                elections: Elections::PreVote,
+                ..NO_OPS
+            };
+            correct("pre-vote-three", cluster, &[])
+                .describe("three members, two terms begun with no-ops, elections with pre-votes")
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                members: 2,
+                leadership: Leadership::CheckQuorum,
+                ..NO_OPS
+            };
+            correct("check-quorum", cluster, &[])
+                .describe("two members, two terms; leaders check their quorum")
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct_serving("sessions", THREE, &[&[Increment, Retry]])
+                .describe("three members, two terms; a client sends an increment twice")
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                first_entry: FirstEntry::Client,
+                ..READS
+            };
+            correct_serving("reads", cluster, &[&[Put("A"), Get]])
+                .describe("three members, two terms; a client puts, and reads by ReadIndex")
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+        }),
+        Check::holds_by_subsumption(|| {
+            let world = reading_twice("reads-at-a-deposed-leader", &Variant::correct);
+            drop_obsolete(world, READS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+                .describe(
+                    "three members; a client reads twice at the first leader, another puts at the \
+                     second",
+                )
+        }),
+        Check::holds(|| {
+            rules::with_duties(fair_runs("fair-runs", &Variant::correct))
+                .except(TWO_LEADERS)
+                .except(INDIRECTLY)
+                .never("fire Election")
+                .never("deliver RequestVote")
+                .never("deliver Vote")
+                .describe(
+                    "three members with divergent logs, in the last term; one more command, and a \
+                     follower crashes",
+                )
+        }),
+        Check::holds_by_subsumption(|| {
+            correct_serving("reads-after-no-ops", READS, &[&[Put("A"), Get]]).describe(
+                "three members, two terms begun with no-ops; a client puts, and reads by ReadIndex",
+            )
+        }),
+        Check::holds(|| {
+            correct_serving("two-members-read", TWO_READ, &[&[Put("A"), Get]])
+                .describe(
+                    "two members, two terms begun with no-ops; a client puts, and reads by \
+                     ReadIndex",
+                )
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+        })
+        .cross_checked(),
+    ]
+}
+
+fn obsolete(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> Obligation {
+    Obligation::obsolete(name, move || correct(name, cluster, clients))
+}
+
+fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> Obligation {
+    Obligation::symmetric(name, move || correct(name, cluster, clients))
+}
+
+/// Checks that the reductions (dropping obsolete messages, and symmetry) are sound. There is one
+/// small world for each option that the reductions depend on.
+fn obligations() -> Vec<Obligation> {
+    let crash = Cluster { crashes: 1, ..TWO };
+    let pre_vote = Cluster {
+        elections: Elections::PreVote,
+        ..TWO
+    };
+    let check_quorum = Cluster {
+        leadership: Leadership::CheckQuorum,
+        ..TWO
+    };
+    let both = Cluster {
+        leadership: Leadership::CheckQuorum,
+        ..pre_vote
+    };
+    let one_term = |cluster| Cluster {
+        terms: 1,
+        ..cluster
+    };
+    vec![
+        obsolete("obsolete", TWO, &[&[Put("A")]]),
+        obsolete("obsolete with three members", ONE_TERM, &[]),
+        obsolete("obsolete with a crash", crash, &[]),
+        obsolete(
+            "obsolete with pre-votes",
+            one_term(pre_vote),
+            &[&[Put("A")]],
+        ),
+        obsolete(
+            "obsolete with quorum checks",
+            one_term(check_quorum),
+            &[&[Put("A")]],
+        ),
+        // A follower that has moved to a later term answers even an entry that it already has.
+        obsolete(
+            "obsolete with quorum checks and two terms",
+            check_quorum,
+            &[],
+        ),
+        Obligation::obsolete("obsolete with reads", move || {
+            correct_serving("", one_term(TWO_READ), &[&[Get]])
+        }),
+        Obligation::obsolete("obsolete with commits on conflict", || {
+            let world = bugs::buggy(Bug::CommitsOnConflict, "", TWO, &[&[Put("A")]]);
+            drop_obsolete(world, TWO)
+        }),
+        // A crash loses the commit index, so messages that advance the commit index are not
+        // obsolete. This world drops them anyway, and its obligation must be refuted.
+        Obligation::obsolete("obsolete despite a crash", move || {
+            let world: Model = world("", one_term(crash), &[&[Put("A")]], &Variant::correct);
+            drop_obsolete(world, PAIR)
+        })
+        .refuted(),
+        symmetric("symmetric", ONE_TERM, &[&[Put("A")]]),
+        symmetric("symmetric with two terms", THREE, &[]),
+        symmetric("symmetric with a crash", crash, &[&[Put("A")]]),
+        symmetric(
+            "symmetric with pre-votes and quorum checks",
+            both,
+            &[&[Put("A")]],
+        ),
+        Obligation::symmetric("symmetric with reads", || {
+            correct_serving("", TWO_READ, &[&[Put("A"), Get]])
+        }),
+    ]
+}

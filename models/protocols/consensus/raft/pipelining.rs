@@ -1,0 +1,126 @@
+//! Pipelining: a leader sends entries before earlier ones are acknowledged (thesis §10.2.2).
+
+use quorate_checker::check::{Check, Obligation};
+use quorate_checker::variant::Modification;
+use quorate_consensus::raft::{FirstEntry, Flow, Message, Raft};
+use quorate_machine::{Input, Outbox, Output, State};
+
+use super::bugs::{buggy, change_progress, leader_mut};
+use super::properties::{A_LEADER_COMMITS, MATCH_INDEX};
+use super::script::Op::Put;
+use super::{Cluster, THREE, correct, obsolete, symmetric};
+
+/// A cluster that allows two messages in flight, with one entry each.
+const PIPELINED: Cluster = Cluster {
+    batch: 1,
+    flow: Flow::Pipelined { messages_max: 2 },
+    ..THREE
+};
+
+const TWO_PIPELINED: Cluster = Cluster {
+    members: 2,
+    ..PIPELINED
+};
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct("pipelined", PIPELINED, &[&[Put("A"), Put("B")]]).describe(
+                "three members, two terms; two commands, two messages ahead of one entry each",
+            )
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                first_entry: FirstEntry::NoOp,
+                ..PIPELINED
+            };
+            correct("pipelined-no-ops", cluster, &[])
+                .describe("three members, two terms begun with no-ops; entries are sent ahead")
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(MATCH_INDEX, || {
+            let cluster = Cluster {
+                terms: 1,
+                ..TWO_PIPELINED
+            };
+            buggy(
+                Bug::InFlightCountsAsAcked,
+                "in-flight-counts-as-acked",
+                cluster,
+                &[&[Put("A")]],
+            )
+            .describe("a leader takes entries that it sent ahead for acknowledged ones")
+        }),
+        Check::violates(A_LEADER_COMMITS, || {
+            let cluster = Cluster {
+                first_entry: FirstEntry::NoOp,
+
+                ..TWO_PIPELINED
+            };
+            let bug = Bug::InFlightNeverReset;
+            buggy(bug, "in-flight-never-reset", cluster, &[])
+                .describe("lost messages count as in flight forever, and nothing more is sent")
+        }),
+    ]
+}
+
+pub(super) fn obligations() -> Vec<Obligation> {
+    vec![
+        obsolete(
+            "obsolete with pipelining",
+            TWO_PIPELINED,
+            &[&[Put("A"), Put("B")]],
+        ),
+        symmetric(
+            "symmetric with pipelining",
+            TWO_PIPELINED,
+            &[&[Put("A"), Put("B")]],
+        ),
+    ]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    InFlightCountsAsAcked,
+    InFlightNeverReset,
+}
+
+impl Modification<Raft> for Bug {
+    fn modify_input(
+        &self,
+        _: &Raft,
+        state: &mut State<Raft>,
+        input: Input<Raft>,
+        _: &mut Outbox<Raft>,
+    ) -> Option<Input<Raft>> {
+        if let Input::Message { from, message } = &input
+            && let Message::Conflict { hint, .. } = message
+            && *self == Self::InFlightNeverReset
+        {
+            let progress = leader_mut(state)?.progress.get_mut(from)?;
+            progress.next = hint.index.max(progress.matching).next();
+            return None;
+        }
+        Some(input)
+    }
+
+    fn modify_output(
+        &self,
+        _: &Raft,
+        _: &State<Raft>,
+        state: &mut State<Raft>,
+        outputs: Vec<Output<Raft>>,
+    ) -> Vec<Output<Raft>> {
+        if *self == Self::InFlightCountsAsAcked {
+            change_progress(state, |progress| {
+                let sent = progress.in_flight.last().copied().unwrap_or_default();
+                progress.matching = progress.matching.max(sent.last);
+            });
+        }
+        outputs
+    }
+}

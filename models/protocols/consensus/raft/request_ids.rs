@@ -1,0 +1,210 @@
+//! Request ids: a second command that reuses the id of another, and commands whose sessions have
+//! expired.
+
+use quorate_checker::check::Check;
+use quorate_checker::variant::{Make, Modification};
+use quorate_consensus::raft::{Call, Event, Message, Raft};
+use quorate_machine::{Input, Outbox, Output, State};
+
+use super::bugs::make;
+use super::history::ClientHistory;
+use super::properties::{LINEARIZABLE, STORES};
+use super::script::Op::{Increment, Put, Retry, ReuseRequestId, Since};
+use super::script::Script;
+use super::snapshots::{self, COMPACTED};
+use super::{
+    Cluster, INDIRECTLY, Model, OVERWRITTEN, PAIR, THREE, TWO_LEADERS, correct_serving, reduced,
+    serving,
+};
+use crate::kv::{CONFLICT, FORGOTTEN, ignore_conflict, without_expiry};
+
+const NEW_CLIENT: &str = "a new client is served after others are forgotten";
+
+/// A cluster whose stores keep the session of only one client.
+const EXPIRING: Cluster = Cluster {
+    clients_max: 1,
+    ..THREE
+};
+
+const EXPIRING_SNAPSHOTS: Cluster = Cluster {
+    clients_max: 1,
+    terms: 1,
+    ..COMPACTED
+};
+
+fn expiring(name: &str, cluster: Cluster, clients: &[Script]) -> Model<ClientHistory> {
+    correct_serving(name, cluster, clients)
+        .sometimes_observed(FORGOTTEN, |seen| seen.ghost.calls.forgotten)
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct_serving(
+                "id-conflict",
+                THREE,
+                &[&[Increment, ReuseRequestId, Put("A")]],
+            )
+            .sometimes_observed(CONFLICT, |seen| seen.ghost.calls.has_conflict())
+            .describe(
+                "three members, two terms; a client increments, and puts with the same request id",
+            )
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                members: 2,
+                terms: 1,
+                ..EXPIRING
+            };
+            expiring(
+                "session-expiry",
+                cluster,
+                &[&[Increment, Retry], &[Increment], &[Since(2), Increment]],
+            )
+            .sometimes(NEW_CLIENT, |snapshot| {
+                snapshot.running().any(|(_, state)| {
+                    let sessions = &state.volatile.store.sessions;
+                    2 <= sessions.forgotten() && sessions.get(&2).is_some()
+                })
+            })
+            .describe(
+                "two members, one term; the store remembers one client of three, and one repeats",
+            )
+            .except(TWO_LEADERS)
+            .except(OVERWRITTEN)
+            .except(INDIRECTLY)
+        }),
+        Check::holds_by_subsumption(|| {
+            expiring(
+                "session-expiry-two-leaders",
+                EXPIRING,
+                &[&[Increment, Retry], &[Increment]],
+            )
+            .describe(
+                "three members, two terms; the store remembers one client of two, and one repeats",
+            )
+        }),
+        Check::holds_by_subsumption(|| {
+            let world = expiring(
+                "snapshots-session-expiry",
+                EXPIRING_SNAPSHOTS,
+                &[&[Increment, Retry], &[Increment]],
+            );
+            snapshots::with_stores(world, 1)
+                .describe("three members, one term; the same, with a snapshot after each entry")
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    let expiring = Cluster {
+        clients_max: 1,
+        ..PAIR
+    };
+    vec![
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                "id-conflict-ignored",
+                PAIR,
+                &[&[Increment, ReuseRequestId, Put("A")]],
+                &make(Bug::IdConflictIgnored),
+            )
+            .describe("a second command with the request id of another gets the reply to that")
+        }),
+        Check::violates(LINEARIZABLE, move || {
+            buggy(
+                "expired-session-accepted",
+                expiring,
+                &[&[Increment, Retry], &[Increment]],
+                &make(Bug::ExpiredSessionAccepted),
+            )
+            .describe("a forgotten client is taken for a new one")
+        }),
+        Check::violates(LINEARIZABLE, move || {
+            buggy(
+                "retry-marked-fresh",
+                expiring,
+                &[&[Increment, Retry], &[Increment]],
+                &make(Bug::RetryMarkedFresh),
+            )
+            .describe("a command that is sent again claims to have a request id of this moment")
+        }),
+        Check::violates(STORES, || {
+            let bug = Bug::SnapshotOmitsExpiry;
+            let name = "snapshot-omits-expiry";
+            let world = buggy(
+                name,
+                EXPIRING_SNAPSHOTS,
+                &[&[Increment], &[Increment]],
+                &make(bug),
+            );
+            snapshots::with_stores(world, 1).describe("a snapshot does not say what is forgotten")
+        }),
+    ]
+}
+
+/// A world with a seeded bug. Unlike in `bugs.rs`, the reductions (symmetry, dropping obsolete
+/// messages) are on, because they remain sound with these bugs.
+fn buggy(
+    name: &str,
+    cluster: Cluster,
+    clients: &[Script],
+    make: Make<'_, Raft>,
+) -> Model<ClientHistory> {
+    reduced(serving(name, cluster, clients, make), cluster)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    IdConflictIgnored,
+    ExpiredSessionAccepted,
+    RetryMarkedFresh,
+    SnapshotOmitsExpiry,
+}
+
+impl Modification<Raft> for Bug {
+    fn modify_input(
+        &self,
+        _: &Raft,
+        state: &mut State<Raft>,
+        mut input: Input<Raft>,
+        _: &mut Outbox<Raft>,
+    ) -> Option<Input<Raft>> {
+        if let (Self::RetryMarkedFresh, Input::Call(Call::Command { request_id, .. })) =
+            (self, &mut input)
+        {
+            request_id.since = state.volatile.commit.0;
+        }
+        Some(input)
+    }
+
+    fn modify_output(
+        &self,
+        _: &Raft,
+        _: &State<Raft>,
+        state: &mut State<Raft>,
+        mut outputs: Vec<Output<Raft>>,
+    ) -> Vec<Output<Raft>> {
+        let sessions = &mut state.volatile.store.sessions;
+        if *self == Self::ExpiredSessionAccepted {
+            *sessions = without_expiry(sessions);
+        }
+        for output in &mut outputs {
+            match (self, output) {
+                (Self::IdConflictIgnored, Output::Event(Event::Replied { reply, .. })) => {
+                    ignore_conflict(reply, sessions);
+                }
+                (Self::SnapshotOmitsExpiry, Output::Send { message, .. }) => {
+                    if let Message::InstallSnapshot { chunk, .. } = message {
+                        chunk.forgotten = 0;
+                    }
+                }
+                _ => {}
+            }
+        }
+        outputs
+    }
+}

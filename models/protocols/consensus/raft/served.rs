@@ -1,0 +1,463 @@
+//! Raft as `quorate serve` runs it: a [`Server`] from [`Server::new`], with smaller sizes.
+//!
+//! Pre-votes, quorum checks, no-ops, pipelining, snapshots, membership changes, forwarding of calls
+//! to the leader, and sending entries before they are on the leader's disk are on in every world
+//! here, and every world checks every property. A [`Scenario`] decides which features are
+//! exercised, since no search can exhaust all of them at once with three members. [`large`] is the
+//! world with five members and nearly all features, for random walks.
+//!
+//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
+//! from every reachable state. The bounds of a scenario do not apply in a recovery.
+
+mod bugs;
+mod cuts;
+mod history;
+mod impossible;
+mod progress;
+mod properties;
+mod refusals;
+mod rules;
+mod slow;
+mod worlds;
+
+use std::time::Duration;
+
+use quorate_checker::bounded::Bound;
+use quorate_checker::timed::{Timed, TimedEvent};
+use quorate_checker::variant::{Make, Modification, Variant};
+use quorate_checker::world::{AnyWorld, World};
+use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
+use quorate_consensus::raft::{
+    self, Flow, Log, MemberChange, NO_WINDOW, Operation, Raft, Role, Snapshots, Volatile,
+};
+use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
+use quorate_values::keyspace::Keyspace;
+
+use super::history::{OPERATOR, call_id};
+use super::leases::{self, HasTimers, LeaseHistory, Timeouts};
+use super::members::CHANGED;
+use super::properties::{
+    A_LEADER_COMMITS, HasHistory, HasRaft, LINEARIZABLE, SECOND_MAJORITY, STORES, lacks_quorum,
+    no_second_majority, stores, with_safety,
+};
+use super::script::Op::Put;
+use super::script::Script;
+use super::snapshots::INSTALLED;
+use super::transfer::TRANSFERRED;
+use super::{COMMITTED, NEW_CLIENT};
+pub(super) use bugs::bugs;
+use history::ServerHistory;
+use properties::HasServer;
+pub use worlds::large;
+pub(super) use worlds::worlds;
+
+const READ: &str = "a read returns";
+const RESTARTED: &str = "a member restarts";
+
+/// The features of `quorate serve` that only some worlds exercise. Each feature is paired with the
+/// `sometimes` property that shows it being exercised.
+pub const FEATURES: [(&str, &str); 6] = [
+    ("reads", READ),
+    ("leases", leases::READ_BY_LEASE),
+    ("snapshots", INSTALLED),
+    ("membership", CHANGED),
+    ("transfer", TRANSFERRED),
+    ("crashes", RESTARTED),
+];
+
+/// The usual time within which a cluster must make progress once faults end. The limit is below the
+/// three seconds after which a member abandons a call, so abandoning does not count as progress.
+/// Only a removed member may have to wait that long.
+const SOON: Duration = Duration::from_secs(2);
+
+type Member = Variant<Server>;
+type Model = World<Member, ServerHistory>;
+type TimedModel = World<Timed<Member, Timeouts>, LeaseHistory<Keyspace>>;
+
+impl HasRaft for Member {
+    type Application = Keyspace;
+
+    fn raft(volatile: &Self::Volatile) -> &Volatile<Keyspace> {
+        &volatile.raft
+    }
+
+    fn unwritten(volatile: &Self::Volatile) -> Option<&Log<Keyspace>> {
+        volatile.unwritten.as_ref()
+    }
+}
+
+impl HasTimers for Member {
+    fn raft_timer(timer: &Timer) -> Option<raft::Timer> {
+        match timer {
+            Timer::Raft(timer) => Some(*timer),
+            Timer::Resend(_) | Timer::GiveUp(_) | Timer::Write | Timer::Poll => None,
+        }
+    }
+}
+
+/// The sizes and the bounds of a world.
+#[derive(Clone, Copy, Debug)]
+struct Scenario {
+    members: usize,
+    spares: usize,
+    /// The smallest number of voters that the membership changes can lead to.
+    voters_min: usize,
+    /// For each term, starting with the first, the nodes whose election timer may begin that term.
+    candidates: &'static [&'static [u64]],
+    /// The number of heartbeat rounds that a leader may begin for leases and for forwarded reads. A
+    /// forwarded read begins another round each time that it arrives, so the rounds need a bound.
+    rounds: u64,
+    /// Whether a quorum check may come at any time. Otherwise it comes only in recoveries.
+    checks_quorum: bool,
+    /// Whether a call or a poll may time out at any time. Otherwise they time out only in
+    /// recoveries. In a poll, the leader checks that a majority of the new voters answer before it
+    /// changes the members.
+    gives_up: bool,
+    /// Whether heartbeats and retries may come at any time. Otherwise they come only in recoveries.
+    repeats: bool,
+    /// The links that lose all messages except forwarded calls and their answers, until a recovery
+    /// begins. Each link is given as its sender and its receiver.
+    lossy_links: &'static [(u64, u64)],
+    snapshots: Snapshots,
+    snapshot_bytes: usize,
+    batch_bytes_max: u32,
+    messages_max: u32,
+    window_bytes_max: u32,
+    election_doublings_max: u8,
+    pending_max: usize,
+    clients_max: u32,
+    lease_drift_ms: Option<u32>,
+    /// Changes a setting, in the few worlds that check modes which only users of the library can
+    /// choose. The names of those worlds do not begin with `served-`.
+    unserved: fn(&mut Raft<Keyspace>),
+}
+
+/// Three members, any of which may lead the only term.
+const THREE: Scenario = Scenario {
+    members: 3,
+    spares: 0,
+    voters_min: 3,
+    candidates: &[&[0, 1, 2]],
+    rounds: 1,
+    checks_quorum: false,
+    gives_up: false,
+    repeats: true,
+    lossy_links: &[],
+    snapshots: snapshots(2, 4),
+    snapshot_bytes: 1_000,
+    batch_bytes_max: 1_000,
+    messages_max: 2,
+    window_bytes_max: NO_WINDOW,
+    election_doublings_max: 0,
+    pending_max: 4,
+    clients_max: 4,
+    lease_drift_ms: None,
+    unserved: |_| {},
+};
+
+/// Settings that take a snapshot every `entries` entries, send the snapshot one piece (a value or a
+/// session) at a time, and keep the last `kept` entries that it covers in the log.
+const fn snapshots(entries: u32, kept: u32) -> Snapshots {
+    Snapshots::Every {
+        entries,
+        kept,
+        kept_max: kept + 3,
+        pieces_max: 1,
+    }
+}
+
+impl Scenario {
+    fn nodes(self) -> NodeSet {
+        NodeSet::first(self.members + self.spares)
+    }
+
+    fn server(self, me: NodeId) -> Server {
+        let members = NodeSet::first(self.members);
+        let Server {
+            raft: mut served,
+            kept_bytes_max,
+            timeouts,
+            ..
+        } = Server::new(me, members, 1, self.lease_drift_ms);
+        // A leader with a flow-control window counts the heartbeats until it resends a snapshot.
+        // Each value of the count is another state, so the interval is kept short.
+        served.timeouts.snapshot_resend_ms = 2 * served.timeouts.heartbeat_ms;
+        (self.unserved)(&mut served);
+        let flow = match served.flow {
+            Flow::Pipelined { .. } => Flow::Pipelined {
+                messages_max: self.messages_max,
+            },
+            Flow::StopAndWait => served.flow,
+        };
+        Server {
+            raft: Raft {
+                spares: self.nodes().difference(members),
+                batch_entries_max: 2,
+                batch_bytes_max: self.batch_bytes_max,
+                flow,
+                window_bytes_max: self.window_bytes_max,
+                election_doublings_max: self.election_doublings_max,
+                snapshots: self.snapshots,
+                clients_max: self.clients_max,
+                pending_max: self.pending_max,
+                ..served
+            },
+            snapshot_bytes: self.snapshot_bytes,
+            kept_bytes_max,
+            timeouts,
+        }
+    }
+
+    /// The members without bounds, as they run in recoveries.
+    fn unbounded(self, make: Make<'_, Server>) -> Vec<Member> {
+        self.nodes()
+            .iter()
+            .map(|me| make(self.server(me)))
+            .collect()
+    }
+
+    fn bounded(self, make: Make<'_, Server>) -> Vec<Member> {
+        let member = |me| {
+            let bounds = Bounds { me, scenario: self };
+            make(self.server(me)).within(bounds).bounded(bounds)
+        };
+        self.nodes().iter().map(member).collect()
+    }
+
+    /// A world with every property, and without clients.
+    fn world(self, name: &str, make: Make<'_, Server>) -> Model {
+        let world = World::new(name, self.bounded(make), ServerHistory::default())
+            .recovery_machines(self.unbounded(make))
+            .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.calls.linearizable)
+            .always_observed(history::ANSWERS, |seen| !seen.ghost.has_wrong_answer);
+        self.with_properties(world, is_new_reply)
+    }
+
+    /// A world without clients whose nodes have the clocks that leases rely on. See [`leases`].
+    fn timed_world(self, name: &str, make: Make<'_, Server>) -> TimedModel {
+        let scenario = Self {
+            lease_drift_ms: Some(leases::TICK_MS),
+            ..self
+        };
+        let with_clocks = |members: Vec<Member>| {
+            let timed = |machine: Member| {
+                // A node that hears nothing from the first leader makes no lease promise.
+                let campaigns = !self.lossy_links.contains(&(0, machine.machine().raft.me.0));
+                let timing = Timeouts { campaigns };
+                Timed { machine, timing }
+            };
+            members.into_iter().map(timed).collect()
+        };
+        let history = LeaseHistory::new(leases::DRIFT);
+        let world = World::new(name, with_clocks(scenario.bounded(make)), history)
+            .recovery_machines(with_clocks(scenario.unbounded(make)))
+            .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.calls.linearizable)
+            .sometimes_observed(leases::READ_BY_LEASE, |seen| seen.ghost.has_read)
+            .sometimes_observed(READ, |seen| seen.ghost.clients.calls.has_read());
+        scenario.with_properties(
+            leases::with_leases(world),
+            |event| matches!(event, TimedEvent::Event(event) if is_new_reply(event)),
+        )
+    }
+
+    fn with_properties<M, G>(
+        self,
+        world: World<M, G>,
+        is_reply: fn(&M::Event) -> bool,
+    ) -> World<M, G>
+    where
+        M: HasServer + Machine<Call = Call>,
+        G: HasHistory<M>,
+    {
+        let all = self.nodes();
+        let server = self.server(NodeId(0));
+        let first = NodeSet::first(self.members);
+        with_safety(world, first)
+            .always(STORES, move |snapshot| stores(snapshot, self.clients_max))
+            .always_of_nodes(SECOND_MAJORITY, no_second_majority)
+            .always(properties::SNAPSHOTS, move |snapshot| {
+                properties::snapshots_match_the_log(snapshot, first, self.clients_max)
+            })
+            .always_of_nodes(properties::BOUNDED, move |nodes| {
+                let mut running = nodes.iter().filter_map(|node| node.up());
+                running.all(|state| properties::is_bounded(&server, state))
+            })
+            .always_of_nodes(properties::TIMERS, |nodes| {
+                nodes.iter().all(|node| properties::timers_fit(node))
+            })
+            .sometimes_observed(COMMITTED, |seen| !seen.ghost.as_ref().committed.is_empty())
+            .recovers_with(
+                A_LEADER_COMMITS,
+                SOON,
+                |snapshot| properties::is_at_rest(snapshot) || lacks_quorum(snapshot),
+                |recovery| {
+                    let recovery = recovery
+                        .without_history()
+                        .without_calls()
+                        .without_messages()
+                        .despite(1, all);
+                    // With only two voters, the node that stays down in the recovery may leave no
+                    // quorum to serve a call.
+                    if 3 <= self.voters_min {
+                        recovery.then_serves(
+                            all,
+                            calls(NEW_CLIENT, &[Put("Z")]).remove(0),
+                            is_reply,
+                        )
+                    } else {
+                        recovery
+                    }
+                },
+            )
+    }
+}
+
+/// The first member of a world with clocks. A test compares its settings with those of
+/// `quorate serve`.
+pub fn timed_server(world: &AnyWorld) -> Option<&Server> {
+    let timed = world.first_machine::<Timed<Member, Timeouts>>()?;
+    Some(timed.machine.machine())
+}
+
+/// Adds the `sometimes` properties named in `shown`. They prove that the world exercises the
+/// corresponding [`FEATURES`].
+fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str]) -> World<M, G> {
+    if shown.contains(&INSTALLED) {
+        world = world.sometimes_observed(INSTALLED, |seen| seen.ghost.as_ref().has_installed);
+    }
+    if shown.contains(&CHANGED) {
+        world = world.sometimes_observed(CHANGED, |seen| {
+            seen.ghost.as_ref().memberships().next().is_some()
+        });
+    }
+    if shown.contains(&TRANSFERRED) {
+        world = world.sometimes_observed(TRANSFERRED, |seen| seen.ghost.as_ref().has_transferred);
+    }
+    if shown.contains(&RESTARTED) {
+        let nodes = world.len();
+        let budget = world.fault_budget().crashes;
+        world = world.sometimes_without_messages(RESTARTED, move |state| {
+            // The adversary counts the crashes that are left, so a lower count means that a node
+            // has crashed.
+            state.adversary.crashes < budget && state.running().count() == nodes
+        });
+    }
+    world
+}
+
+/// Adds the `sometimes` property that a read returns, which proves that the world exercises reads.
+fn reading(world: Model) -> Model {
+    world.sometimes_observed(READ, |seen| seen.ghost.clients.calls.has_read())
+}
+
+fn is_new_reply(event: &Event) -> bool {
+    matches!(event, Event::Replied { call_id: id, .. } if *id == call_id(NEW_CLIENT, 1, 0))
+}
+
+/// The calls of a client, written as for [`super::calls`].
+fn calls(client: u64, script: Script) -> Vec<Call> {
+    let on_keyspace = |call| match call {
+        raft::Call::Command {
+            call_id,
+            request_id,
+            operation,
+        } => Call::Command {
+            call_id,
+            request_id,
+            operation,
+        },
+        raft::Call::Read { call_id, key } => Call::Read {
+            call_id,
+            key: Operation::Get { key },
+        },
+        raft::Call::Members { call_id, change } => Call::Members { call_id, change },
+        raft::Call::Transfer { call_id, to } => Call::Transfer { call_id, to },
+    };
+    let calls = super::calls(client, script).into_iter();
+    calls.map(on_keyspace).collect()
+}
+
+/// The operator's calls for these changes.
+fn changes(changes: &[MemberChange]) -> Vec<Call> {
+    let call = |(number, change): (u64, &MemberChange)| Call::Members {
+        call_id: call_id(OPERATOR, number, 0),
+        change: *change,
+    };
+    (1..).zip(changes).map(call).collect()
+}
+
+/// The operator's call to transfer the leadership.
+fn transfer(to: u64) -> Call {
+    Call::Transfer {
+        call_id: call_id(OPERATOR, 0, to),
+        to: NodeId(to),
+    }
+}
+
+/// Applies the bounds of a `Scenario` to one node: holds back its timers, and loses messages to it.
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    me: NodeId,
+    scenario: Scenario,
+}
+
+impl Bounds {
+    fn has_used_its_rounds(&self, state: &State<Server>) -> bool {
+        let role = &state.volatile.raft.role;
+        matches!(role, Role::Leader(leader) if self.scenario.rounds <= leader.round)
+    }
+}
+
+impl Bound<Server> for Bounds {
+    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
+        let scenario = &self.scenario;
+        match timer {
+            Timer::Raft(raft::Timer::Election | raft::Timer::LongElection(_)) => {
+                let term = usize::try_from(state.durable.term.0).unwrap_or(usize::MAX);
+                let next = scenario.candidates.get(term);
+                // The election timer also ends a follower's promise not to vote, on which leases
+                // rely. Ending that promise does not begin a term.
+                let only_ends_promise = state.volatile.raft.promised && term == 0;
+                !only_ends_promise && next.is_none_or(|nodes| !nodes.contains(&self.me.0))
+            }
+            // With leases, each heartbeat begins a round.
+            Timer::Raft(raft::Timer::Heartbeat) if scenario.lease_drift_ms.is_some() => {
+                1 < state.durable.term.0 || self.has_used_its_rounds(state)
+            }
+            Timer::Raft(raft::Timer::Quorum) => !scenario.checks_quorum,
+            Timer::GiveUp(_) | Timer::Poll => !scenario.gives_up,
+            Timer::Raft(raft::Timer::Heartbeat) | Timer::Resend(_) => !scenario.repeats,
+            Timer::Raft(raft::Timer::Transfer | raft::Timer::Lease(_)) | Timer::Write => false,
+        }
+    }
+
+    fn is_lost(&self, from: NodeId, message: &Message) -> bool {
+        self.scenario.lossy_links.contains(&(from.0, self.me.0))
+            && !matches!(message, Message::Forward(_) | Message::Answer(..))
+    }
+}
+
+/// Drops the forwarded reads that would exceed the bound on rounds. [`Bound::is_lost`] cannot do
+/// this, because it does not see the state.
+impl Modification<Server> for Bounds {
+    fn modifies_outputs(&self) -> bool {
+        false
+    }
+
+    fn modify_input(
+        &self,
+        _: &Server,
+        state: &mut State<Server>,
+        input: Input<Server>,
+        _: &mut Outbox<Server>,
+    ) -> Option<Input<Server>> {
+        let Input::Message {
+            message: Message::Forward(Call::Read { .. }),
+            ..
+        } = input
+        else {
+            return Some(input);
+        };
+        (!self.has_used_its_rounds(state)).then_some(input)
+    }
+}

@@ -1,0 +1,107 @@
+//! Messages that no correct member sends. Raft does not tolerate Byzantine members, but a
+//! misconfigured node or a member of another version must not corrupt the others with nonsense.
+//! A [trial](crate::trials) gives each such message to a copy of each running member.
+
+use quorate_consensus::raft::server::{Message, Server, Timer};
+use quorate_consensus::raft::{self, Chunk, Command, Entry, Index, Position, Rest, Term};
+use quorate_machine::NodeId;
+
+use super::super::NEW_CLIENT;
+use super::super::properties::is_leader;
+use super::{Model, calls, transfer};
+use crate::raft::script::Op::Put;
+use crate::trials::{self, OUTSIDER, Trial};
+
+/// A member ignores unknown senders, the timers of other roles, and messages that contradict
+/// themselves or its own leadership. No message makes a member drop an entry that it knows to be
+/// committed.
+pub(super) const IGNORED: &str = "impossible messages are ignored";
+
+/// Adds [`IGNORED`] to a world of at least two nodes.
+pub(super) fn with_impossible_messages(world: Model) -> Model {
+    trials::always(world, IGNORED, |trial| {
+        // Any input makes a leader write to disk the entries that it has sent but not yet written.
+        // Such a leader changes its state even if it ignores the input, so it is skipped.
+        trial.state.volatile.unwritten.is_some() || ignores_messages(trial) && ignores_timers(trial)
+    })
+}
+
+fn ignores_timers(trial: &Trial<Server>) -> bool {
+    use raft::Timer::{Election, Heartbeat, Lease, Quorum, Transfer};
+    let timers: &[raft::Timer] = if is_leader(&trial.state.volatile.raft) {
+        &[Election]
+    } else {
+        &[Heartbeat, Quorum, Transfer, Lease(1)]
+    };
+    (timers.iter()).all(|timer| trial.ignores_timer(Timer::Raft(*timer)))
+}
+
+fn ignores_messages(trial: &Trial<Server>) -> bool {
+    let me = trial.machine().raft.me;
+    let state = &trial.state;
+    let peer = NodeId(u64::from(me.0 == 0));
+    let term = state.durable.term;
+    let last = state.durable.log.last();
+    let next = Term(term.0 + 1);
+    let later = Term(term.0 + 2);
+    let base = state.durable.log.base();
+    let mut impossible = vec![
+        append(next, last, &[later]),
+        append(later, last, &[later, next]),
+        snapshot(next, later, last.index.0 + 1),
+        snapshot(next, next, u64::MAX),
+        Message::Forward(transfer(peer.0)),
+        Message::Appended {
+            term,
+            matching: last.index.next(),
+            round: 0,
+        },
+    ];
+    if is_leader(&state.volatile.raft) {
+        impossible.push(append(term, last, &[term]));
+        impossible.push(snapshot(term, term, last.index.0 + 1));
+        impossible.push(Message::TimeoutNow { term });
+    }
+    let possible = append(next, last, &[next]);
+    let command = calls(NEW_CLIENT, &[Put("Z")]).remove(0);
+    let mut overwritten = trial.clone();
+    overwritten.receive(peer, append(next, base, &[next]));
+    let commit = state.volatile.raft.commit;
+    impossible.into_iter().all(|it| trial.ignores(peer, it))
+        && trial.ignores(OUTSIDER, Message::Forward(command))
+        && trial.ignores(OUTSIDER, possible.clone())
+        && trial.ignores(me, possible)
+        && overwritten.state.durable.log.position(commit) == state.durable.log.position(commit)
+}
+
+/// An `AppendEntries` from a leader of `term`, with one no-op for each of `terms`.
+fn append(term: Term, previous: Position, terms: &[Term]) -> Message {
+    let no_op = |term: &Term| Entry {
+        term: *term,
+        command: Command::NoOp,
+    };
+    Message::AppendEntries {
+        term,
+        previous,
+        entries: terms.iter().map(no_op).collect(),
+        commit: Index(0),
+        round: 0,
+    }
+}
+
+/// An empty snapshot that ends in `last_term` at `last_index`, from a leader of `term`.
+fn snapshot(term: Term, last_term: Term, last_index: u64) -> Message {
+    let chunk = Chunk {
+        position: Position {
+            term: last_term,
+            index: Index(last_index),
+        },
+        members: None,
+        forgotten: 0,
+        offset: 0,
+        pieces: Vec::new(),
+        rest: Rest::Nothing,
+        round: 0,
+    };
+    Message::InstallSnapshot { term, chunk }
+}

@@ -1,0 +1,104 @@
+//! Progress properties of a cluster, as `quorate serve` runs it, that are stricter than
+//! *a leader commits*: they require progress sooner, or for longer.
+//!
+//! A cluster is *at rest* if a leader has committed its log, and no call, message or snapshot
+//! transfer is in progress.
+
+use std::time::Duration;
+
+use quorate_checker::state::Snapshot;
+use quorate_consensus::raft::Role;
+use quorate_machine::NodeSet;
+
+use super::super::properties::{Running, is_leader, running};
+use super::history::ServerHistory;
+use super::properties::is_at_rest;
+use super::{Member, Model};
+
+/// If a majority of the members stay down, no member remains the leader for longer than two quorum
+/// checks.
+pub(super) const STEPS_DOWN: &str = "a leader without a quorum steps down";
+/// Once faults end, some leader stays in office through two quorum checks, even if one member stays
+/// down.
+pub(super) const STAYS: &str = "a leader with a quorum stays";
+/// If a cluster is at rest and no more messages are lost, all further calls return and all members
+/// get the log, without waiting for a heartbeat or a timeout.
+pub(super) const PROMPT: &str = "no call waits for a timer";
+/// Once faults end, a cluster that has a leader comes to rest within a few heartbeats, and
+/// therefore before any election timer fires.
+pub(super) const CATCHES_UP: &str = "followers catch up within a few heartbeats";
+
+type State<'a> = Snapshot<'a, Member, ServerHistory>;
+
+/// Adds [`STEPS_DOWN`] and [`STAYS`] to a world of three members with leases.
+///
+/// `STAYS` must know how long a leader has led, but a property cannot read the time. With leases
+/// each heartbeat begins a round, so the round number serves as a clock: 25 heartbeats take at
+/// least 750 ms.
+pub(super) fn with_quorum_checks(world: Model) -> Model {
+    let all = NodeSet::first(3);
+    let has_stepped_down = |state: &State<'_>| {
+        2 <= state.running().count()
+            || !running(state).any(|Running { volatile, .. }| is_leader(volatile))
+    };
+    let has_stayed = |state: &State<'_>| {
+        running(state)
+            .any(|it| matches!(&it.volatile.role, Role::Leader(leader) if 25 <= leader.round))
+    };
+    world
+        .recovers_with(
+            STEPS_DOWN,
+            Duration::from_millis(650),
+            has_stepped_down,
+            |it| it.without_history().without_messages().despite(2, all),
+        )
+        .recovers_with(STAYS, Duration::from_secs(2), has_stayed, |it| {
+            it.without_history().without_messages().despite(1, all)
+        })
+}
+
+/// Adds [`PROMPT`]. Its time limit of one millisecond lets only one timer fire: the one after which
+/// a leader writes its log to disk.
+pub(super) fn with_prompt_answers(world: Model) -> Model {
+    let is_done = |state: &State<'_>| {
+        running(state).any(|member| {
+            let Role::Leader(leader) = &member.volatile.role else {
+                return false;
+            };
+            // A node that is not a member has no leader to forward its calls to.
+            let members = member.volatile.members.membership.everyone();
+            let mut waiting = state.clients.iter().filter_map(|client| client.waiting);
+            !waiting.any(|node| members.contains(node))
+                && (leader.progress.values())
+                    .all(|it| it.matching == member.durable.log.last().index)
+        })
+    };
+    let is_idle = |state: &State<'_>| {
+        let knows_leader =
+            |role: &Role<_>| matches!(role, Role::Leader(_) | Role::Follower { leader: Some(_) });
+        let mut members = running(state).filter(|Running { id, volatile, .. }| {
+            volatile.members.membership.everyone().contains(*id)
+        });
+        is_at_rest(state)
+            && state.running().count() == state.nodes().count()
+            && members.all(|Running { volatile, .. }| knows_leader(&volatile.role))
+    };
+    world.recovers_with(PROMPT, Duration::from_millis(1), is_done, |it| {
+        it.without_history().without_messages().when(is_idle)
+    })
+}
+
+/// Adds [`CATCHES_UP`], for the states in which the latest term has a leader.
+pub(super) fn with_catching_up(world: Model, within: Duration) -> Model {
+    let has_leader = |state: &State<'_>| {
+        let latest = state
+            .durable_states()
+            .map(|(_, durable)| durable.term)
+            .max();
+        running(state).any(|node| is_leader(node.volatile) && Some(node.durable.term) == latest)
+    };
+    world.recovers_with(CATCHES_UP, within, is_at_rest, |it| {
+        let it = it.without_history().without_calls().without_messages();
+        it.when(has_leader)
+    })
+}

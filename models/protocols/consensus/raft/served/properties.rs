@@ -1,0 +1,249 @@
+//! The properties that a member has, as `quorate serve` runs it, besides those of Raft.
+
+use std::collections::BTreeSet;
+
+use quorate_checker::ghost::Ghost;
+use quorate_checker::state::{NodeState, Snapshot};
+use quorate_checker::timed::{Timed, TimedTimer};
+use quorate_consensus::raft::server::{self, Message, Server, Timer};
+use quorate_consensus::raft::{
+    self, Command, CurrentMembership, Entry, Flow, Index, Membership, Role, Snapshots,
+};
+use quorate_machine::{NodeSet, State};
+use quorate_values::keyspace::Keyspace;
+use serde::Serialize;
+
+use super::super::leases::Timeouts;
+use super::super::properties::{
+    HasHistory, HasRaft, Running, a_leader_committed, is_leader, running,
+};
+use super::Member;
+
+/// A snapshot holds the store and the membership as of its last entry. A node uses the latest
+/// membership that its snapshot or its log contains.
+pub(super) const SNAPSHOTS: &str = "snapshots and members match the log";
+/// A member keeps no more calls, entries, unanswered messages and chunks than its settings allow.
+pub(super) const BOUNDED: &str = "memory stays within its limits";
+/// The timers that are set are exactly those that the role and the calls in progress need.
+pub(super) const TIMERS: &str = "timers fit the role";
+/// A message has no more entries, pieces and bytes than the settings allow.
+pub(super) const MESSAGES: &str = "messages stay within their limits";
+/// A call that is forwarded again, to the same leader or to the next one, gets no second log entry.
+pub(super) const ONE_ENTRY: &str = "a call has one entry";
+
+/// A machine that contains a [`Server`].
+pub(super) trait HasServer: HasRaft<Application = Keyspace> {
+    /// The volatile state of the server.
+    fn server(volatile: &Self::Volatile) -> &server::Volatile;
+
+    /// Returns the server timer that `timer` stands for, if any.
+    fn server_timer(timer: &Self::Timer) -> Option<Timer>;
+
+    /// The timers of the server that are set.
+    fn timers(node: &NodeState<Self>) -> BTreeSet<Timer> {
+        node.timers()
+            .iter()
+            .filter_map(Self::server_timer)
+            .collect()
+    }
+}
+
+impl HasServer for Member {
+    fn server(volatile: &server::Volatile) -> &server::Volatile {
+        volatile
+    }
+
+    fn server_timer(timer: &Timer) -> Option<Timer> {
+        Some(*timer)
+    }
+}
+
+impl HasServer for Timed<Member, Timeouts> {
+    fn server(timed: &Self::Volatile) -> &server::Volatile {
+        &timed.volatile
+    }
+
+    fn server_timer(timer: &TimedTimer<Timer>) -> Option<Timer> {
+        match timer {
+            TimedTimer::Timer(timer) => Some(*timer),
+            TimedTimer::Tick => None,
+        }
+    }
+
+    /// Includes the timers that are still counting clock ticks. The checker sees such a timer as
+    /// set only once it may fire.
+    fn timers(node: &NodeState<Self>) -> BTreeSet<Timer> {
+        let counting = node
+            .up()
+            .into_iter()
+            .flat_map(|it| it.volatile.left.running());
+        let set = node.timers().iter().filter_map(Self::server_timer);
+        set.chain(counting.map(|(timer, _)| *timer)).collect()
+    }
+}
+
+/// The latest change of the members among these entries, which begin at index 1.
+fn latest_change<'a>(
+    entries: impl Iterator<Item = &'a Entry<Keyspace>>,
+) -> Option<CurrentMembership> {
+    let changes = (1..).map(Index).zip(entries);
+    let changes = changes.filter_map(|(index, entry)| match entry.command {
+        Command::Members(membership) => Some(CurrentMembership { index, membership }),
+        Command::NoOp | Command::Apply { .. } => None,
+    });
+    changes.last()
+}
+
+pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(
+    snapshot: &Snapshot<'_, M, G>,
+    first: NodeSet,
+    clients_max: u32,
+) -> bool {
+    let history = snapshot.ghost.as_ref();
+    let committed = |last: Index| {
+        let entries = (1..=last.0).zip(&history.committed);
+        entries.map(|(_, (entry, _))| entry)
+    };
+    let initial = CurrentMembership {
+        index: Index(0),
+        membership: Membership::of(first),
+    };
+    running(snapshot).all(|node| {
+        let durable = node.durable;
+        let last = durable.snapshot.position.index;
+        let whole_log = committed(durable.log.base().index).chain(durable.log.entries());
+        history.store(last, clients_max).as_ref() == Some(&durable.snapshot.store)
+            && durable.snapshot.members == latest_change(committed(last))
+            && node.volatile.members == latest_change(whole_log).unwrap_or(initial)
+    })
+}
+
+/// The size of these values in a datagram or a journal, in bytes.
+pub(super) fn encoded<T: Serialize>(values: impl IntoIterator<Item = T>) -> usize {
+    let bytes = |value| postcard::to_allocvec(&value).map_or(usize::MAX, |bytes| bytes.len());
+    values.into_iter().map(bytes).sum()
+}
+
+pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> bool {
+    let (
+        Snapshots::Every {
+            entries, kept_max, ..
+        },
+        Flow::Pipelined { messages_max },
+    ) = (server.raft.snapshots, server.raft.flow)
+    else {
+        return false;
+    };
+    let durable = &state.durable;
+    let volatile = M::server(&state.volatile);
+    let snapshot = durable.snapshot.position.index.0;
+    let commit = volatile.raft.commit.0;
+    let applied = (snapshot + 1..=commit).filter_map(|index| durable.log.get(Index(index)));
+    let is_compacted = commit - snapshot < entries.into()
+        && encoded(applied) < server.snapshot_bytes
+        && snapshot - durable.log.base().index.0 <= kept_max.into();
+
+    let messages_max = messages_max as usize;
+    let is_paced = match &volatile.raft.role {
+        Role::Leader(leader) => leader.progress.values().all(|progress| {
+            let chunks = progress.sending.iter().map(|it| it.ahead.len() + 1).sum();
+            progress.in_flight.len().max(chunks) <= messages_max
+        }),
+        Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
+            volatile.origins.is_empty() && volatile.poll.is_none()
+        }
+    };
+    let is_needed = |receiving: &raft::Receiving<Keyspace>| {
+        commit < receiving.snapshot.position.index.0 && receiving.early.len() < messages_max
+    };
+    is_compacted
+        && is_paced
+        && volatile.raft.receiving.as_deref().is_none_or(is_needed)
+        && volatile.pending.len() <= server.raft.pending_max
+}
+
+pub(super) fn timers_fit<M: HasServer>(node: &NodeState<M>) -> bool {
+    let Some(state) = node.up() else {
+        return true;
+    };
+    let volatile = M::server(&state.volatile);
+    let mut of_raft = vec![raft::Timer::election(volatile.raft.doublings)];
+    if let Role::Leader(leader) = &volatile.raft.role {
+        of_raft = vec![raft::Timer::Heartbeat, raft::Timer::Quorum];
+        of_raft.extend(leader.transfer.map(|_| raft::Timer::Transfer));
+        let rounds = leader.lease.pending.into_iter().chain(leader.lease.held);
+        of_raft.extend(rounds.map(raft::Timer::Lease));
+    }
+    let mut needed: BTreeSet<Timer> = of_raft.into_iter().map(Timer::Raft).collect();
+    needed.extend(volatile.unwritten.as_ref().map(|_| Timer::Write));
+    needed.extend(volatile.poll.map(|_| Timer::Poll));
+    let mut set = M::timers(node);
+    let knows_leader = is_leader(&volatile.raft)
+        || matches!(volatile.raft.role, Role::Follower { leader: Some(_) });
+    for call_id in volatile.pending.keys() {
+        needed.insert(Timer::GiveUp(*call_id));
+        // Without a leader, the timer that was set for the previous leader may still run.
+        if knows_leader {
+            needed.insert(Timer::Resend(*call_id));
+        } else {
+            set.remove(&Timer::Resend(*call_id));
+        }
+    }
+    set == needed
+}
+
+/// Checks [`ONE_ENTRY`]. The check is valid only in a world in which no client retries.
+pub(super) fn has_no_repeated_command(nodes: &[&NodeState<Member>]) -> bool {
+    let mut disks = nodes.iter().filter_map(|node| node.durable());
+    disks.all(|durable| {
+        let mut seen = BTreeSet::new();
+        let mut commands = durable.log.entries().map(|entry| &entry.command);
+        commands.all(|command| *command == Command::NoOp || seen.insert(command))
+    })
+}
+
+/// True if a message is within the limits. A single entry, or a single piece of a snapshot, is
+/// always allowed, whatever its size.
+pub(super) fn message_fits(server: &Server, message: &Message) -> bool {
+    let raft = &server.raft;
+    let fits = |count: usize, count_max: u32, bytes: usize| {
+        count <= 1 || count <= count_max as usize && bytes <= raft.batch_bytes_max as usize
+    };
+    if let Message::AppendEntries { entries, .. } = message {
+        fits(entries.len(), raft.batch_entries_max, encoded(entries))
+    } else if let Message::InstallSnapshot { chunk, .. } = message
+        && let Snapshots::Every { pieces_max, .. } = raft.snapshots
+    {
+        fits(chunk.pieces.len(), pieces_max, encoded(&chunk.pieces))
+    } else {
+        true
+    }
+}
+
+/// True if a leader has committed its log, and no call, message or snapshot transfer is still in
+/// progress. A node that is not a member may still wait for a leader.
+pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
+    let is_quiet = |node: Running<'_, Keyspace>| {
+        let Role::Leader(leader) = &node.volatile.role else {
+            return false;
+        };
+        let members = node.volatile.members.membership;
+        let mut nodes = (snapshot.running()).filter(|(id, _)| members.everyone().contains(*id));
+        leader.waiting.is_empty()
+            && nodes.all(|(id, state)| {
+                let volatile = M::server(&state.volatile);
+                let is_known = |progress: &raft::Progress<Keyspace>| {
+                    progress.matching == node.durable.log.last().index
+                        && progress.in_flight.is_empty()
+                        && progress.sending.is_none()
+                };
+                volatile.pending.is_empty()
+                    && volatile.origins.is_empty()
+                    && volatile.unwritten.is_none()
+                    && volatile.poll.is_none()
+                    && leader.progress.get(&id).is_none_or(is_known)
+                    && snapshot.clients.iter().all(|it| it.waiting != Some(id))
+            })
+    };
+    a_leader_committed(snapshot) && running(snapshot).any(is_quiet)
+}

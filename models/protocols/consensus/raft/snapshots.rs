@@ -1,0 +1,371 @@
+//! Snapshots (§7): the store equals the result of the committed entries, whether they were applied
+//! one by one or installed as a snapshot.
+
+use quorate_checker::check::{Check, Obligation};
+use quorate_checker::ghost::Ghost;
+use quorate_checker::variant::{Modification, Variant};
+use quorate_consensus::raft::{
+    Durable, Flow, Index, Message, Raft, Role, Snapshots, Store, Volatile,
+};
+use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
+use quorate_values::kv::Records;
+
+use super::bugs::{buggy, buggy_serving, change_progress};
+use super::history::History;
+use super::properties::{self, LINEARIZABLE, STORES, SURVIVES};
+use super::script::Op::{Increment, Put, Retry};
+use super::{
+    Cluster, FIGURE_8, INDIRECTLY, Member, Model, OVERWRITTEN, THREE, TWO_LEADERS, correct,
+    correct_serving, drop_obsolete, obsolete, symmetric, world,
+};
+
+/// A leader keeps the entries that follow a snapshot while it sends that snapshot.
+const OUTLASTS: &str = "the log outlasts a snapshot transfer";
+pub(super) const INSTALLED: &str = "a snapshot is installed";
+
+/// A cluster that takes a snapshot after each entry, and sends it one piece (a value or a session)
+/// at a time.
+pub(super) const COMPACTED: Cluster = Cluster {
+    snapshots: Snapshots::Every {
+        entries: 1,
+        kept: 0,
+        kept_max: 0,
+        pieces_max: 1,
+    },
+    ..THREE
+};
+
+const ONE_TERM: Cluster = Cluster {
+    terms: 1,
+    ..COMPACTED
+};
+
+const TWO_AND_CRASH: Cluster = Cluster {
+    members: 2,
+    crashes: 1,
+    ..COMPACTED
+};
+
+/// Adds [`STORES`] and [`INSTALLED`], for stores that remember at least `clients_max` clients.
+pub(super) fn with_stores<G: Ghost<Member> + AsRef<History>>(
+    world: Model<G>,
+    clients_max: u32,
+) -> Model<G> {
+    world
+        .always(STORES, move |snapshot| {
+            properties::stores(snapshot, clients_max)
+        })
+        .sometimes_observed(INSTALLED, |seen| seen.ghost.as_ref().has_installed)
+}
+
+/// Node 2 needs a snapshot, which is sent in three pipelined pieces, and may crash. Meanwhile the
+/// other nodes commit one more command.
+fn under_load(name: &str, kept_max: u32) -> Model {
+    let cluster = Cluster {
+        crashes: 1,
+        flow: Flow::Pipelined { messages_max: 2 },
+        snapshots: Snapshots::Every {
+            entries: 1,
+            kept: 0,
+            kept_max,
+            pieces_max: 1,
+        },
+        ..ONE_TERM
+    };
+    let commits = [
+        "client 0 calls n0",
+        "n1 receives from n0: AppendEntries { term: t1, previous: 0@t0, entries: [c",
+        "n0 receives from n1: Appended",
+        "client 1 calls n0",
+        "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
+        "n0 receives from n1: Appended { term: t1, matching: 2",
+    ];
+    let world = world(
+        name,
+        cluster,
+        &[&[Put("A")], &[Put("B"), Put("C")]],
+        &Variant::correct,
+    )
+    .contacts(NodeSet::first(1))
+    .without_crashes()
+    .crashes(NodeSet::from_iter([NodeId(2)]), 1)
+    .begins_after(&[&FIGURE_8[..3], &commits].concat());
+    with_stores(drop_obsolete(world, cluster), u32::MAX)
+        .always(OUTLASTS, |snapshot| {
+            snapshot.running().all(|(_, state)| {
+                let Role::Leader(leader) = &state.volatile.role else {
+                    return true;
+                };
+                let mut sent = leader
+                    .progress
+                    .values()
+                    .flat_map(|progress| &progress.sending);
+                sent.all(|sending| state.durable.log.contains(sending.snapshot.position))
+            })
+        })
+        .sometimes("the log waits for a follower", |snapshot| {
+            snapshot
+                .durable_states()
+                .any(|(_, durable)| durable.log.base() < durable.snapshot.position)
+        })
+        .sometimes("a chunk arrives early", |snapshot| {
+            let mut receiving = snapshot
+                .running()
+                .flat_map(|(_, state)| &state.volatile.receiving);
+            receiving.any(|receiving| !receiving.early.is_empty())
+        })
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            with_stores(
+                correct("snapshots", COMPACTED, &[&[Put("A"), Put("B")]]),
+                u32::MAX,
+            )
+            .describe(
+                "three members, two terms; two commands, a snapshot after each, sent in pieces",
+            )
+        }),
+        Check::holds(|| {
+            with_stores(
+                correct("snapshots-crash", TWO_AND_CRASH, &[&[Put("A"), Put("B")]]),
+                u32::MAX,
+            )
+            .describe("two members, two terms, one crash; two commands, a snapshot after each")
+            .except(INSTALLED)
+            .except(TWO_LEADERS)
+            .except(OVERWRITTEN)
+        }),
+        Check::holds(|| {
+            let cluster = Cluster {
+                snapshots: Snapshots::Every {
+                    entries: 1,
+                    kept: 1,
+                    kept_max: 1,
+                    pieces_max: 2,
+                },
+                ..ONE_TERM
+            };
+            with_stores(
+                correct(
+                    "snapshots-kept",
+                    cluster,
+                    &[&[Put("A"), Put("B"), Put("C")]],
+                ),
+                u32::MAX,
+            )
+            .describe(
+                "three members, one term; three commands, a snapshot after each, one entry kept",
+            )
+            .except(TWO_LEADERS)
+            .except(OVERWRITTEN)
+            .except(INDIRECTLY)
+        }),
+        Check::holds(|| {
+            super::rules::with_duties(under_load("snapshot-under-load", 8))
+                .except(TWO_LEADERS)
+                .except(OVERWRITTEN)
+                .except(INDIRECTLY)
+                .never("deliver Vote")
+                .describe(
+                    "three members; one receives a pipelined snapshot and may crash, while the \
+                     others commit",
+                )
+        }),
+        Check::holds(|| {
+            with_stores(
+                correct_serving("snapshots-sessions", COMPACTED, &[&[Increment, Retry]]),
+                u32::MAX,
+            )
+            .describe(
+                "three members, two terms; an increment sent twice, a snapshot after each entry",
+            )
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(LINEARIZABLE, || {
+            let bug = Bug::SnapshotForgetsSessions;
+            buggy_serving(
+                bug,
+                "snapshot-forgets-sessions",
+                TWO_AND_CRASH,
+                &[&[Increment, Retry]],
+            )
+            .describe("a snapshot has the values and not the sessions")
+        }),
+        Check::violates(OUTLASTS, || {
+            under_load("compacts-during-transfer", 0).describe(
+                "a leader compacts the entries after a snapshot that it is sending, so that \
+                 another must follow",
+            )
+        }),
+        Check::violates(STORES, || {
+            let world = buggy(
+                Bug::MixesSnapshots,
+                "mixes-snapshots",
+                ONE_TERM,
+                &[&[Put("A"), Put("B")]],
+            );
+            with_stores(world, u32::MAX)
+                .describe("a chunk of one snapshot is added to those of another")
+        }),
+        Check::violates(SURVIVES, || {
+            buggy(
+                Bug::InstallsOlder,
+                "installs-older",
+                ONE_TERM,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a follower installs a snapshot that is older than its commit index")
+        }),
+        Check::violates(SURVIVES, || {
+            let world = buggy(
+                Bug::KeepsTheLog,
+                "keeps-the-log",
+                COMPACTED,
+                &[&[Put("A"), Put("B")]],
+            );
+            drop_obsolete(world, COMPACTED)
+                .describe("a follower that installs a snapshot keeps its log, whatever is in it")
+        }),
+        Check::violates(SURVIVES, || {
+            let bug = Bug::CompactedIsAConflict;
+            buggy(
+                bug,
+                "compacted-is-a-conflict",
+                ONE_TERM,
+                &[&[Put("A"), Put("B")]],
+            )
+            .describe("a follower that has compacted the previous entry deletes its log")
+        }),
+        Check::violates(STORES, || {
+            let cluster = Cluster {
+                terms: 1,
+                ..TWO_AND_CRASH
+            };
+            let world = buggy(
+                Bug::RestartsEmpty,
+                "restarts-empty",
+                cluster,
+                &[&[Put("A")]],
+            );
+            with_stores(world, u32::MAX).describe("a node that restarts does not load its snapshot")
+        }),
+    ]
+}
+
+pub(super) fn obligations() -> Vec<Obligation> {
+    let crash = Cluster {
+        terms: 1,
+        ..TWO_AND_CRASH
+    };
+    vec![
+        obsolete("obsolete with snapshots", ONE_TERM, &[&[Put("A")]]),
+        obsolete("obsolete with snapshots and a crash", crash, &[&[Put("A")]]),
+        symmetric("symmetric with snapshots", ONE_TERM, &[&[Put("A")]]),
+    ]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    SnapshotForgetsSessions,
+    /// A leader switches to the latest snapshot but keeps its offset from an older snapshot, and
+    /// followers do not notice.
+    MixesSnapshots,
+    InstallsOlder,
+    KeepsTheLog,
+    CompactedIsAConflict,
+    RestartsEmpty,
+}
+
+impl Modification<Raft> for Bug {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Raft>,
+    ) -> Volatile {
+        let mut volatile = correct(durable, out);
+        if *self == Self::RestartsEmpty {
+            volatile.store = Store::default();
+        }
+        volatile
+    }
+
+    fn modify_input(
+        &self,
+        correct: &Raft,
+        state: &mut State<Raft>,
+        input: Input<Raft>,
+        out: &mut Outbox<Raft>,
+    ) -> Option<Input<Raft>> {
+        let Input::Message { from, message } = input else {
+            return Some(input);
+        };
+        if let Message::AppendEntries { previous, .. } = &message
+            && *self == Self::CompactedIsAConflict
+            && previous.index < state.durable.log.base().index
+        {
+            state.durable.log.truncate(previous.index);
+        }
+        if let Message::InstallSnapshot { chunk, .. } = &message {
+            if let Some(receiving) = &mut state.volatile.receiving
+                && *self == Self::MixesSnapshots
+                && receiving.offset == chunk.offset
+            {
+                receiving.snapshot.position = chunk.position;
+            }
+            if *self == Self::InstallsOlder
+                && matches!(state.volatile.role, Role::Follower { .. })
+                && chunk.position < state.durable.snapshot.position
+            {
+                let before = state.clone();
+                state.durable.log.truncate(Index(0));
+                state.volatile.commit = Index(0);
+                correct.on_message(state, from, message, out);
+                // Until the last chunk has arrived nothing is installed, so undo the truncation.
+                if state.durable.snapshot == before.durable.snapshot {
+                    state.durable = before.durable;
+                    state.volatile.commit = before.volatile.commit;
+                }
+                return None;
+            }
+        }
+        Some(Input::Message { from, message })
+    }
+
+    fn modify_output(
+        &self,
+        _: &Raft,
+        before: &State<Raft>,
+        state: &mut State<Raft>,
+        outputs: Vec<Output<Raft>>,
+    ) -> Vec<Output<Raft>> {
+        match self {
+            Self::SnapshotForgetsSessions => {
+                state.durable.snapshot.store.sessions = Records::default();
+            }
+            Self::MixesSnapshots => {
+                let latest = state.durable.snapshot.clone();
+                change_progress(state, |progress| {
+                    if let Some(sending) = &mut progress.sending {
+                        sending.snapshot = latest.clone();
+                    }
+                });
+            }
+            Self::KeepsTheLog => {
+                let log = &before.durable.log;
+                let base = state.durable.log.base();
+                if log.base() < base && !log.contains(base) {
+                    state.durable.log = log.clone();
+                }
+            }
+            Self::InstallsOlder | Self::CompactedIsAConflict | Self::RestartsEmpty => {}
+        }
+        outputs
+    }
+}

@@ -1,0 +1,125 @@
+//! Transfers of the leadership (thesis §3.10). The transferee is always node 2.
+
+use quorate_checker::check::{Check, Obligation};
+use quorate_checker::variant::{Make, Modification, Variant};
+use quorate_consensus::raft::{Call, Message, Raft, Timer};
+use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
+
+use super::bugs::make;
+use super::history::History;
+use super::properties::{self, ELECTION_SAFETY, TRANSFER_ENDS};
+use super::script::Op::Put;
+use super::script::Script;
+use super::{
+    Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, ROUNDS, THREE, drop_obsolete, world,
+};
+
+pub(super) const TRANSFERRED: &str = "a leadership is handed over";
+
+fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Raft>) -> Model {
+    let call_id = 100;
+    let to = NodeId(2);
+    world::<History>(name, cluster, clients, make)
+        .client([Call::Transfer { call_id, to }])
+        .recovers(TRANSFER_ENDS, ROUNDS, |snapshot| {
+            !snapshot
+                .running()
+                .any(|(_, state)| properties::is_transferring(&state.volatile))
+        })
+        .sometimes_observed(TRANSFERRED, |seen| seen.ghost.has_transferred)
+}
+
+/// A world of the correct machine. The nodes other than the transferee are symmetric.
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
+    let world = transferring(name, cluster, clients, &Variant::correct);
+    drop_obsolete(world, cluster).symmetric(NodeSet::first(2))
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![Check::holds(|| {
+        correct("transfer", THREE, &[&[Put("A")]])
+            .describe(
+                "three members, two terms and one more; a command, and a transfer of the \
+                 leadership",
+            )
+            .except(OVERWRITTEN)
+            .except(INDIRECTLY)
+    })]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(ELECTION_SAFETY, || {
+            transferring(
+                "transfer-skips-election",
+                THREE,
+                &[],
+                &make(Bug::TransferSkipsElection),
+            )
+            .describe("the transferee leads as soon as it is asked to, without an election")
+        }),
+        Check::violates(TRANSFER_ENDS, || {
+            transferring(
+                "transfer-never-times-out",
+                ONE_TERM,
+                &[],
+                &make(Bug::TransferNeverTimesOut),
+            )
+            .describe("a leader asks the transferee once, and waits for it without end")
+        }),
+    ]
+}
+
+pub(super) fn obligations() -> Vec<Obligation> {
+    vec![Obligation::symmetric("symmetric with a transfer", || {
+        correct("", ONE_TERM, &[])
+    })]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    TransferSkipsElection,
+    TransferNeverTimesOut,
+}
+
+impl Modification<Raft> for Bug {
+    fn modify_input(
+        &self,
+        correct: &Raft,
+        state: &mut State<Raft>,
+        input: Input<Raft>,
+        out: &mut Outbox<Raft>,
+    ) -> Option<Input<Raft>> {
+        match (self, input) {
+            (Self::TransferSkipsElection, Input::Message { from, message })
+                if matches!(message, Message::TimeoutNow { .. }) =>
+            {
+                correct.on_message(state, from, message, out);
+                for other in correct.members {
+                    let term = state.durable.term;
+                    correct.on_message(state, other, Message::Vote { term }, out);
+                }
+                None
+            }
+            (Self::TransferNeverTimesOut, Input::Timer(Timer::Transfer)) => None,
+            (Self::TransferNeverTimesOut, Input::Timer(timer)) => {
+                let mut inner = Outbox::default();
+                correct.on_timer(state, timer, &mut inner);
+                for output in inner.drain() {
+                    let is_repeated = matches!(
+                        output,
+                        Output::Send {
+                            message: Message::TimeoutNow { .. },
+                            ..
+                        }
+                    );
+                    if !is_repeated {
+                        out.push(output);
+                    }
+                }
+                None
+            }
+            (_, input) => Some(input),
+        }
+    }
+}

@@ -1,0 +1,395 @@
+//! Viewstamped Replication, checked through the same interface that a user's own protocol uses.
+
+mod bugs;
+pub mod model;
+
+use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
+use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::world::{AnyWorld, World};
+use quorate_consensus::vsr::ViewChanges;
+
+use bugs::Bug;
+use model::{AGREE, Bounds, PROGRESS, SERVES, SURVIVE, has_majority};
+
+const ONE_CALL: Bounds = Bounds {
+    replicas: 3,
+    clients: &[(0, 1)],
+    last_view: 0,
+    view_changes: ViewChanges::OnTimeout,
+    crashes: 0,
+    can_crash: &[],
+    heartbeats: true,
+    prefix: &[],
+};
+
+/// Fixed steps with which a world begins: n1 proposes view 1, crashes, and recovers into view 0,
+/// having forgotten its proposal.
+const FORGOTTEN: &[&str] = &[
+    "n1's timer fires: Timeout",
+    "n1 crashes",
+    "n1 restarts",
+    "n0 receives from n1: Recovery",
+    "n2 receives from n1: Recovery",
+    "n1 receives from n0",
+    "n1 receives from n2",
+];
+
+/// Fixed steps with which a world of five replicas begins. n2 counts the `StartViewChange` vote of
+/// n3 for view 1, and learns only from n1 that n3 has restarted. Then n2 restarts too, and n2 and
+/// n3 help n0 to commit an operation in view 0. Five replicas are needed, because among three the
+/// second vote already completes the quorum.
+const STALE_VOTE: &[&str] = &[
+    "n3's timer fires: Timeout",
+    "n2 receives from n3",
+    "n3 crashes",
+    "n3 restarts",
+    "n0 receives from n3: Recovery",
+    "n1 receives from n3: Recovery",
+    "n4 receives from n3: Recovery",
+    "n3 receives from n0",
+    "n3 receives from n1",
+    "n3 receives from n4",
+    "n1's timer fires: Timeout",
+    "n2 receives from n1",
+    "n2 crashes",
+    "n2 restarts",
+    "n0 receives from n2: Recovery",
+    "n3 receives from n2: Recovery",
+    "n4 receives from n2: Recovery",
+    "n2 receives from n0",
+    "n2 receives from n3: RecoveryResponse",
+    "n2 receives from n4",
+    "client 0",
+    "n2 receives from n0: Prepare",
+    "n3 receives from n0: Prepare",
+    "n0 receives from n2: PrepareOk",
+    "n0 receives from n3: PrepareOk",
+];
+
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
+pub fn protocol() -> Suite {
+    let normal = Bounds {
+        clients: &[(0, 1), (1, 1)],
+        ..ONE_CALL
+    };
+    let view_change = Bounds {
+        last_view: 1,
+        heartbeats: false,
+        ..normal
+    };
+    let two_views = Bounds {
+        last_view: 2,
+        ..ONE_CALL
+    };
+    let restart = Bounds {
+        crashes: 1,
+        can_crash: &[0, 1, 2],
+        ..ONE_CALL
+    };
+    let queued = Bounds {
+        clients: &[(1, 2), (1, 1)],
+        heartbeats: false,
+        can_crash: &[1],
+        ..restart
+    };
+    let crash = Bounds {
+        last_view: 1,
+        heartbeats: false,
+        ..restart
+    };
+    let two_crashes = Bounds {
+        crashes: 2,
+        ..crash
+    };
+    let in_turn = Bounds {
+        crashes: 2,
+        can_crash: &[1, 2],
+        prefix: FORGOTTEN,
+        ..view_change
+    };
+    let five = Bounds {
+        replicas: 5,
+        can_crash: &[2, 3],
+        prefix: STALE_VOTE,
+        ..two_crashes
+    };
+    let conflict = Bounds {
+        last_view: 2,
+        ..view_change
+    };
+    let view_changes = ViewChanges::ByMajority;
+    let by_majority = Bounds {
+        view_changes,
+        heartbeats: false,
+        ..ONE_CALL
+    };
+    let cuts = Bounds {
+        last_view: 1,
+        ..by_majority
+    };
+    let cuts_five = Bounds {
+        replicas: 5,
+        ..by_majority
+    };
+
+    let holds = |name, bounds: Bounds| Check::holds(move || bounds.world(name));
+    let subsumed = |name, bounds: Bounds| Check::holds_by_subsumption(move || bounds.world(name));
+    let buggy = |name, bug: Bug, bounds: Bounds, summary| {
+        move || {
+            // The paper assumes at most f simultaneous failures, so a counterexample must not rely
+            // on more.
+            let world = AnyWorld::from(
+                bounds
+                    .world(name)
+                    .describe(summary)
+                    .with_bug(bug)
+                    .within(has_majority),
+            );
+            if bug.reads_obsolete_messages() {
+                world.with_obsolete()
+            } else {
+                world
+            }
+        }
+    };
+    let under_cuts = |name, bug: Bug, summary| {
+        move || cuts.world_with_cuts(name).describe(summary).with_bug(bug)
+    };
+    Suite {
+        name: "vsr",
+        summary: "Viewstamped Replication: a replicated log in memory, with two errors of the \
+            paper corrected",
+        worlds: vec![
+            holds("normal", normal),
+            subsumed("view-change", view_change),
+            subsumed("two-view-changes", two_views),
+            holds("restart", restart).cross_checked(),
+            subsumed(
+                "restart-and-transfer",
+                Bounds {
+                    clients: &[(0, 2)],
+                    ..restart
+                },
+            ),
+            holds(
+                "client-restart",
+                Bounds {
+                    clients: &[(1, 2)],
+                    heartbeats: false,
+                    ..restart
+                },
+            ),
+            holds(
+                "four-replicas",
+                Bounds {
+                    replicas: 4,
+                    heartbeats: false,
+                    ..restart
+                },
+            ),
+            subsumed("crash", crash),
+            subsumed("two-crashes", two_crashes),
+            subsumed("queued-calls", queued),
+            subsumed(
+                "crash-with-heartbeats",
+                Bounds {
+                    last_view: 1,
+                    ..restart
+                },
+            ),
+            subsumed(
+                "primary-crash",
+                Bounds {
+                    crashes: 1,
+                    can_crash: &[0],
+                    ..view_change
+                },
+            ),
+            subsumed("conflicting-logs", conflict),
+            Check::holds_by_subsumption(move || cuts.world_with_cuts("cuts")),
+            Check::holds(move || cuts_five.world_with_cuts("cuts-five-replicas")),
+            Check::holds_by_subsumption(move || {
+                Bounds {
+                    crashes: 1,
+                    can_crash: &[0, 1, 2],
+                    ..cuts
+                }
+                .world("crash-by-majority")
+            }),
+            Check::holds(move || {
+                let over = [
+                    "call Increment",
+                    "crash",
+                    "restart",
+                    "deliver Recovery",
+                    "deliver RecoveryResponse",
+                    "deliver Request Request",
+                    "deliver Reply",
+                ];
+                over.into_iter()
+                    .fold(five.world("five-replicas"), World::never)
+            })
+            .deep(),
+        ],
+        bugs: vec![
+            Check::violates(
+                SURVIVE,
+                buggy(
+                    "recovery-as-published",
+                    Bug::NoCrashVectors,
+                    two_crashes,
+                    "the paper's recovery: a replica returns to the view that it gave up (Michael \
+                     et al., 2017)",
+                ),
+            ),
+            Check::violates(
+                LINEARIZABLE,
+                buggy(
+                    "recovery-as-published-two-calls",
+                    Bug::NoCrashVectors,
+                    in_turn,
+                    "the paper's recovery as clients see it: two increments both return 1",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                buggy(
+                    "transfer-as-published",
+                    Bug::TruncatesBeforeTransfer,
+                    two_views,
+                    "the paper's state transfer: a replica truncates its log before it has the new \
+                     one",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                buggy(
+                    "keeps-stale-votes",
+                    Bug::KeepsStaleVotes,
+                    five,
+                    "a replica keeps counting the StartViewChange of one that has restarted \
+                     since",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                buggy(
+                    "disk-lost",
+                    Bug::DiskLost,
+                    restart,
+                    "a replica takes a restart for its first boot",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                buggy(
+                    "nonce-reused",
+                    Bug::NonceReused,
+                    Bounds {
+                        can_crash: &[2],
+                        ..two_crashes
+                    },
+                    "all recoveries have the same nonce",
+                ),
+            ),
+            Check::violates(
+                AGREE,
+                buggy(
+                    "longest-log-wins",
+                    Bug::LongestLogWins,
+                    conflict,
+                    "a new primary ranks logs by their length alone",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                buggy(
+                    "starts-view-again",
+                    Bug::StartsViewAgain,
+                    two_views,
+                    "a repeated StartView replaces the log again",
+                ),
+            ),
+            Check::violates(
+                LINEARIZABLE,
+                buggy(
+                    "prepares-in-view-change",
+                    Bug::PreparesInViewChange,
+                    view_change,
+                    "a replica obeys the old primary during a view change",
+                ),
+            ),
+            Check::violates(
+                LINEARIZABLE,
+                buggy(
+                    "no-client-table",
+                    Bug::NoClientTable,
+                    normal,
+                    "a repeated request is executed again",
+                ),
+            ),
+            Check::violates(
+                RETURNS_ONCE,
+                buggy(
+                    "answers-twice",
+                    Bug::AnswersTwice,
+                    normal,
+                    "a request stays outstanding after its reply",
+                ),
+            ),
+            Check::violates(
+                PROGRESS,
+                buggy(
+                    "no-view-change",
+                    Bug::NoViewChange,
+                    normal,
+                    "backups wait for their primary forever",
+                ),
+            ),
+            Check::violates(
+                PROGRESS,
+                buggy(
+                    "no-state-transfer",
+                    Bug::NoStateTransfer,
+                    normal,
+                    "nobody answers GetState",
+                ),
+            ),
+            Check::violates(
+                SERVES,
+                under_cuts(
+                    "deaf-primary-stays",
+                    Bug::DeafPrimaryStays,
+                    "as in the paper, a deaf primary keeps its backups from timing out",
+                ),
+            ),
+            Check::violates(
+                SERVES,
+                under_cuts(
+                    "lone-backup-changes-view",
+                    Bug::LoneBackupChangesView,
+                    "as in the paper, one timeout begins a view change, so a deaf backup deposes \
+                 every primary",
+                ),
+            ),
+            Check::violates(RETURNS, move || {
+                two_crashes
+                    .world("majority-forgets")
+                    .returns_within(model::PATIENCE)
+                    .describe(
+                        "no bug: two of three replicas crash at once, and neither can recover",
+                    )
+            }),
+        ],
+        obligations: vec![
+            Obligation::obsolete("obsolete after a crash", move || restart.world("restart")),
+            Obligation::obsolete("obsolete after a view change", move || {
+                Bounds {
+                    clients: &[(2, 1)],
+                    ..view_change
+                }
+                .world("view-change")
+            }),
+        ],
+    }
+}

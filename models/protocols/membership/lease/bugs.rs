@@ -1,0 +1,181 @@
+//! Seeded bugs of leases.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "each seeded bug changes one thing and leaves the rest alone"
+)]
+
+use quorate_membership::lease::{
+    Durable, Epoch, Event, Lease, Message, RequestId, Timer, Volatile,
+};
+
+use crate::prelude::*;
+
+/// A seeded bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    /// The holder stops after the whole term by its own clock, without a margin for drift.
+    IgnoresDrift,
+    /// The holder does not stop by itself.
+    NeverStops,
+    /// The holder counts its term from the answer, not from the request.
+    CountsFromAnswer,
+    /// The holder accepts the answer to an earlier request as the answer to its latest one.
+    AcceptsStaleReply,
+    /// The authority grants a renewal, but does not restart its timer for the term.
+    RenewalNotExtended,
+    /// A restarted authority has lost its grant.
+    GrantForgotten,
+    /// A restarted holder reuses its request ids.
+    IncarnationForgotten,
+    /// The last holder gets the token of its last lease again.
+    TokenReused,
+    /// A restarted authority has lost the last token.
+    TokenForgotten,
+    /// The resource accepts any token.
+    NoFence,
+    /// A restarted resource has lost the largest accepted token.
+    FenceForgotten,
+    /// The resource accepts each token once.
+    FenceTooStrict,
+    /// The authority never ends a lease.
+    NeverExpires,
+    /// A denied node does not ask again.
+    DenialIsFinal,
+    /// A request is sent once, and awaited forever.
+    NoRetries,
+    /// A holder keeps the lease past the end of its term while its write is unanswered.
+    WaitsForResource,
+}
+
+impl Modification<Lease> for Bug {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Lease>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Lease>,
+    ) -> Volatile {
+        match self {
+            Self::GrantForgotten => durable.authority.grant = None,
+            Self::TokenForgotten => durable.authority.epoch = Epoch(0),
+            Self::FenceForgotten => durable.resource.epoch = Epoch(0),
+            _ => {}
+        }
+        let volatile = correct(durable, out);
+        if *self == Self::IncarnationForgotten {
+            durable.incarnation = durable.incarnation.min(1);
+        }
+        volatile
+    }
+
+    fn modify_input(
+        &self,
+        _: &Lease,
+        state: &mut State<Lease>,
+        input: Input<Lease>,
+        out: &mut Outbox<Lease>,
+    ) -> Option<Input<Lease>> {
+        match (self, input) {
+            (_, Input::Message { from, message }) => {
+                let message = self.modify_message(state, from, message, out)?;
+                Some(Input::Message { from, message })
+            }
+            (Self::NeverStops, Input::Timer(Timer::Stop(number)))
+                if (state.volatile.holding.as_ref()).is_some_and(|one| one.number == number) =>
+            {
+                out.set_timer(Timer::Stop(number)); // The clock must keep ticking.
+                None
+            }
+            (Self::WaitsForResource, Input::Timer(Timer::Stop(number)))
+                if (state.volatile.holding.as_ref()).is_some_and(|one| one.writing.is_some()) =>
+            {
+                out.set_timer(Timer::Stop(number));
+                None
+            }
+            (Self::NeverExpires, Input::Timer(Timer::Expire))
+            | (Self::DenialIsFinal, Input::Timer(Timer::Reacquire))
+            | (Self::NoRetries, Input::Timer(Timer::Retry | Timer::Stop(_))) => None,
+            (_, input) => Some(input),
+        }
+    }
+
+    fn modify_output(
+        &self,
+        _: &Lease,
+        _: &State<Lease>,
+        _: &mut State<Lease>,
+        mut outputs: Vec<Output<Lease>>,
+    ) -> Vec<Output<Lease>> {
+        let place = |is_such: fn(&Output<Lease>) -> bool| outputs.iter().position(is_such);
+        match self {
+            Self::RenewalNotExtended => {
+                let extended = |output: &_| matches!(output, Output::Event(Event::Extended { .. }));
+                if place(extended).is_some() {
+                    outputs.retain(|output| *output != Output::SetTimer(Timer::Expire));
+                }
+            }
+            Self::CountsFromAnswer => {
+                let held = place(|output| matches!(output, Output::Event(Event::Held { .. })));
+                if let Some(held) = held
+                    && let Output::Event(Event::Held { request, .. }) = &outputs[held]
+                {
+                    let stop = Output::SetTimer(Timer::Stop(request.number));
+                    outputs.insert(held, stop);
+                }
+            }
+            _ => {}
+        }
+        outputs
+    }
+
+    fn delay(&self, correct: &Lease, timer: &Timer) -> Range<Duration> {
+        let mut machine = correct.clone();
+        if *self == Self::IgnoresDrift && matches!(timer, Timer::Stop(_)) {
+            machine.drift_ms = 0;
+        }
+        machine.delay(timer)
+    }
+}
+
+impl Bug {
+    fn modify_message(
+        self,
+        state: &mut State<Lease>,
+        from: NodeId,
+        mut message: Message,
+        out: &mut Outbox<Lease>,
+    ) -> Option<Message> {
+        let resource = &mut state.durable.resource;
+        match (self, &mut message) {
+            (Self::AcceptsStaleReply, Message::Granted { request, .. }) => {
+                let acquiring = state.volatile.acquiring.as_ref();
+                let last = acquiring.and_then(|acquiring| acquiring.number);
+                request.number = last.unwrap_or(request.number);
+            }
+            (Self::NoFence, Message::Write { .. }) => resource.epoch = Epoch(0),
+            (Self::FenceTooStrict, Message::Write { epoch, .. }) if *epoch == resource.epoch => {
+                let epoch = *epoch;
+                out.emit(Event::Refused { epoch });
+                out.send(from, Message::Fenced { epoch });
+                return None;
+            }
+            (Self::TokenReused, Message::Request { request, .. })
+                if is_from_the_only_holder(state, from, request) =>
+            {
+                state.durable.authority.epoch.0 -= 1;
+            }
+            _ => {}
+        }
+        Some(message)
+    }
+}
+
+/// True if `request` would begin a new lease at `from`, and `from` has held all earlier leases.
+fn is_from_the_only_holder(state: &State<Lease>, from: NodeId, request: &RequestId) -> bool {
+    let authority = &state.durable.authority;
+    let latest = authority.latest.get(&from);
+    let grant = authority.grant.as_ref();
+    grant.is_none_or(|grant| grant.to != from)
+        && authority.latest.len() == 1
+        && latest.is_some_and(|latest| latest < request)
+}

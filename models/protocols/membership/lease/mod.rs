@@ -1,0 +1,482 @@
+//! The model of [`quorate_membership::lease`].
+//!
+//! An *authority* grants the lease to one *holder* at a time, for a fixed time, the *term*. Each
+//! lease has a fencing *token*, with which its holder writes to a *resource*.
+//!
+//! Terms are [timed](quorate_checker::timed): a tick is a millisecond, and a term lasts three
+//! ticks. Clocks may drift by any amount. The [history](History) records when they drift past the
+//! bound; from then on *one holder at a time* is not required, but all other properties still are.
+
+use quorate_checker::state::Client;
+use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
+use quorate_membership::lease::{Call, Event, Lease, Timer};
+
+mod bugs;
+mod history;
+mod rules;
+mod script;
+
+use bugs::Bug;
+use history::History;
+pub(crate) use rules::timers_of;
+
+use crate::prelude::*;
+use script::Op::{Acquire, Renew, Write};
+use script::{Op, Script};
+
+/// No two nodes hold the lease at once, as long as clocks drift within the bound.
+const ONE_HOLDER: &str = "one holder at a time";
+/// Each lease begins with a larger token than all earlier leases.
+const LARGER: &str = "each lease has a larger token";
+/// The resource never accepts a smaller token than one that it has accepted.
+const NEVER_FALL: &str = "accepted tokens never decrease";
+/// Once a later holder has written, no earlier one writes.
+const NO_INTERLEAVING: &str = "holders do not interleave";
+/// The resource refuses a write only if it has accepted a larger token.
+const ONLY_DEPOSED: &str = "only stale tokens are refused";
+/// Once faults end, a node gets the lease if no other node asks for it, even if the previous holder
+/// has crashed.
+const PASSES_ON: &str = "a lease passes on";
+/// Once faults end, every call at a running node returns.
+const CALLS_RETURN: &str = "calls return";
+/// While a cut lasts, all calls and leases end, and a node that reaches the authority acquires the
+/// lease.
+const SERVES: &str = "serves while a cut lasts";
+
+type TimedLease = Timed<Variant<Lease>, Terms>;
+type Model = World<TimedLease, History>;
+
+const HOLDERS: usize = 2;
+const AUTHORITY: NodeId = NodeId(2);
+const RESOURCE: NodeId = NodeId(3);
+/// The length of a lease term, in ticks.
+const TERM: u64 = 3;
+/// The maximum number of ticks that a holder's clock may lose in a term.
+const DRIFT: u64 = 1;
+/// The call id of the successor, an extra client that acquires the lease once faults have ended.
+const SUCCESSOR: CallId = 1000;
+/// The maximum number of timers, ticks included, that may fire between the last fault and the goal
+/// of a progress property.
+const ROUNDS: u32 = 80;
+
+/// The bounds of a world.
+#[derive(Clone, Copy)]
+struct Bounds {
+    /// The calls of each client.
+    clients: &'static [Script],
+    /// The maximum number of requests that one call to acquire may send.
+    attempts: u32,
+    /// The maximum number of crashes, across all nodes.
+    crashes: u32,
+    /// The maximum number of ticks that a holder's clock may lose in a term while
+    /// *one holder at a time* is still required.
+    drift: u64,
+}
+
+const fn bounds(clients: &'static [Script], attempts: u32, crashes: u32) -> Bounds {
+    Bounds {
+        clients,
+        attempts,
+        crashes,
+        drift: DRIFT,
+    }
+}
+
+impl Bounds {
+    fn has(self, op: Op) -> bool {
+        self.clients.iter().any(|script| script.contains(&op))
+    }
+}
+
+/// Translates the operations of one client into calls. Each write gets a unique value.
+fn script(client: usize, ops: Script) -> Vec<Call> {
+    let call = |(place, op): (usize, Op)| {
+        let call_id = u64::try_from(10 * client + place).expect("a few");
+        match op {
+            Acquire => Call::Acquire { call_id },
+            Renew => Call::Renew { call_id },
+            Write => Call::Write {
+                call_id,
+                value: call_id.to_string(),
+            },
+        }
+    };
+    ops.iter().copied().enumerate().map(call).collect()
+}
+
+/// The timers that are tied to clocks: the end of a term at the holder and at the authority. Each
+/// fires after as many ticks as its delay has milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Terms;
+
+impl Timing<Variant<Lease>> for Terms {
+    fn count(&self, machine: &Variant<Lease>, timer: &Timer) -> Option<Count> {
+        match timer {
+            Timer::Expire | Timer::Stop(_) => {
+                let Range { start, end } = machine.delay(timer);
+                let ticks = |delay: u128| u64::try_from(delay).expect("some milliseconds");
+                Some(Count {
+                    least: ticks(start.as_millis()),
+                    most: Some(ticks(end.as_millis() - 1)),
+                })
+            }
+            Timer::Retry | Timer::Reacquire => None,
+        }
+    }
+}
+
+fn world(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
+    let holders = NodeSet::first(HOLDERS);
+    // Once no timer is set, every lease has expired.
+    with_successor(name, bounds, None, make).recovers_with(
+        PASSES_ON,
+        ROUNDS,
+        |snapshot| snapshot.nodes().all(|node| node.timers().is_empty()),
+        |recovery| {
+            recovery
+                .without_history()
+                .without_messages()
+                .despite(1, holders)
+                .then_serves(holders, Call::Acquire { call_id: SUCCESSOR }, |event| {
+                    matches!(event, TimedEvent::Event(Event::Held { .. }))
+                })
+        },
+    )
+}
+
+fn with_successor(
+    name: &str,
+    bounds: Bounds,
+    successor: Option<CallId>,
+    make: Make<'_, Lease>,
+) -> Model {
+    let holders = NodeSet::first(HOLDERS);
+    let node = |me| Timed {
+        machine: make(Lease {
+            me,
+            authority: AUTHORITY,
+            resource: RESOURCE,
+            holders,
+            term_ms: u32::try_from(TERM).expect("a few ticks"),
+            drift_ms: u32::try_from(DRIFT).expect("a few ticks"),
+            attempts: bounds.attempts,
+        }),
+        timing: Terms,
+    };
+    let nodes = NodeSet::first(HOLDERS + 1 + usize::from(bounds.has(Write)));
+    let machines = nodes.iter().map(node).collect();
+    let mut world = World::new(name, machines, History::new(bounds.drift, successor))
+        .contacts(holders)
+        .crashes(nodes, bounds.crashes);
+    for (client, ops) in bounds.clients.iter().enumerate() {
+        world = world.client(script(client, ops));
+    }
+    if let Some(call_id) = successor {
+        world = world.client([Call::Acquire { call_id }]);
+    }
+    with_properties(world, bounds)
+}
+
+fn with_properties(world: Model, bounds: Bounds) -> Model {
+    let mut world = world
+        .always_observed(ONE_HOLDER, |seen| !seen.ghost.overlapped)
+        .always_observed(LARGER, |seen| !seen.ghost.reused)
+        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+        .sometimes_observed("a second lease begins, while clocks are good", |seen| {
+            seen.ghost.has_second_lease() && !seen.ghost.drifted
+        })
+        .sometimes_observed("two hold at once, for a clock was too slow", |seen| {
+            seen.ghost.overlapped_by_drift
+        });
+    if bounds.has(Renew) {
+        world = world.sometimes_observed("a lease is extended, and passes on", |seen| {
+            seen.ghost.extended && seen.ghost.has_second_lease()
+        });
+    }
+    if !bounds.has(Write) {
+        return world;
+    }
+    world
+        .always_observed(NEVER_FALL, |seen| !seen.ghost.fell)
+        .always_observed(NO_INTERLEAVING, |seen| !seen.ghost.interleaved)
+        .always_observed(ONLY_DEPOSED, |seen| !seen.ghost.refused_wrongly)
+        .sometimes_observed("two leases write", |seen| seen.ghost.has_two_writers())
+        .sometimes_observed("a write is refused, though clocks are good", |seen| {
+            seen.ghost.refused && !seen.ghost.drifted
+        })
+}
+
+/// A world with a successor: an extra client that asks for the lease. Once faults have ended and
+/// all other clients are done, the successor must get the lease, whatever state they left.
+///
+/// This is required only from states in which the successor has not called yet, since the network
+/// may otherwise have lost all its requests. Nor is it required while other clients still ask,
+/// since they may get the lease instead. Finally, n1, the node that the successor then calls, must
+/// not already hold the lease.
+fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
+    const IDLE: Client = Client {
+        next: 0,
+        waiting: None,
+    };
+    let successor = bounds.clients.len();
+    with_successor(name, bounds, Some(SUCCESSOR), make)
+        .recovers_with(
+            PASSES_ON,
+            ROUNDS,
+            |snapshot| snapshot.ghost.succeeded,
+            |recovery| {
+                recovery
+                    .despite(1, NodeSet::first(1))
+                    .when(move |snapshot| {
+                        let (others, last) = snapshot.clients.split_at(successor);
+                        let others_are_done =
+                            others.iter().zip(bounds.clients).all(|(client, script)| {
+                                client.waiting.is_none() && client.next as usize == script.len()
+                            });
+                        let second = snapshot.node(NodeId(1)).and_then(|node| node.up());
+                        let second_holds =
+                            second.is_some_and(|state| state.volatile.volatile.holding.is_some());
+                        others_are_done && last == [IDLE] && !second_holds
+                    })
+            },
+        )
+        .sometimes(
+            "a holder has crashed, and its successor has not called",
+            move |snapshot| {
+                let holder_is_down = snapshot.durable_states().any(|(_, durable)| {
+                    let grant = durable.authority.grant.as_ref();
+                    let holder = grant.and_then(|grant| snapshot.node(grant.to));
+                    holder.is_some_and(|holder| holder.up().is_none())
+                });
+                holder_is_down && snapshot.clients.get(successor) == Some(&IDLE)
+            },
+        )
+}
+
+/// A world of one client, in which any cut may begin and last.
+fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
+    let holders = NodeSet::first(HOLDERS);
+    world(name, bounds(&[&[Acquire, Renew, Write]], 1, 0), make)
+        .only(&[ONE_HOLDER, LARGER, PASSES_ON, CALLS_RETURN])
+        .tolerates_cuts(
+            SERVES,
+            ROUNDS,
+            Cut::partial(NodeSet::first(HOLDERS + 2)),
+            |snapshot, _| snapshot.nodes().all(|node| node.timers().is_empty()),
+            |recovery, cut| {
+                let recovery = recovery.without_history();
+                let linked = holders.iter().filter(|it| cut.connects(*it, AUTHORITY));
+                let linked: NodeSet = linked.collect();
+                if linked.is_empty() {
+                    return recovery;
+                }
+                recovery.then_serves(linked, Call::Acquire { call_id: SUCCESSOR }, |event| {
+                    matches!(event, TimedEvent::Event(Event::Held { .. }))
+                })
+            },
+        )
+}
+
+/// Leases, their worlds and their seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "lease",
+        summary: "leases and fencing: one holder while clocks are good, one writer always",
+        worlds: worlds().into_iter().chain(rules::worlds()).collect(),
+        bugs: [bugs(), rules::bugs(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
+        obligations: Vec::new(),
+    }
+}
+
+fn correct(name: &str, bounds: Bounds) -> Model {
+    // A retry only repeats messages that are already in the network, so it never changes the state
+    // during the search. Retries matter only in the runs that check progress.
+    world(name, bounds, &Variant::correct).never("fire Retry")
+}
+
+fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            lasting_cuts("lasting-cuts", &Variant::correct)
+                .never("fire Retry")
+                .describe(
+                    "one client acquires, renews and writes; at any point one link or one node is \
+                     cut permanently",
+                )
+        }),
+        Check::holds(|| {
+            correct("no-crash", WRITE)
+                .describe("two clients acquire and write, each at any of two nodes")
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            correct("crash", WRITE_CRASH)
+                .describe("two clients acquire and write; one crash of any node")
+        }),
+        Check::holds(|| {
+            correct("renewal", bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0))
+                .describe("one client acquires and renews, another acquires")
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "renewal-crash",
+                bounds(&[&[Acquire, Renew, Write], &[Acquire, Write]], 1, 1),
+            )
+            .describe(
+                "one client acquires, renews and writes, another acquires and writes; one crash of \
+                 any node",
+            )
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "attempts",
+                bounds(&[&[Acquire, Write], &[Acquire, Write]], 2, 0),
+            )
+            .describe("two clients acquire and write; a denied node asks once more")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "two-crashes",
+                bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 2),
+            )
+            .describe("two clients acquire and write; two crashes of any nodes")
+        }),
+        Check::holds_by_subsumption(|| {
+            succession("succession", bounds(&[&[Acquire]], 2, 1), &Variant::correct)
+                .never("fire Retry")
+                .describe(
+                    "one client acquires, and one crash of any node; then a successor acquires, at \
+                     its second attempt if need be",
+                )
+        }),
+    ]
+}
+
+fn buggy(bug: Bug, bounds: Bounds) -> Model {
+    world(&name_of(bug), bounds, &with(bug))
+}
+
+/// A world with a successor and a seeded bug.
+fn buggy_succession(bug: Bug) -> Model {
+    succession(&name_of(bug), bounds(&[&[Acquire]], 2, 1), &with(bug))
+}
+
+const ACQUIRE: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 0);
+const ACQUIRE_CRASH: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 1);
+const WRITE: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 0);
+const WRITE_CRASH: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 1);
+
+fn bugs() -> Vec<Check> {
+    let mut all = safety_bugs();
+    all.extend(liveness_bugs());
+    all
+}
+
+fn safety_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(ONE_HOLDER, || {
+            buggy(Bug::IgnoresDrift, ACQUIRE)
+                .describe("the holder stops after T by its own clock, not after T(1 - ρ)")
+        }),
+        Check::violates(ONE_HOLDER, || {
+            buggy(Bug::NeverStops, ACQUIRE).describe("the holder does not stop by itself")
+        }),
+        Check::violates(ONE_HOLDER, || {
+            buggy(Bug::CountsFromAnswer, ACQUIRE)
+                .describe("the holder counts its term from the answer, not from the request")
+        }),
+        Check::violates(ONE_HOLDER, || {
+            let two_attempts = bounds(&[&[Acquire], &[Acquire]], 2, 0);
+            buggy(Bug::AcceptsStaleReply, two_attempts)
+                .describe("an answer to the first attempt counts for the second")
+        }),
+        Check::violates(ONE_HOLDER, || {
+            let renew = bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0);
+            buggy(Bug::RenewalNotExtended, renew)
+                .describe("the authority grants a renewal without a new term")
+        }),
+        Check::violates(ONE_HOLDER, || {
+            buggy(Bug::GrantForgotten, ACQUIRE_CRASH)
+                .describe("a restarted authority has lost its grant, and grants again at once")
+        }),
+        Check::violates(ONE_HOLDER, || {
+            buggy(
+                Bug::IncarnationForgotten,
+                bounds(&[&[Acquire, Acquire], &[Acquire]], 1, 1),
+            )
+            .describe("a restarted node reuses its request ids")
+        }),
+        Check::violates(LARGER, || {
+            let twice = bounds(&[&[Acquire, Acquire]], 1, 0);
+            buggy(Bug::TokenReused, twice)
+                .describe("the last holder gets the token of its last lease again")
+        }),
+        Check::violates(LARGER, || {
+            buggy(Bug::TokenForgotten, ACQUIRE_CRASH)
+                .describe("a restarted authority has lost the last token")
+        }),
+        Check::violates(NO_INTERLEAVING, || {
+            buggy(Bug::NoFence, WRITE).describe("the resource accepts any token")
+        }),
+        Check::violates(NEVER_FALL, || {
+            buggy(Bug::FenceForgotten, WRITE_CRASH)
+                .describe("a restarted resource has lost the largest accepted token")
+        }),
+        Check::violates(ONLY_DEPOSED, || {
+            let two_writes = bounds(&[&[Acquire, Write, Write]], 1, 0);
+            buggy(Bug::FenceTooStrict, two_writes).describe("the resource accepts each token once")
+        }),
+    ]
+}
+
+fn liveness_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(PASSES_ON, || {
+            buggy_succession(Bug::NeverExpires)
+                .describe("the authority never ends a lease, not even that of a crashed node")
+        }),
+        Check::violates(PASSES_ON, || {
+            buggy_succession(Bug::DenialIsFinal)
+                .describe("a denied node does not ask again, although the lease is over soon")
+        }),
+        Check::violates(SERVES, || {
+            lasting_cuts("waits-for-resource", &with(Bug::WaitsForResource))
+                .describe("a holder does not stop while its write is unanswered")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            let one_acquires = bounds(&[&[Acquire]], 1, 0);
+            buggy(Bug::NoRetries, one_acquires)
+                .describe("a request is sent once, and awaited forever")
+        }),
+    ]
+}
+
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+fn weakened() -> Vec<Check> {
+    let lying = |node| NodeSet::from_iter([node]);
+    vec![
+        Check::violates(ONE_HOLDER, || {
+            let drift = DRIFT + 1;
+            correct("drift-past-the-bound", Bounds { drift, ..ACQUIRE })
+                .describe("a holder's clock loses more in a term than is allowed")
+        }),
+        Check::violates(LARGER, move || {
+            correct("lying-disk", ACQUIRE_CRASH)
+                .describe("the authority's disk loses what it acknowledged")
+                .without_crashes()
+                .crashes(lying(AUTHORITY), 1)
+                .disk(DiskModel::Lying)
+        }),
+        Check::violates(NEVER_FALL, move || {
+            correct("lying-resource", WRITE_CRASH)
+                .describe("the resource's disk loses what it acknowledged")
+                .without_crashes()
+                .crashes(lying(RESOURCE), 1)
+                .disk(DiskModel::Lying)
+        }),
+    ]
+}

@@ -1,0 +1,137 @@
+//! Seeded bugs of membership.
+
+use quorate_checker::variant::Modification;
+use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_membership::lease::{self, Epoch};
+use quorate_membership::singleton::{self, Role};
+use quorate_membership::{Membership, Message, Timer};
+
+use crate::singleton::hold_without_lease;
+
+/// A seeded bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    /// The service gets no views from SWIM.
+    ViewsNotForwarded,
+    /// The service learns from SWIM that members have died, but not that they are alive again.
+    OnlyFailuresForwarded,
+    /// A node that runs the service uses the first fencing token without asking for a lease.
+    NoLease,
+    /// The resource accepts any token.
+    NoFence,
+    /// A message of SWIM from a node that is not a worker is attributed to the first worker.
+    TrustsNonWorkers,
+    /// A node that holds the lease does not renew it.
+    NeverRenews,
+    /// No worker pings the authority, and the authority never notices a silent worker. So a worker
+    /// that is cut off from the authority never leaves the service to another.
+    NeverGivesWay,
+    /// A worker counts the authority's answer to a ping as an answer from the resource, too.
+    IgnoresResource,
+    /// A worker that has given up the service because its pings went unanswered tries again after a
+    /// while, although there is still no answer.
+    ReturnsUnanswered,
+}
+
+impl Modification<Membership> for Bug {
+    fn modify_input(
+        &self,
+        correct: &Membership,
+        state: &mut State<Membership>,
+        input: Input<Membership>,
+        out: &mut Outbox<Membership>,
+    ) -> Option<Input<Membership>> {
+        match (self, input) {
+            (Self::NoLease, Input::Timer(timer)) => {
+                correct.on_timer(state, timer, out);
+                let service = &mut state.volatile.singleton;
+                if service.role == Role::Runs {
+                    hold_without_lease(&mut service.lease);
+                }
+                None
+            }
+            (Self::NoFence, input) => {
+                if let Input::Message { message, .. } = &input
+                    && let Message::Singleton(singleton::Message::Lease(message)) = message
+                    && matches!(message, lease::Message::Write { .. })
+                {
+                    state.durable.lease.resource.epoch = Epoch(0);
+                }
+                Some(input)
+            }
+            (
+                Self::TrustsNonWorkers,
+                Input::Message {
+                    from,
+                    message: message @ Message::Swim(_),
+                },
+            ) if !correct.is_worker(from) => {
+                let from = NodeId(0);
+                Some(Input::Message { from, message })
+            }
+            (
+                Self::NeverRenews,
+                Input::Timer(timer @ Timer::Singleton(singleton::Timer::KeepLease)),
+            ) if state.volatile.singleton.lease.holding.is_some() => {
+                out.set_timer(timer);
+                None
+            }
+            (
+                Self::NeverGivesWay,
+                Input::Timer(Timer::Singleton(
+                    singleton::Timer::Ping | singleton::Timer::Silence(_),
+                )),
+            ) => None,
+            (Self::IgnoresResource, input) => {
+                let links = &mut state.volatile.singleton.links;
+                links.answered_by_resource = links.answered_by_authority;
+                Some(input)
+            }
+            (Self::ReturnsUnanswered, input) => {
+                let links = &mut state.volatile.singleton.links;
+                if links.answered_by_resource + 20 < links.pings {
+                    links.answered_by_resource = links.pings;
+                }
+                Some(input)
+            }
+            (_, input) => Some(input),
+        }
+    }
+
+    /// Undoes a view change that this bug withholds from the service.
+    fn modify_output(
+        &self,
+        _: &Membership,
+        before: &State<Membership>,
+        state: &mut State<Membership>,
+        mut outputs: Vec<Output<Membership>>,
+    ) -> Vec<Output<Membership>> {
+        let before = &before.volatile.singleton;
+        let after = &mut state.volatile.singleton;
+        let seen = |service: &singleton::Volatile| {
+            (service.view.as_ref()).map_or(0, |(_, reports)| reports.len())
+        };
+        let is_withheld = match self {
+            Self::ViewsNotForwarded => before.view != after.view,
+            Self::OnlyFailuresForwarded => seen(before) < seen(after),
+            Self::NoLease
+            | Self::NoFence
+            | Self::TrustsNonWorkers
+            | Self::NeverRenews
+            | Self::NeverGivesWay
+            | Self::IgnoresResource
+            | Self::ReturnsUnanswered => false,
+        };
+        if is_withheld {
+            *after = before.clone();
+            outputs.retain(|output| {
+                !matches!(
+                    output,
+                    Output::SetTimer(Timer::Singleton(_))
+                        | Output::CancelTimer(Timer::Singleton(_))
+                )
+            });
+        }
+        outputs
+    }
+}

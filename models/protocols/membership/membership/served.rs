@@ -1,0 +1,456 @@
+//! The worlds whose nodes come from [`Membership::new`], as those of `quorate serve` do.
+//!
+//! One of the *workers* runs the service: it gets a lease from an *authority*, and writes to a
+//! *resource*. Workers ping both. The authority *passes over* a worker whose pings have stopped, so
+//! that another worker runs the service.
+//!
+//! A *recovery* is the fair run without further faults that the checker starts from each reachable
+//! state, to check progress.
+
+use quorate_membership::singleton::{self, Role};
+use quorate_membership::split_brain::Roster;
+use quorate_membership::swim::{self, MemberState, Status};
+use quorate_membership::{Call, Event, Membership, Message, Timer, lease};
+
+use super::bugs::Bug;
+use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, live_workers};
+use crate::prelude::*;
+use crate::singleton::{SERVES, has_its_timers, linked_workers, role_in};
+use crate::trials::steps::{Inputs, Rule, VariantState, with_rules};
+
+/// Once SWIM's view has been stable for the settling time, the worker with the lowest id in a
+/// majority runs the service, and no other worker does.
+const MAJORITY: &str = "the majority runs the service";
+/// The authority and the resource neither appear in SWIM's views nor receive SWIM's messages.
+const WORKERS_ONLY: &str = "only workers take part in SWIM";
+/// Without a fault, the lowest worker renews its first lease forever, and nobody is suspected.
+const STABLE: &str = "a healthy cluster is stable";
+/// Under every cut, a write that waits for the resource is answered.
+const WRITE_FREED: &str = "a pending write is freed";
+
+/// The longest time from a cut until the service runs again: see [`Membership::new`].
+const FAILOVER: Duration = Duration::from_millis(3_100);
+
+/// The name of the step in which SWIM's probe timer fires. Worlds whose bounds allow no further
+/// probe declare that this step has no effect.
+const PROBE: &str = "fire Swim Probe";
+/// The name of the step in which a worker's ping timer fires. Worlds whose bounds allow no further
+/// ping declare that this step has no effect.
+const PING: &str = "fire Singleton Ping";
+/// The name of the step in which the authority's timer fires because a worker's pings have stopped.
+/// The authority then tells the other workers to run the service without that worker.
+const SILENCE: &str = "fire Singleton Silence";
+
+type Step<'a> = crate::trials::steps::Step<'a, Membership>;
+
+const RULES: &[Rule<Membership>] = &[
+    Rule {
+        name: MAJORITY,
+        holds: majority_runs,
+    },
+    Rule {
+        name: WORKERS_ONLY,
+        holds: only_workers_take_part,
+    },
+];
+
+/// Two workers that probe only in the recovery. If they are separated, only the first can stay
+/// active.
+const TWO: Bounds = Bounds {
+    is_served: true,
+    probes: &[0, 0],
+    pings: &[],
+    requests: 1,
+    writes: &[],
+    can_crash: NodeSet::EMPTY,
+};
+
+/// Three workers, the second of which probes once.
+const THREE: Bounds = Bounds {
+    probes: &[0, 1, 0],
+    ..TWO
+};
+
+/// The inputs on which the rules are also checked in each state: a call to read the view, and a
+/// message from each node which says that the first worker is dead.
+fn extra_inputs(
+    node: &Membership,
+    _: &VariantState<Membership>,
+) -> Vec<Input<Variant<Membership>>> {
+    let mut inputs = vec![Input::Call(Call::Members { call_id: 0 })];
+    for from in (0..=node.singleton.lease.resource.0).map(NodeId) {
+        let states = [(NodeId(0), MemberState::new(Status::Dead, 7))].into();
+        let message = Message::Swim(swim::Message::Leave { states });
+        inputs.push(Input::Message { from, message });
+    }
+    inputs
+}
+
+fn majority_runs(step: &Step<'_>) -> bool {
+    let singleton = &step.machine.singleton;
+    let after = &step.after.volatile;
+    let up = singleton.lease.holders;
+    if !up.contains(singleton.lease.me) {
+        // The service can move only if the authority ends each term, even after a restart.
+        let expire = Timer::Singleton(singleton::Timer::Lease(lease::Timer::Expire));
+        let grant = step.after.durable.lease.authority.grant.as_ref();
+        let mut timers = BTreeSet::from_iter(grant.map(|_| expire));
+        let mut expected = singleton::Volatile::default();
+        if singleton.lease.me == singleton.lease.authority {
+            // The authority watches each worker that it does not pass over already.
+            expected.links.passed_over = after.singleton.links.passed_over;
+            let watched = up.difference(expected.links.passed_over).iter();
+            timers.extend(watched.map(|it| Timer::Singleton(singleton::Timer::Silence(it))));
+        }
+        return after.singleton == expected && step.timers == timers;
+    }
+    let settle = Timer::Singleton(singleton::Timer::Settle);
+    let seen = live_workers(&after.swim);
+    let reports = seen.iter().map(|node| (node, seen)).collect();
+    let roster = Roster {
+        up,
+        ..Roster::default()
+    };
+    let of_service = step.timers.iter().filter_map(|timer| match timer {
+        Timer::Singleton(timer) => Some(timer.clone()),
+        Timer::Swim(_) => None,
+    });
+    let mut of_service: BTreeSet<singleton::Timer> = of_service.collect();
+    let keeps_pinging = of_service.remove(&singleton::Timer::Ping);
+    let is_settled = !step.timers.contains(&settle);
+    let before = &step.before.volatile;
+    let passed_over = after.singleton.links.passed_over;
+    let is_chosen = |passed_over: NodeSet| {
+        seen.difference(passed_over).iter().next() == Some(singleton.lease.me)
+    };
+    let has_changed = seen != live_workers(&before.swim)
+        || is_chosen(passed_over) != is_chosen(before.singleton.links.passed_over);
+    let role = role_in(singleton, roster, &reports, passed_over);
+    // A view that does not change must not postpone the decision.
+    step.started.contains(&settle) == has_changed
+        && (!is_settled || after.singleton.role == role)
+        && keeps_pinging
+        && has_its_timers(&after.singleton, &of_service)
+}
+
+fn only_workers_take_part(step: &Step<'_>) -> bool {
+    let lease = &step.machine.singleton.lease;
+    match &step.input {
+        Input::Call(Call::Members { call_id }) => {
+            let call_id = *call_id;
+            let states = step.before.volatile.swim.view.clone();
+            states.is_empty() != lease.holders.contains(lease.me)
+                && step.events == [Event::Swim(swim::Event::Members { call_id, states })]
+        }
+        Input::Message {
+            from,
+            message: Message::Swim(_),
+        } => NodeSet::from_iter([*from, lease.me]).is_subset(lease.holders) || step.has_no_effect(),
+        Input::Call(Call::Write { .. }) | Input::Message { .. } | Input::Timer(_) => true,
+    }
+}
+
+/// True if the first worker has renewed the first lease for several terms and has kept
+/// probing, and no worker has ever been suspected.
+fn is_stable(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
+    let mut nodes = state.running().map(|(_, node)| &node.volatile);
+    let is_unsuspected = |it: &MemberState| *it == MemberState::alive(0);
+    let has_renewed = nodes.next().is_some_and(|first| {
+        let holding = first.singleton.lease.holding.as_ref();
+        first.singleton.role == Role::Runs
+            && 10 <= first.swim.number
+            && holding.is_some_and(|it| it.epoch == lease::Epoch(1) && 10 <= it.number)
+    });
+    has_renewed && nodes.all(|node| node.swim.view.values().all(is_unsuspected))
+}
+
+/// A world with all properties.
+fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
+    let inputs = Inputs {
+        has_messages: false,
+        extra: extra_inputs,
+        follow_ups: |_| Vec::new(),
+    };
+    with_rules(super::world(name, bounds, make), RULES, inputs)
+}
+
+/// Declares that pings are sent only in recoveries.
+fn without_pings(world: Model) -> Model {
+    world.never(PING).never(SILENCE)
+}
+
+/// A world of two workers, with the additional property that the cluster is stable if no fault
+/// occurs after its start.
+fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
+    let crashes = u32::from(!bounds.can_crash.is_empty());
+    without_pings(world(name, bounds, make))
+        .never(PROBE)
+        .except(BELIEVED_DEAD)
+        .except(BOTH_RUN)
+        .recovers_with(STABLE, Duration::from_secs(6), is_stable, |recovery| {
+            recovery.without_history().when(move |state| {
+                let mut nodes = state.running();
+                state.adversary.crashes == crashes
+                    && nodes.all(|(_, node)| node.volatile.singleton.lease.requests == 0)
+            })
+        })
+}
+
+/// The steps that lead to a state in which the first worker has the lease, and the second believes
+/// it dead.
+const DEPOSED: &[&str] = &[
+    "n0's timer fires: Singleton(Settle",
+    "n2's timer fires: Singleton(Settle",
+    "n3 receives from n0",
+    "n0 receives from n3",
+    "n1's timer fires: Swim(Probe { peer: n0",
+    "n1's timer fires: Swim(Direct",
+    "n1's timer fires: Swim(Indirect",
+    "n1's timer fires: Swim(Suspicion",
+];
+
+/// A world that begins after [`DEPOSED`], in which a client writes at each of the two workers.
+fn takeover(name: &str, bounds: Bounds) -> Model {
+    without_pings(world(name, bounds, &Variant::correct))
+        .begins_after(DEPOSED)
+        .never(PROBE)
+        .never(RETRY)
+        .never(KEEP_LEASE)
+        .client_at(NodeId(0), [write(0)])
+        .client_at(NodeId(1), [write(1)])
+        .sometimes_observed("two nodes write, each in its epoch", |seen| {
+            seen.ghost.service.both_wrote()
+        })
+        .sometimes_observed("a write is fenced", |seen| seen.ghost.service.fenced)
+}
+
+fn write(call_id: CallId) -> Call {
+    let value = call_id.to_string();
+    Call::Write { call_id, value }
+}
+
+/// Every cut of one link or one node, among three workers, the authority and the resource.
+fn all_cuts() -> Vec<Cut> {
+    Cut::partial(NodeSet::first(5))
+}
+
+/// The workers that could run the service during a cut.
+fn able_workers(cut: &Cut, lease: &lease::Lease) -> NodeSet {
+    linked_workers(cut, lease).intersection(cut.with_majority(lease.holders))
+}
+
+/// The token of the last lease.
+fn last_token(state: &Snapshot<'_, Variant<Membership>, History>) -> Option<lease::Epoch> {
+    let tokens = state
+        .durable_states()
+        .map(|(_, durable)| durable.lease.authority.epoch);
+    tokens.max()
+}
+
+/// True if no worker waits for the resource.
+fn no_write_is_pending(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
+    state.running().all(|(_, node)| {
+        let holding = node.volatile.singleton.lease.holding.as_ref();
+        holding.is_none_or(|holding| holding.writing.is_none())
+    })
+}
+
+/// Adds the property [`SERVES`], under each of the `cuts` that leaves a worker that could run the
+/// service. The other cuts are skipped: they disconnect the authority or the resource, which are
+/// not replicated, so no progress is possible.
+fn serves_despite_cuts(world: Model, mut cuts: Vec<Cut>) -> Model {
+    let first = world.machines().next().expect("a worker").machine();
+    let lease = first.singleton.lease.clone();
+    cuts.retain(|cut| !able_workers(cut, &lease).is_empty());
+    let is_served = {
+        let lease = lease.clone();
+        move |state: &Snapshot<'_, Variant<Membership>, History>, cut: &Cut| {
+            let able = able_workers(cut, &lease);
+            no_write_is_pending(state)
+                && state.running().any(|(id, node)| {
+                    let service = &node.volatile.singleton;
+                    let token = service.lease.holding.as_ref().map(|it| it.epoch);
+                    able.contains(id) && service.role == Role::Runs && token == last_token(state)
+                })
+        }
+    };
+    let is_written = |event: &Event| {
+        let call_id = 100;
+        let outcome = lease::Outcome::Written;
+        let done = lease::Event::Done { call_id, outcome };
+        *event == Event::Singleton(singleton::Event::Lease(done))
+    };
+    world.tolerates_cuts(SERVES, FAILOVER, cuts, is_served, |recovery, cut| {
+        recovery
+            .without_history()
+            .then_keeps(Duration::from_secs(4), last_token)
+            .then_serves(able_workers(cut, &lease), write(100), is_written)
+    })
+}
+
+/// The steps that lead to a state in which all three workers have decided on their roles, and the
+/// first has asked for the lease.
+const DECIDED: &[&str] = &[
+    "n0's timer fires: Singleton(Settle",
+    "n1's timer fires: Singleton(Settle",
+    "n2's timer fires: Singleton(Settle",
+];
+
+/// A world that begins after [`DECIDED`], in which a client writes.
+fn decided(name: &str, make: Make<'_, Membership>) -> Model {
+    let bounds = Bounds {
+        probes: &[0, 0, 0],
+        ..TWO
+    };
+    world(name, bounds, make)
+        .begins_after(DECIDED)
+        .except(BELIEVED_DEAD)
+        .except(BOTH_RUN)
+        .client_at(NodeId(0), [write(0)])
+        .sometimes("a write is under way", |state| !no_write_is_pending(state))
+}
+
+/// Adds [`WRITE_FREED`], under every cut.
+fn frees_writes(world: Model) -> Model {
+    world.tolerates_cuts(
+        WRITE_FREED,
+        FAILOVER,
+        all_cuts(),
+        |state, _| no_write_is_pending(state),
+        |recovery, _| recovery.without_history(),
+    )
+}
+
+/// The steps by which the first of two workers gets the lease, and then five of its pings go
+/// unanswered. The authority passes it over, and tells the second worker.
+const UNANSWERED: &[&str] = &[
+    "n0's timer fires: Singleton(Settle",
+    "n1's timer fires: Singleton(Settle",
+    "n2 receives from n0",
+    "n0 receives from n2",
+    "n0's timer fires: Singleton(Ping",
+    "n0's timer fires: Singleton(Ping",
+    "n0's timer fires: Singleton(Ping",
+    "n0's timer fires: Singleton(Ping",
+    "n0's timer fires: Singleton(Ping",
+    "n2's timer fires: Singleton(Silence(n0",
+    "n1's timer fires: Singleton(Ping",
+    "n2 receives from n1",
+    "n1 receives from n2",
+];
+
+/// A world that begins after [`UNANSWERED`]. Recoveries must bring the service back.
+fn giving_way(name: &str) -> Model {
+    let bounds = Bounds {
+        pings: &[5, 1],
+        ..TWO
+    };
+    world(name, bounds, &Variant::correct)
+        .begins_after(UNANSWERED)
+        .except(BELIEVED_DEAD)
+        .never(PROBE)
+        .never(RETRY)
+        .never(KEEP_LEASE)
+        .never(PING)
+        .never(SILENCE)
+        .sometimes("the second worker takes over", |state| {
+            let second = state.node(NodeId(1)).and_then(NodeState::up);
+            second.is_some_and(|it| it.volatile.singleton.lease.holding.is_some())
+        })
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            let world = decided("served-cuts", &Variant::correct)
+                .without_crashes()
+                .crashes(NodeSet::from_iter([NodeId(0), NodeId(3)]), 1);
+            frees_writes(serves_despite_cuts(without_pings(world), all_cuts()))
+                .never(PROBE)
+                .never(RETRY)
+                .never(KEEP_LEASE)
+                .describe(
+                    "three workers as served; the first acquires the lease and writes; it or the \
+                     authority may crash; at any point one link or one node is cut permanently",
+                )
+        }),
+        Check::holds(|| {
+            giving_way("served-giving-way").describe(
+                "two workers as served; the first holds the lease, and gives way to the second \
+                 because its pings are not answered",
+            )
+        }),
+        Check::holds(|| {
+            let bounds = Bounds { requests: 2, ..TWO };
+            healthy("served-renewal", bounds, &Variant::correct)
+                .client_at(NodeId(0), [write(0)])
+                .never(RETRY)
+                .describe(
+                    "two workers as served; the first renews its lease once while a client writes; \
+                     probes wait for the recovery",
+                )
+        }),
+        Check::holds(|| {
+            let bounds = Bounds {
+                can_crash: NodeSet::first(4),
+                ..TWO
+            };
+            healthy("served-crash", bounds, &Variant::correct)
+                .client_at(NodeId(0), [write(0)])
+                .never(RETRY)
+                .never(KEEP_LEASE)
+                .describe(
+                    "two workers as served, and one crash of any node; a client writes; probes \
+                     wait for the recovery",
+                )
+        }),
+        Check::holds(|| {
+            takeover("served-takeover", THREE).describe(
+                "three workers as served, after the second has come to believe the first dead, \
+                     which holds the lease; a client writes at each",
+            )
+        }),
+        Check::holds_by_subsumption(|| {
+            let bounds = Bounds {
+                can_crash: NodeSet::from(3..5),
+                ..THREE
+            };
+            takeover("served-takeover-crash", bounds)
+                .describe("as served-takeover, with one crash of the authority or of the resource")
+        })
+        .deep(),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(MAJORITY, || {
+            world("death-not-settled", TWO, &with(Bug::ViewsNotForwarded))
+                .describe("a death in SWIM's view leads to no new decision")
+        }),
+        Check::violates(WORKERS_ONLY, || {
+            world("trusts-non-workers", TWO, &with(Bug::TrustsNonWorkers))
+                .describe("a worker takes news of SWIM from the authority")
+        }),
+        Check::violates(SERVES, || {
+            let world = decided("never-gives-way", &with(Bug::NeverGivesWay));
+            serves_despite_cuts(world, vec![Cut::Link(NodeId(0), NodeId(3))])
+                .describe("the lowest worker stays chosen although it cannot reach the authority")
+        }),
+        Check::violates(SERVES, || {
+            let world = decided("returns-unanswered", &with(Bug::ReturnsUnanswered));
+            serves_despite_cuts(world, all_cuts()).describe(
+                "a worker that does not reach the resource takes the service back again and again",
+            )
+        }),
+        Check::violates(WRITE_FREED, || {
+            frees_writes(decided("ignores-resource", &with(Bug::IgnoresResource))).describe(
+                "a worker that does not reach the resource renews its lease, and waits without end",
+            )
+        }),
+        Check::violates(STABLE, || {
+            healthy("never-renews", TWO, &with(Bug::NeverRenews))
+                .describe("the running worker lets each lease run out before it asks again")
+        }),
+    ]
+}

@@ -1,0 +1,450 @@
+//! The model of [`quorate_membership::singleton`].
+//!
+//! One of several *workers* runs the service. It gets a lease from an *authority*, and writes to a
+//! *resource* with the lease's fencing token (its *epoch*).
+//!
+//! The checker controls the failure detectors: each view of the live workers is delivered as a
+//! client's call, at any node and at any time. This covers every view that SWIM or another detector
+//! could have.
+
+use quorate_membership::Membership;
+use quorate_membership::lease::{self, Lease, Outcome};
+use quorate_membership::singleton::{Call, Event, REQUESTS_UNBOUNDED, Role, Singleton, Timer};
+use quorate_membership::split_brain::{Alone, Roster, Strategy};
+use quorate_values::group::Group;
+
+mod bugs;
+mod history;
+mod rules;
+
+use bugs::Bug;
+pub use history::History;
+use rules::{ASKS, ROLES, RULES};
+pub(crate) use rules::{has_its_timers, role_in};
+
+use crate::prelude::*;
+use crate::trials::steps::{Inputs, with_rules};
+pub(crate) use bugs::hold_without_lease;
+
+/// All accepted writes with the same token come from the same node.
+pub const ONE_WRITER: &str = "one writer per epoch";
+/// The resource never accepts a smaller token than one that it has accepted.
+pub const NEVER_FALL: &str = "accepted tokens never decrease";
+/// A node that has decided not to run the service accepts no write.
+const ASIDE: &str = "no service after stepping aside";
+/// Once the detectors see every node, the node with the lowest id runs the service.
+pub const RUNS_AGAIN: &str = "the service runs again";
+/// Once the second node sees that it is alone, it runs the service, unless the first still does.
+const TAKES_OVER: &str = "a survivor takes over";
+/// While a cut lasts, a worker that reaches the authority and the resource runs the service, and
+/// keeps running it.
+pub const SERVES: &str = "serves while a cut lasts";
+
+type Model = World<Variant<Singleton>, History>;
+
+const WORKERS: usize = 2;
+const AUTHORITY: NodeId = NodeId(2);
+const RESOURCE: NodeId = NodeId(3);
+/// The name of the step in which the retry timer fires. That step never changes the state during
+/// the search, because a retry repeats messages that are already in the network.
+const RETRY: &str = "fire Lease Retry";
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property.
+const ROUNDS: u32 = 120;
+
+/// The bounds of a world. Each node may learn that it is alone, once.
+#[derive(Clone, Copy)]
+struct Bounds {
+    /// The number of writes of each client.
+    writes: &'static [u64],
+    /// The maximum number of requests in one call to acquire the lease. A node makes one such call
+    /// each time that it decides to run the service.
+    attempts: u32,
+    crashes: u32,
+}
+
+const SPLIT: Bounds = Bounds {
+    writes: &[1, 1],
+    attempts: 1,
+    crashes: 0,
+};
+const SPLIT_CRASH: Bounds = Bounds {
+    crashes: 1,
+    ..SPLIT
+};
+const HEALING: Bounds = Bounds {
+    writes: &[],
+    attempts: 2,
+    crashes: 1,
+};
+
+/// The call by which a failure detector reports that it sees these nodes, and that they reach each
+/// other.
+fn sees(nodes: &[u64]) -> Call {
+    let seen: NodeSet = nodes.iter().map(|node| NodeId(*node)).collect();
+    let roster = Roster {
+        up: NodeSet::first(WORKERS),
+        ..Roster::default()
+    };
+    let reports: Map<NodeId, NodeSet> = seen.iter().map(|node| (node, seen)).collect();
+    Call::ViewChanged { roster, reports }
+}
+
+fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
+    let workers = NodeSet::first(WORKERS);
+    let node = |me, requests_max| {
+        make(Singleton {
+            lease: Lease {
+                me,
+                authority: AUTHORITY,
+                resource: RESOURCE,
+                holders: workers,
+                term_ms: 100,
+                drift_ms: 10,
+                attempts: bounds.attempts,
+            },
+            strategy: Strategy::LeaseMajority,
+            settle_ms: 20,
+            turn_ms: 20,
+            requests_max,
+            ping_ms: None,
+        })
+    };
+    let nodes = NodeSet::first(WORKERS + 2);
+    let machines = |requests| nodes.iter().map(|me| node(me, requests)).collect();
+    let mut world = World::new(name, machines(1), History::default())
+        .recovery_machines(machines(REQUESTS_UNBOUNDED))
+        .contacts(workers)
+        .crashes(nodes, bounds.crashes)
+        .client([sees(&[0])])
+        .client([sees(&[1])]);
+    for (client, count) in (0..).zip(bounds.writes) {
+        let write = |place: u64| {
+            let call_id = 10 * client + place;
+            let value = call_id.to_string();
+            Call::Write { call_id, value }
+        };
+        world = world.client((0..*count).map(write));
+    }
+    for name in [ONE_WRITER, NEVER_FALL, ASIDE] {
+        world = world.always_observed(name, move |seen| !seen.ghost.violations.of(name));
+    }
+    world
+        .recovers_with(
+            RUNS_AGAIN,
+            ROUNDS,
+            |_| true,
+            |recovery| {
+                recovery.without_history().without_calls().then_reaches(
+                    workers,
+                    sees(&[0, 1]),
+                    |nodes| runs(nodes[0]),
+                )
+            },
+        )
+        .recovers_with(
+            TAKES_OVER,
+            ROUNDS,
+            |_| true,
+            |recovery| {
+                let first = NodeSet::first(1);
+                recovery
+                    .without_history()
+                    .without_calls()
+                    .despite(1, first)
+                    .then_reaches(workers.difference(first), sees(&[1]), |nodes| {
+                        nodes.iter().copied().any(runs)
+                    })
+            },
+        )
+}
+
+/// True if the node runs the service, and holds the lease.
+fn runs(node: &NodeState<Variant<Singleton>>) -> bool {
+    node.up().is_some_and(|state| {
+        state.volatile.role == Role::Runs && state.volatile.lease.holding.is_some()
+    })
+}
+
+/// A world without writes, in which a node may ask for the lease twice and any one node may crash.
+fn healing(name: &str, make: Make<'_, Singleton>) -> Model {
+    world(name, HEALING, make)
+        .sometimes_observed("a node waits for its turn", |seen| seen.ghost.waited)
+        .sometimes_observed("both are to run", |seen| seen.ghost.both_run())
+}
+
+/// A world of four workers, in which the rules for single steps are checked. The first worker's
+/// detector reports all other workers, and later none of them. After each of these views, the
+/// worker may ask for the lease twice.
+///
+/// The [rules](rules::extra_inputs) try every other view in each state.
+fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> Model {
+    let workers = NodeSet::first(4);
+    let machines = |requests_max| {
+        let node = |me| {
+            let mut singleton = Membership::new(me, &Group::first(6)).singleton;
+            singleton.strategy = strategy.clone();
+            singleton.requests_max = requests_max;
+            singleton.ping_ms = None;
+            // Attempts multiply the states, so only one world allows a second attempt.
+            if *strategy == Strategy::DownAll {
+                singleton.lease.attempts = 2;
+            }
+            make(singleton)
+        };
+        NodeSet::first(6).iter().map(node).collect()
+    };
+    let view = |seen: NodeSet| Call::ViewChanged {
+        roster: Roster {
+            up: workers,
+            ..Roster::default()
+        },
+        reports: seen.iter().map(|node| (node, seen)).collect(),
+    };
+    let first = NodeSet::first(1);
+    let inputs = Inputs {
+        has_messages: false,
+        extra: rules::extra_inputs,
+        follow_ups: rules::follow_ups,
+    };
+    with_rules(
+        World::new(name, machines(2), History::default()),
+        RULES,
+        inputs,
+    )
+    .recovery_machines(machines(REQUESTS_UNBOUNDED))
+    .never(RETRY)
+    .client_at(first, [view(workers), view(first)])
+    .recovers_with(
+        RUNS_AGAIN,
+        ROUNDS,
+        |_| true,
+        |recovery| {
+            let recovery = recovery.without_history().without_calls();
+            // Detectors may be wrong, so a worker that they see may be down.
+            recovery.despite(1, workers.difference(first)).then_reaches(
+                workers,
+                view(workers),
+                |nodes| runs(nodes[0]),
+            )
+        },
+    )
+}
+
+/// The workers that reach the authority and the resource in both directions during a cut.
+pub(crate) fn linked_workers(cut: &Cut, lease: &Lease) -> NodeSet {
+    let is_linked = |worker: &NodeId| {
+        cut.connects(*worker, lease.authority) && cut.connects(*worker, lease.resource)
+    };
+    lease.holders.iter().filter(is_linked).collect()
+}
+
+/// A world of two workers that ping the authority and the resource, in which any cut may begin and
+/// last. The detectors see both workers throughout, so only unanswered pings can move the service
+/// to the other worker.
+fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
+    let workers = NodeSet::first(WORKERS);
+    let nodes = NodeSet::first(WORKERS + 2);
+    let settings = |me| Membership::new(me, &Group::first(WORKERS + 2)).singleton;
+    let machines = nodes.iter().map(|me| make(settings(me))).collect();
+    let lease = settings(NodeId(0)).lease;
+    let mut cuts = Cut::partial(nodes);
+    cuts.retain(|cut| !linked_workers(cut, &lease).is_empty());
+    let is_served = {
+        let lease = lease.clone();
+        move |state: &Snapshot<'_, Variant<Singleton>, History>, cut: &Cut| {
+            let chosen = linked_workers(cut, &lease).iter().next();
+            chosen.and_then(|id| state.node(id)).is_some_and(runs)
+        }
+    };
+    let last_token = |state: &Snapshot<'_, Variant<Singleton>, History>| {
+        state
+            .durable_states()
+            .map(|(_, durable)| durable.authority.epoch)
+            .max()
+    };
+    let call_id = 100;
+    let outcome = Outcome::Written;
+    let is_written =
+        move |event: &Event| *event == Event::Lease(lease::Event::Done { call_id, outcome });
+    let within = Duration::from_millis(3_200);
+    World::new(name, machines, History::default())
+        .client_at(NodeId(0), [sees(&[0, 1])])
+        .client_at(NodeId(1), [sees(&[0, 1])])
+        .begins_after(&[
+            "client 0 calls",
+            "client 1 calls",
+            "n1's timer fires: Settle",
+        ])
+        .fires_only_in_recovery(|timer| {
+            matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease)
+        })
+        .never(RETRY)
+        .never("call ViewChanged")
+        .recovers_with(
+            RUNS_AGAIN,
+            within,
+            |state| state.nodes().any(runs),
+            |recovery| recovery.without_history().despite(1, workers),
+        )
+        .tolerates_cuts(SERVES, within, cuts, is_served, |recovery, cut| {
+            let value = "new".to_owned();
+            recovery
+                .without_history()
+                .then_keeps(Duration::from_secs(4), last_token)
+                .then_serves(
+                    linked_workers(cut, &lease),
+                    Call::Write { call_id, value },
+                    is_written,
+                )
+        })
+}
+
+/// One world for each strategy of deciding which side of a partition stays active.
+fn strategy_worlds() -> Vec<Check> {
+    let world = |name, strategy, summary| {
+        four_workers(name, &strategy, &Variant::correct).describe(summary)
+    };
+    let oldest = |alone| Strategy::KeepOldest(vec![NodeId(1)], alone);
+    vec![
+        Check::holds(move || {
+            let summary = "any view of four workers; a minority asks for the lease second";
+            world("lease-majority", Strategy::LeaseMajority, summary)
+        }),
+        Check::holds(move || {
+            let summary = "any view of four workers; the majority stays active";
+            world("keep-majority", Strategy::KeepMajority, summary)
+        }),
+        Check::holds(move || {
+            let summary = "any view of four workers; a side of three stays active";
+            world("static-quorum", Strategy::StaticQuorum(3), summary)
+        }),
+        Check::holds(move || {
+            let summary =
+                "any view of four workers; the side of the oldest stays active, unless it is alone";
+            world("keep-oldest", oldest(Alone::Leaves), summary)
+        }),
+        Check::holds(move || {
+            let summary = "any view of four workers; no side stays active without all of them";
+            world("down-all", Strategy::DownAll, summary)
+        }),
+    ]
+}
+
+/// The singleton service, its worlds and its seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "singleton",
+        summary: "a singleton service: one writer per epoch, whatever its detectors believe",
+        worlds: worlds().into_iter().chain(strategy_worlds()).collect(),
+        bugs: bugs(),
+        obligations: Vec::new(),
+    }
+}
+
+fn correct(name: &str, bounds: Bounds) -> Model {
+    world(name, bounds, &Variant::correct)
+        .never(RETRY)
+        .sometimes_observed("two nodes write, each in its epoch", |seen| {
+            seen.ghost.both_wrote()
+        })
+        .sometimes_observed("a write is fenced", |seen| seen.ghost.fenced)
+        .sometimes_observed("a node that has stepped aside refuses a call", |seen| {
+            seen.ghost.refused_aside
+        })
+        .sometimes_observed("both are to run", |seen| seen.ghost.both_run())
+}
+
+fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            lasting_cuts("lasting-cuts", &Variant::correct).describe(
+                "two nodes that see each other; the first acquires the lease, and at any point one \
+                 link or one node is cut permanently",
+            )
+        }),
+        Check::holds(|| {
+            correct("split", SPLIT).describe(
+                "two nodes, each of which may learn that it is alone; two clients write, each at \
+                 any of them",
+            )
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct("crash", SPLIT_CRASH).describe("the same, and one crash of any node")
+        }),
+        Check::holds_by_subsumption(|| {
+            healing("healing", &Variant::correct).never(RETRY).describe(
+                "two nodes, each of which may learn that it is alone; one crash of any node; at \
+                 last both see each other",
+            )
+        }),
+    ]
+}
+
+fn buggy(bug: Bug, crashes: u32) -> Model {
+    let bounds = Bounds { crashes, ..TWICE };
+    world(&name_of(bug), bounds, &with(bug))
+}
+
+/// Bounds in which one client writes twice. A single write each would not expose two nodes that
+/// share a token, because the resource would take the second node's write for a duplicate.
+const TWICE: Bounds = Bounds {
+    writes: &[1, 2],
+    ..SPLIT
+};
+
+fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(ONE_WRITER, || {
+            buggy(Bug::NoLease, 0).describe(
+                "a node that runs the service asks for no lease: each side has the first token",
+            )
+        }),
+        Check::violates(ONE_WRITER, || {
+            buggy(Bug::TokenForgotten, 1).describe("a restarted authority has lost the last token")
+        }),
+        Check::violates(NEVER_FALL, || {
+            buggy(Bug::NoFence, 0).describe("the resource accepts any token")
+        }),
+        Check::violates(NEVER_FALL, || {
+            buggy(Bug::FenceForgotten, 1)
+                .describe("a restarted resource has lost the largest accepted token")
+        }),
+        Check::violates(ASIDE, || {
+            buggy(Bug::WritesAfterSteppingAside, 0)
+                .describe("a node that has stepped aside writes while it holds the lease")
+        }),
+        Check::violates(TAKES_OVER, || {
+            let make = with(Bug::AsksOnce);
+            world("survivor-asks-once", SPLIT, &make)
+                .describe("a node that is denied the lease of a dead holder does not ask again")
+        }),
+        Check::violates(RUNS_AGAIN, || {
+            let make = with(Bug::AsksOnce);
+            healing("asks-once", &make).describe("a node asks for the lease once")
+        }),
+        Check::violates(SERVES, || {
+            let make = with(Bug::WaitsToBeToldToGiveWay);
+            lasting_cuts("waits-to-be-told-to-give-way", &make).describe(
+                "a node that does not hear the authority keeps asking, and so keeps the lease",
+            )
+        }),
+        Check::violates(ROLES, || {
+            let make = with(Bug::RunsOnAnyView);
+            four_workers("runs-on-any-view", &Strategy::KeepMajority, &make)
+                .describe("the lowest node of every side runs the service")
+        }),
+        Check::violates(ASKS, || {
+            let make = with(Bug::AsksOnce);
+            four_workers("timer-asks-nothing", &Strategy::LeaseMajority, &make)
+                .describe("the timer of a running node makes no request")
+        }),
+        Check::violates(ONE_WRITER, || {
+            world("lying-disk", TWICE, &Variant::correct)
+                .crashes(NodeSet::from_iter([AUTHORITY]), 1)
+                .disk(DiskModel::Lying)
+                .describe("the authority's disk loses what it acknowledged")
+        }),
+    ]
+}

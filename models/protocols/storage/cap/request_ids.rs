@@ -1,0 +1,317 @@
+//! Commands with request ids, in the CP setting. Each command takes effect once, whichever node
+//! leads and whatever is written between its attempts.
+
+use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Setting};
+use quorate_values::kv::{self, Reply, RequestId};
+
+use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::properties::LINEARIZABLE;
+use super::script::CommandOp::{DeleteWithSameId, Get, Increment, Put, PutOtherKey, Retry};
+use super::script::CommandScript;
+use super::{KEY, machines, recovering};
+use crate::kv::{
+    CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, ignore_conflict, operation_id,
+    without_expiry,
+};
+use crate::prelude::*;
+
+/// The commands of clients, and their replies.
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
+pub(super) struct History(pub(super) ClientHistory);
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
+    fn call_id(call: &Call) -> Option<CallId> {
+        <super::History as Ghost<M>>::call_id(call)
+    }
+
+    fn finished(event: &Event) -> Option<CallId> {
+        <super::History as Ghost<M>>::finished(event)
+    }
+
+    fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
+        let (call_id, operation) = match call.clone() {
+            Call::Put {
+                call_id,
+                key,
+                value,
+            } => (call_id, kv::Operation::Put { key, value }),
+            Call::Delete { call_id, key } => (call_id, kv::Operation::Delete { key }),
+            Call::Get { call_id, key } => (call_id, kv::Operation::Get { key }),
+            Call::Command {
+                call_id, operation, ..
+            } => (call_id, operation),
+        };
+        self.0.asked(operation_id(call_id), operation);
+    }
+
+    fn on_event(&mut self, _: NodeId, event: &Event) {
+        let (call_id, reply) = match event {
+            Event::Done { call_id, .. } => (call_id, Reply::Done),
+            Event::Got { call_id, value, .. } => (call_id, Reply::Value(value.clone())),
+            Event::Replied { call_id, reply, .. } => (call_id, reply.clone()),
+            Event::Refused {
+                call_id,
+                effect: Effect::None,
+                ..
+            } => return self.0.refused(operation_id(*call_id)),
+            // The outcome of this refused command is unknown.
+            Event::Refused { .. } | Event::Elected { .. } => return,
+        };
+        self.0.replied(operation_id(*call_id), &reply);
+    }
+}
+
+/// Translates a script into the calls of one client.
+fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
+    let mut calls: Vec<Call> = Vec::new();
+    let mut serial = 0;
+    for &op in ops {
+        let mut last = calls.last().cloned();
+        if let (Retry, Some(Call::Command { call_id, .. })) = (op, &mut last) {
+            *call_id += RETRY;
+            calls.extend(last);
+            continue;
+        }
+        let call_id = *call_ids;
+        *call_ids += 1;
+        serial += u64::from(op == Increment);
+        let key = KEY.to_owned();
+        let command = |operation| Call::Command {
+            call_id,
+            request_id: RequestId::new(client, serial),
+            operation,
+        };
+        calls.push(match op {
+            Increment => command(kv::Operation::Increment { key, by: 1 }),
+            DeleteWithSameId => command(kv::Operation::Delete { key }),
+            Get => Call::Get { call_id, key },
+            Put(value) => Call::Put {
+                call_id,
+                key,
+                value: value.to_owned(),
+            },
+            PutOtherKey(value) => Call::Put {
+                call_id,
+                key: "y".to_owned(),
+                value: value.to_owned(),
+            },
+            Retry => unreachable!("a retry follows a command"),
+        });
+    }
+    calls
+}
+
+/// A world of `nodes` nodes, which keep the completion records (latest replies) of `clients_max`
+/// clients for each key.
+fn world(
+    nodes: usize,
+    clients_max: u32,
+    scripts: &[CommandScript],
+    make: Make<'_, Cap>,
+) -> World<Variant<Cap>, History> {
+    let setting = Setting::Leader {
+        claims_max: 1,
+        clients_max,
+    };
+    let mut world = without_clients(machines(nodes, setting, make));
+    let mut call_ids = 0;
+    for (client, ops) in (0..).zip(scripts) {
+        world = world.client(script(client, ops, &mut call_ids));
+    }
+    world
+}
+
+/// A world of these nodes that checks linearizability and progress. The caller adds the clients.
+pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>, History> {
+    recovering(World::new("", machines, History::default()))
+        .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            world(3, 2, &[&[Increment, Retry]], &Variant::correct)
+                .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
+                .named("cp-retry")
+                .describe("CP: three nodes; a client increments, and retries that")
+        }),
+        Check::holds_by_subsumption(|| {
+            world(3, 2, &[&[Increment, Retry], &[Put("A")]], &Variant::correct)
+                .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
+                .named("cp-retry-between-puts")
+                .describe("CP: three nodes; one client retries an increment, another puts")
+        }),
+        Check::holds(|| {
+            world(3, 2, &[&[Increment, DeleteWithSameId]], &Variant::correct)
+                .sometimes_observed(CONFLICT, |seen| seen.ghost.0.has_conflict())
+                .named("cp-id-conflict")
+                .describe("CP: three nodes; a client uses one request id for two commands")
+        }),
+        Check::holds(|| {
+            world(
+                2,
+                1,
+                &[&[Increment, Retry], &[Increment]],
+                &Variant::correct,
+            )
+            .sometimes_observed(FORGOTTEN, |seen| seen.ghost.0.forgotten)
+            .named("cp-session-expiry")
+            .describe(
+                "CP: two nodes that keep the record of one client; two increment, one retries",
+            )
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    let buggy =
+        |bug: Bug, nodes, clients_max, scripts| world(nodes, clients_max, scripts, &with(bug));
+    vec![
+        Check::violates(LINEARIZABLE, move || {
+            buggy(Bug::NoRequestIds, 2, 2, &[&[Increment, Retry]])
+                .named("cp-no-request-ids")
+                .describe("a retried command is executed again")
+        }),
+        Check::violates(LINEARIZABLE, move || {
+            buggy(
+                Bug::IdConflictIgnored,
+                2,
+                2,
+                &[&[Increment, DeleteWithSameId]],
+            )
+            .named("cp-id-conflict-ignored")
+            .describe("a command gets the reply of another one with its request id")
+        }),
+        Check::violates(LINEARIZABLE, move || {
+            buggy(
+                Bug::BlindPuts,
+                3,
+                2,
+                &[&[Increment, Retry], &[PutOtherKey("a"), Put("A")]],
+            )
+            .begins_after(super::FIRST_WRITE_DONE)
+            .named("cp-blind-puts")
+            .describe(
+                "a new leader puts without a query, and drops the records of earlier commands",
+            )
+        }),
+        Check::violates(LINEARIZABLE, move || {
+            buggy(Bug::RetryAnsweredLocally, 3, 2, &[&[Increment, Retry, Get]])
+                .named("cp-retry-answered-locally")
+                .describe(
+                    "a leader replies to a retry from its own record, which a majority may lack",
+                )
+        }),
+        Check::violates(LINEARIZABLE, move || {
+            buggy(
+                Bug::ExpiredSessionAccepted,
+                2,
+                1,
+                &[&[Increment, Retry], &[Increment]],
+            )
+            .named("cp-expired-session-accepted")
+            .describe("a client whose record is forgotten counts as a new one")
+        }),
+    ]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    NoRequestIds,
+    IdConflictIgnored,
+    BlindPuts,
+    RetryAnsweredLocally,
+    ExpiredSessionAccepted,
+}
+
+impl Modification<Cap> for Bug {
+    fn modify_input(
+        &self,
+        correct: &Cap,
+        state: &mut State<Cap>,
+        mut input: Input<Cap>,
+        out: &mut Outbox<Cap>,
+    ) -> Option<Input<Cap>> {
+        match (self, &mut input) {
+            (
+                Self::NoRequestIds,
+                Input::Call(Call::Command {
+                    call_id,
+                    request_id,
+                    ..
+                }),
+            ) => request_id.serial = *call_id,
+            (
+                Self::RetryAnsweredLocally,
+                Input::Call(Call::Command {
+                    call_id,
+                    request_id,
+                    ..
+                }),
+            ) => {
+                let known = state.durable.version(KEY);
+                let last = known.sessions.get(&request_id.client);
+                if let Some(last) = last.filter(|last| last.serial == request_id.serial) {
+                    out.emit(Event::Replied {
+                        call_id: *call_id,
+                        tag: known.tag,
+                        reply: last.reply.clone(),
+                    });
+                    return None;
+                }
+            }
+            (Self::BlindPuts, Input::Call(call @ Call::Put { .. })) => {
+                let setting = Setting::Leader {
+                    claims_max: 1,
+                    clients_max: 0,
+                };
+                Cap {
+                    setting,
+                    ..*correct
+                }
+                .on_call(state, call.clone(), out);
+                return None;
+            }
+            _ => {}
+        }
+        Some(input)
+    }
+
+    fn modify_output(
+        &self,
+        _: &Cap,
+        _: &State<Cap>,
+        state: &mut State<Cap>,
+        mut outputs: Vec<Output<Cap>>,
+    ) -> Vec<Output<Cap>> {
+        let known = state.durable.version(KEY);
+        if *self == Self::ExpiredSessionAccepted && known.sessions.forgotten() > 0 {
+            let mut version = known.clone();
+            version.sessions = without_expiry(&known.sessions);
+            state.durable.versions.insert(KEY.to_owned(), version);
+        }
+        for output in &mut outputs {
+            match (self, output) {
+                (Self::IdConflictIgnored, Output::Event(Event::Replied { reply, .. })) => {
+                    ignore_conflict(reply, &known.sessions);
+                }
+                (
+                    Self::ExpiredSessionAccepted,
+                    Output::Send {
+                        message: Message::Store { version, .. } | Message::Answer { version, .. },
+                        ..
+                    },
+                ) => version.sessions = without_expiry(&version.sessions),
+                _ => {}
+            }
+        }
+        outputs
+    }
+}

@@ -1,0 +1,265 @@
+//! The properties of the causal store.
+
+use quorate_checker::causality::Operation;
+use quorate_storage::causal;
+use quorate_values::clock::{Dot, Vector};
+
+use super::history::{History, is_get};
+use super::member::Member;
+use super::{
+    BOUNDED, CALLS_RETURN, CAUSAL_DELIVERY, CLOCK_ORDER, CONVERGENCE, CONVERGENT, DELIVERY, FIFO,
+    FORGOTTEN, FREED, MONOTONIC_READS, MONOTONIC_WRITES, Model, NO_CREATION, NO_DUPLICATION,
+    NO_NEEDLESS_DELAY, READ_YOUR_WRITES, SERVES, SURVIVORS, WRITES_FOLLOW_READS,
+};
+use crate::prelude::*;
+
+/// The number of timers that may fire between the last fault and the goal of a progress property.
+/// One timer at each node resends everything that another node may lack.
+const ROUNDS: u32 = 6;
+
+/// Adds the properties of the broadcast among the nodes.
+pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model {
+    let world = with_observed(
+        world,
+        [
+            NO_DUPLICATION,
+            NO_CREATION,
+            FIFO,
+            CAUSAL_DELIVERY,
+            CLOCK_ORDER,
+        ],
+    );
+    world
+        .always_of_nodes(BOUNDED, move |nodes| {
+            let mut running = nodes.iter().filter_map(|node| running(node.up()?));
+            running.all(|(state, store)| {
+                let clock = &state.durable.clock;
+                let mut held = store.held.values();
+                store.held.len() <= held_max
+                    && held.all(|update| !clock.covers(update.version.dot()))
+            })
+        })
+        .always(NO_NEEDLESS_DELAY, |snapshot| {
+            let stores = snapshot.running();
+            let mut stores = stores.filter_map(|(id, state)| Some((id, running(state)?.1)));
+            stores.all(|(id, store)| {
+                let mut held = store.held.values();
+                held.all(|update| !snapshot.ghost.is_deliverable(id, update.version.dot()))
+            })
+        })
+        .always_of_nodes(FORGOTTEN, logs_forget_what_is_everywhere)
+        .always_of_nodes(CONVERGENCE, equal_clocks_have_equal_stores)
+        .recovers(DELIVERY, ROUNDS, everything_is_everywhere)
+        .sometimes("an update is held back", |snapshot| {
+            stores(snapshot).any(|store| !store.held.is_empty())
+        })
+        .sometimes("a log forgets an update", |snapshot| {
+            snapshot
+                .durable_states()
+                .any(|(_, durable)| !durable.stable.is_empty())
+        })
+}
+
+/// Adds the properties that clients see.
+pub(super) fn with_session_properties(world: Model) -> Model {
+    let world = with_observed(
+        world,
+        [
+            READ_YOUR_WRITES,
+            MONOTONIC_READS,
+            MONOTONIC_WRITES,
+            WRITES_FOLLOW_READS,
+            CONVERGENT,
+        ],
+    );
+    world
+        .always_of_nodes(CONVERGENCE, equal_clocks_have_equal_stores)
+        .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
+            stores(snapshot).all(|store| store.waiting.is_empty())
+        })
+        .sometimes("a call waits for what its session has seen", |snapshot| {
+            stores(snapshot).any(|store| !store.waiting.is_empty())
+        })
+}
+
+fn with_observed<const N: usize>(mut world: Model, properties: [&'static str; N]) -> Model {
+    for property in properties {
+        world = world.always_observed(property, move |seen| !seen.ghost.violations.of(property));
+    }
+    world
+}
+
+/// Adds `SURVIVORS`: once faults end, the nodes that have not stopped permanently deliver the same
+/// updates.
+pub(super) fn with_survivors(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    world.recovers_with(
+        SURVIVORS,
+        ROUNDS,
+        |snapshot| {
+            let survivors = snapshot.running().filter_map(|(_, state)| running(state));
+            let clocks: Vec<&Vector> = survivors.map(|(state, _)| &state.durable.clock).collect();
+            clocks.windows(2).all(|pair| pair[0] == pair[1])
+        },
+        |recovery| {
+            recovery
+                .without_history()
+                .despite(all.len().saturating_sub(2), all)
+        },
+    )
+}
+
+/// The members that still have a link that works in both directions. A cut of one node or one link
+/// leaves all of these members connected by paths of such links.
+fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
+    let has_link = |node: &NodeId| {
+        all.iter()
+            .any(|other| other != *node && cut.connects(*node, other))
+    };
+    all.iter().filter(has_link).collect()
+}
+
+/// Adds [`SERVES`] and [`FREED`], under every cut of one node or one link.
+pub(super) fn under_cuts(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    let cuts = Cut::partial(all);
+    let mut with_paths = cuts.clone();
+    with_paths.retain(|cut| joined(cut, all) == all);
+    let agree = move |snapshot: &Snapshot<'_, Member, History>, cut: &Cut| {
+        let joined = joined(cut, all);
+        let nodes = snapshot.running().filter(|(id, _)| joined.contains(*id));
+        let clocks: Vec<&Vector> = nodes.map(|(_, state)| &state.durable.clock).collect();
+        clocks.windows(2).all(|pair| pair[0] == pair[1])
+    };
+    let is_freed = |snapshot: &Snapshot<'_, Member, History>, _: &Cut| {
+        snapshot
+            .durable_states()
+            .all(|(_, durable)| durable.log.is_empty())
+            && stores(snapshot).all(|store| store.held.is_empty())
+    };
+    let put = causal::Call::Put {
+        call_id: 99,
+        token: Vector::new(),
+        key: "new".to_owned(),
+        value: "N".to_owned(),
+    };
+    world
+        .tolerates_cuts(
+            SERVES,
+            Duration::from_secs(1),
+            cuts,
+            agree,
+            |recovery, cut| {
+                let joined = joined(cut, all);
+                let writer = joined.iter().take(1).collect();
+                recovery
+                    .without_history()
+                    .then_reaches(writer, put.clone(), move |nodes| {
+                        let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
+                        let mut disks = nodes.map(|(_, node)| node.durable());
+                        disks.all(|durable| {
+                            durable.is_some_and(|durable| durable.store.contains_key("new"))
+                        })
+                    })
+            },
+        )
+        .tolerates_cuts(
+            FREED,
+            Duration::from_secs(3),
+            with_paths,
+            is_freed,
+            |recovery, _| recovery.without_history(),
+        )
+}
+
+/// Requires a reachable state in which a node has delivered an *answer*: an update from a second
+/// node that depends on an update from a third.
+pub(super) fn with_answers(world: Model) -> Model {
+    world.sometimes_observed("an answer is delivered where neither was made", |seen| {
+        seen.ghost.has_delivered_answer()
+    })
+}
+
+/// Requires that the world reaches two concurrent updates of one key.
+pub(super) fn with_conflicts(world: Model) -> Model {
+    world.sometimes_observed(
+        "somebody has two puts that did not know of each other",
+        |seen| seen.ghost.has_conflict(),
+    )
+}
+
+/// Requires that the world reaches the delivery of two updates of one node at another node.
+pub(super) fn with_series(world: Model) -> Model {
+    world.sometimes_observed("two updates of one node are delivered elsewhere", |seen| {
+        seen.ghost.has_delivered_series()
+    })
+}
+
+/// Requires that some session makes the two operations to which a guarantee applies, so that the
+/// guarantee is not vacuous.
+pub(super) fn with_premise(world: Model, guarantee: &'static str) -> Model {
+    type Is = fn(&Operation<String, String>) -> bool;
+    let (what, first, second): (_, Is, Is) = match guarantee {
+        READ_YOUR_WRITES => ("a session puts and then gets", is_put, is_get),
+        MONOTONIC_READS => ("a session gets something and gets again", has_got, is_get),
+        MONOTONIC_WRITES => ("a session puts twice", is_put, is_put),
+        _ => ("a session gets something and puts", has_got, is_put),
+    };
+    world.sometimes_observed(what, move |seen| {
+        seen.ghost.some_session(|done| {
+            let at = done.iter().position(first);
+            at.is_some_and(|at| done[at + 1..].iter().any(second))
+        })
+    })
+}
+
+fn is_put(operation: &Operation<String, String>) -> bool {
+    !is_get(operation)
+}
+
+fn has_got(operation: &Operation<String, String>) -> bool {
+    matches!(operation, Operation::Get { value: Some(_), .. })
+}
+
+/// The state of a node that has not stopped permanently.
+fn running(state: &State<Member>) -> Option<(&State<Member>, &causal::Volatile)> {
+    Some((state, state.volatile.store.as_ref()?))
+}
+
+fn stores<'a>(
+    snapshot: &Snapshot<'a, Member, History>,
+) -> impl Iterator<Item = &'a causal::Volatile> {
+    let states = snapshot.running();
+    states.filter_map(|(_, state)| state.volatile.store.as_ref())
+}
+
+fn logs_forget_what_is_everywhere(nodes: &[&NodeState<Member>]) -> bool {
+    let disks: Vec<_> = nodes.iter().filter_map(|node| node.durable()).collect();
+    disks.iter().all(|durable| {
+        durable.clock.iter().all(|(node, count)| {
+            let mut dots = (1..=count).map(|counter| Dot { node, counter });
+            dots.all(|dot| {
+                durable.log.contains_key(&dot) || disks.iter().all(|other| other.clock.covers(dot))
+            })
+        })
+    })
+}
+
+fn equal_clocks_have_equal_stores(nodes: &[&NodeState<Member>]) -> bool {
+    let disks: Vec<_> = nodes.iter().filter_map(|node| node.durable()).collect();
+    disks.iter().all(|one| {
+        let mut others = disks.iter();
+        others.all(|other| one.clock != other.clock || one.store == other.store)
+    })
+}
+
+/// True if all nodes have all updates, hold none back, and have none left to send.
+pub(super) fn everything_is_everywhere(snapshot: &Snapshot<'_, Member, History>) -> bool {
+    (0..).map(NodeId).zip(snapshot.nodes()).all(|(id, node)| {
+        node.up().and_then(running).is_some_and(|(state, store)| {
+            state.durable.log.is_empty()
+                && store.held.is_empty()
+                && snapshot.ghost.has_delivered_all(id)
+        })
+    })
+}

@@ -1,0 +1,162 @@
+//! The causal store as `quorate serve` runs it: [`Causal::new`]. The clients carry their tokens,
+//! and the properties of the broadcast and those of sessions are checked together.
+
+use quorate_storage::causal::{Causal, HELD_MAX, Timer};
+
+use super::bugs::Bug;
+use super::member::Member;
+use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::properties::{
+    everything_is_everywhere, under_cuts, with_broadcast_properties, with_conflicts, with_premise,
+    with_session_properties,
+};
+use super::rules::{has_its_timers, ignores_invalid_messages, is_busy_when_full, refuses_exactly};
+use super::script::Op::{Get, Put};
+use super::script::Script;
+use super::{
+    CONVERGENCE, Cluster, FREED, MONOTONIC_WRITES, Model, READ_YOUR_WRITES, RESENT, SERVES,
+    TWO_TOKENS, world,
+};
+use crate::prelude::*;
+use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS, Trial};
+
+/// Adds the property `name`: in every reachable state, `passes` is true for a copy of each running
+/// member's store. `passes` may give inputs to that copy.
+fn always(world: Model, name: &'static str, passes: fn(&Trial<Causal>) -> bool) -> Model {
+    let stores: Vec<Variant<Causal>> = world.machines().map(|it| it.store.clone()).collect();
+    let condition = trials::of_each_node(world.len(), move |index, state, timers| {
+        Member::store_state(state)
+            .is_none_or(|state| passes(&Trial::new(&stores[index], state, timers)))
+    });
+    world.always_of_nodes(name, condition)
+}
+
+/// A world with all properties but [`BUSY`].
+fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
+    let cluster = Cluster {
+        nodes,
+        ..TWO_TOKENS
+    };
+    let as_served = |it: Causal| make(Causal::new(it.me, it.members));
+    let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
+    // Both sets of properties include convergence, which must be added only once.
+    let world = with_session_properties(world.except(CONVERGENCE));
+    let world = world.fires_only_in_recovery(|timer| *timer == Timer::Inquire);
+    let world = always(world, REFUSALS, refuses_exactly);
+    let world = always(world, INVALID, ignores_invalid_messages);
+    always(world, TIMERS, has_its_timers).recovers_with(
+        PROMPT,
+        0,
+        everything_is_everywhere,
+        |recovery| recovery.when(everything_is_everywhere).without_messages(),
+    )
+}
+
+/// A world of the correct machine, in which any node may crash once.
+fn correct(nodes: usize, clients: &[Script]) -> Model {
+    served(nodes, clients, &Variant::correct)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        .crashes(NodeSet::first(nodes), 1)
+}
+
+/// Lets the `Inquire` timer fire during the search, and not only once faults end. Also drops the
+/// properties that need a second call.
+fn inquiring(world: Model) -> Model {
+    of_one_put(world).fires_only_in_recovery(|_| false)
+}
+
+fn of_one_put(world: Model) -> Model {
+    world
+        .except("an update is held back")
+        .except("a call waits for what its session has seen")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(|| {
+            let world = served(3, &[&[Put("x", "A")], &[Put("y", "B")]], &Variant::correct)
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+                .except("a call waits for what its session has seen")
+                .never("call Put")
+                .begins_after(&[
+                    "client 0 calls n0",
+                    "n1 receives from n0",
+                    "client 1 calls n1",
+                ]);
+            under_cuts(world).named("served-cut").describe(
+                "as served: three nodes; a put and one that depends on it spread, and a cut lasts",
+            )
+        }),
+        Check::holds_by_subsumption(|| {
+            under_cuts(inquiring(correct(3, &[&[Put("x", "A")]])).contacts(NodeSet::first(1)))
+                .named("served-inquiries")
+                .describe(
+                    "as served: three nodes, one crash; a client puts, the nodes pass on each \
+                     other's acknowledgements, and a cut lasts",
+                )
+        }),
+        Check::holds(|| {
+            with_premise(
+                correct(3, &[&[Put("x", "A"), Put("y", "B")]]),
+                MONOTONIC_WRITES,
+            )
+            .named("served-crash")
+            .describe("as served: three nodes, one crash; a client puts twice")
+            .symmetric(NodeSet::first(3))
+        }),
+        Check::holds(|| {
+            let world = always(
+                correct(2, &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]]),
+                BUSY,
+                is_busy_when_full,
+            );
+            with_conflicts(with_premise(world, READ_YOUR_WRITES))
+                .named("served-conflicts")
+                .describe(
+                    "as served: two nodes, one crash; a client puts and gets, another puts to the \
+                     same key",
+                )
+                .never(RESENT)
+        }),
+        Check::holds(|| {
+            with_premise(
+                correct(1, &[&[Get("x"), Put("x", "A"), Get("x")], &[Put("x", "B")]]),
+                READ_YOUR_WRITES,
+            )
+            .named("served-alone")
+            .describe("as served: one node, one crash; two clients put, one of them gets")
+            .except("an update is held back")
+            .except("a call waits for what its session has seen")
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    let seeded = |bug: trials::Bug| bug.label(served(2, &[&[Put("x", "A")]], &with(bug)));
+    vec![
+        Check::violates(REFUSALS, move || seeded(trials::Bug::SilentRefusals)),
+        Check::violates(BUSY, move || {
+            always(seeded(trials::Bug::SilentlyBusy), BUSY, is_busy_when_full)
+        }),
+        Check::violates(INVALID, move || seeded(trials::Bug::OutsiderAdmitted)),
+        Check::violates(TIMERS, move || seeded(trials::Bug::TimersNotCancelled)),
+        Check::violates(PROMPT, move || seeded(trials::Bug::SentOnlyByTimers)),
+        Check::violates(FREED, || {
+            let bug = Bug::DirectAcknowledgementsOnly;
+            under_cuts(served(3, &[&[Put("x", "A")]], &with(bug)))
+                .named(&name_of(bug))
+                .describe(
+                    "no node passes on an acknowledgement, so the logs at a cut link never shrink",
+                )
+        }),
+        Check::violates(SERVES, || {
+            under_cuts(served(
+                3,
+                &[&[Put("x", "A")]],
+                &with(Bug::ResendsOnlyOwnUpdates),
+            ))
+            .named("resends-only-own-updates-under-a-cut")
+            .describe("no node carries the updates of another around a cut link")
+        }),
+    ]
+}

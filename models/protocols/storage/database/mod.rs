@@ -1,0 +1,786 @@
+//! Model of [`quorate_storage::database`].
+//!
+//! This file has the worlds of reads and writes at consistency levels. Further worlds are in the
+//! modules `repair`, `transactions`, `request_ids` and `sessions`.
+
+use quorate_storage::database::{
+    Call, Conflicts, Database, Event, Hints, Level, Limits, Placement, Promises, QuorumMode,
+    ReadRepair, Timeouts, Token, Tombstones, Volatile,
+};
+use quorate_values::kv;
+use quorate_values::merkle::keyed::Shape;
+
+mod bugs;
+mod history;
+pub(crate) mod obsolete;
+pub(crate) mod properties;
+mod repair;
+mod request_ids;
+pub(crate) mod script;
+mod sessions;
+pub(crate) mod transactions;
+
+use bugs::{Bug, CoordinatorNotRepaired};
+pub(crate) use history::History;
+use obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use properties::{
+    CALLS_RETURN, MONOTONIC, NEWER_WINS, ONE_VERSION, PLACEMENT, REGULAR, RETURN_ON_FAIR_RUNS,
+    RETURN_ONCE, SERVED, SERVES_UNDER_CUTS, VISIBLE, is_visible, only_replicas_have_it,
+    stamps_kept, stamps_sent,
+};
+
+use crate::prelude::*;
+use script::Op::{Delete, Read, SetClockBack, SuspectFirst, Write, WriteBothKeys};
+use script::Script;
+
+/// The key of most worlds.
+pub(crate) const KEY: &str = "x";
+
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property: a few for each pair of nodes.
+const ROUNDS: u32 = 30;
+
+/// A cluster, and the consistency levels of its clients.
+#[derive(Clone, Copy)]
+struct Cluster {
+    /// The number of nodes that replicate all keys.
+    replicas: usize,
+    /// The number of nodes that replicate nothing. If there are any, clients call only these nodes.
+    coordinators: usize,
+    /// The number of replicas, counted from the last, that are in a second data centre. If there
+    /// are two coordinators, the second one is in that data centre too.
+    remote: usize,
+    read: Level,
+    write: Level,
+    read_repair: ReadRepair,
+    hints: Hints,
+    quorum_mode: QuorumMode,
+    anti_entropy: bool,
+    tombstones: Tombstones,
+    conflicts: Conflicts,
+    retries_max: Option<u32>,
+    clients_max: u32,
+}
+
+const QUORUM: Cluster = Cluster {
+    replicas: 3,
+    coordinators: 2,
+    remote: 0,
+    read: Level::Quorum,
+    write: Level::Quorum,
+    read_repair: ReadRepair::Blocking,
+    hints: Hints::Off,
+    quorum_mode: QuorumMode::Strict,
+    anti_entropy: false,
+    tombstones: Tombstones::Kept,
+    conflicts: Conflicts::LastWriterWins,
+    retries_max: None,
+    clients_max: 0,
+};
+
+const NO_READ_REPAIR: Cluster = Cluster {
+    read_repair: ReadRepair::Off,
+    ..QUORUM
+};
+
+const ONE_COORDINATOR: Cluster = Cluster {
+    coordinators: 1,
+    ..QUORUM
+};
+
+const SLOPPY: Cluster = Cluster {
+    hints: Hints::Kept { max: 2 },
+    quorum_mode: QuorumMode::Sloppy,
+    ..NO_READ_REPAIR
+};
+
+/// Level ONE, and no repair.
+const LEVEL_ONE: Cluster = Cluster {
+    read: Level::One,
+    write: Level::One,
+    ..NO_READ_REPAIR
+};
+
+/// The shape of the Merkle trees that replicas compare in anti-entropy.
+const TREE: Shape = Shape {
+    fan_bits: 1,
+    bucket_max: 1,
+};
+
+impl Cluster {
+    fn replicas(self) -> NodeSet {
+        NodeSet::first(self.replicas)
+    }
+
+    fn nodes(self) -> NodeSet {
+        NodeSet::first(self.replicas + self.coordinators)
+    }
+
+    fn contacts(self) -> NodeSet {
+        match self.coordinators {
+            0 => self.replicas(),
+            _ => self.nodes().difference(self.replicas()),
+        }
+    }
+
+    /// The nodes of a node's data centre.
+    fn nearby(self, me: NodeId) -> NodeSet {
+        let near = NodeSet::first(self.replicas - self.remote);
+        let mut remote = self.replicas().difference(near);
+        if self.remote > 0 && self.coordinators == 2 {
+            remote.insert(NodeId((self.replicas + 1) as u64));
+        }
+        if remote.contains(me) {
+            remote
+        } else {
+            self.nodes().difference(remote)
+        }
+    }
+
+    fn machines<M>(self, make: impl Fn(Database) -> M) -> Vec<M> {
+        let machine = |me| {
+            make(Database {
+                me,
+                placement: Placement::Full(self.replicas()),
+                nearby: self.nearby(me),
+                conflicts: self.conflicts,
+                read_repair: self.read_repair,
+                hints: self.hints,
+                quorum_mode: self.quorum_mode,
+                anti_entropy: self.anti_entropy.then_some(TREE),
+                tombstones: self.tombstones,
+                promises: Promises::Kept,
+                retries_max: self.retries_max,
+                clients_max: self.clients_max,
+                limits: Limits::default(),
+                timeouts: Timeouts::DEFAULT,
+            })
+        };
+        self.nodes().iter().map(machine).collect()
+    }
+}
+
+/// Translates scripts into the calls of each client. A client's clock shows 10 at its first call,
+/// 20 at its second, and so on.
+fn scripts(clients: &[Script], cluster: Cluster) -> Vec<Vec<Call>> {
+    let mut call_ids = 0;
+    let scripts = clients.iter().map(|ops| {
+        let mut now = 10;
+        let mut calls = Vec::new();
+        for &op in *ops {
+            let write = |writes| write_call(writes, cluster, call_ids, now);
+            let cell = |key: &str, value: &str| (key.to_owned(), Some(value.to_owned()));
+            let call = match op {
+                SetClockBack => {
+                    now = 1;
+                    continue;
+                }
+                SuspectFirst(count) => {
+                    let nodes = NodeSet::first(count);
+                    calls.push(Call::Suspect { nodes });
+                    continue;
+                }
+                Read => Call::Read {
+                    call_id: call_ids,
+                    key: KEY.to_owned(),
+                    level: cluster.read,
+                    token: Token::default(),
+                },
+                Write(value) => write(vec![cell(KEY, value)]),
+                WriteBothKeys(value) => write(vec![cell(KEY, value), cell("y", value)]),
+                Delete => write(vec![(KEY.to_owned(), None)]),
+            };
+            calls.push(call);
+            call_ids += 1;
+            now += 10;
+        }
+        calls
+    });
+    scripts.collect()
+}
+
+fn write_call(
+    writes: Vec<(String, Option<String>)>,
+    cluster: Cluster,
+    call_id: CallId,
+    now: u64,
+) -> Call {
+    Call::Write {
+        call_id,
+        now,
+        writes,
+        level: cluster.write,
+        token: Token::default(),
+    }
+}
+
+/// The id of a call, or `None` if the call gets no answer.
+fn call_id(call: &Call) -> Option<CallId> {
+    match call {
+        Call::Write { call_id, .. }
+        | Call::Read { call_id, .. }
+        | Call::Transact { call_id, .. }
+        | Call::Command { call_id, .. } => Some(*call_id),
+        Call::Suspect { .. } => None,
+    }
+}
+
+fn answered_call(event: &Event) -> CallId {
+    let (Event::Wrote { call_id, .. }
+    | Event::Read { call_id, .. }
+    | Event::Transacted { call_id, .. }
+    | Event::Replied { call_id, .. }
+    | Event::Refused { call_id, .. }
+    | Event::Failed { call_id, .. }) = event;
+    *call_id
+}
+
+type Model<G = History> = World<Variant<Database>, G>;
+
+/// The id and the clock reading of the call that is made once faults end, to check that the cluster
+/// serves again. The value is larger than any that a script uses.
+const NEW_CALL: u64 = 2_000;
+
+/// The write that is made once faults end, to check that the cluster serves again.
+pub(crate) fn new_write() -> Call {
+    let writes = vec![(KEY.to_owned(), Some("Z".to_owned()))];
+    write_call(writes, QUORUM, NEW_CALL, NEW_CALL)
+}
+
+/// True if the event is a successful answer to the call that is made once faults end (`NEW_CALL`).
+pub(crate) fn is_served(event: &Event) -> bool {
+    answered_call(event) == NEW_CALL
+        && matches!(
+            event,
+            Event::Wrote { .. }
+                | Event::Transacted { .. }
+                | Event::Replied {
+                    reply: kv::Reply::Value(_),
+                    ..
+                }
+        )
+}
+
+/// Adds *new calls are served*: once faults end, the calls in progress return, and then `call`
+/// succeeds.
+fn serving<G: Ghost<Variant<Database>>>(world: Model<G>, cluster: Cluster, call: Call) -> Model<G> {
+    serving_in(world, cluster, call, |volatile| volatile)
+}
+
+/// As [`serving`], for a machine that contains a database. `database` finds the database's state
+/// within the machine's volatile state.
+fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
+    world: World<M, G>,
+    cluster: Cluster,
+    call: Call,
+    database: fn(&M::Volatile) -> &Volatile,
+) -> World<M, G> {
+    // A call at ALL may wait for a node that stays down. So may a read in a session that has
+    // written at ONE.
+    let may_wait = matches!(cluster.write, Level::One | Level::All);
+    world.recovers_with(
+        SERVED,
+        ROUNDS,
+        move |snapshot| {
+            snapshot
+                .running()
+                .all(|(_, state)| database(&state.volatile).pending.is_empty())
+                || (may_wait && snapshot.nodes().any(|node| node.up().is_none()))
+        },
+        |recovery| {
+            recovery
+                .without_history()
+                .without_calls()
+                .without_messages()
+                .despite((cluster.replicas - 1) / 2, cluster.nodes())
+                .then_serves(cluster.nodes(), call, is_served)
+        },
+    )
+}
+
+/// A world with a client for each script in `ops`. Its only property is that a new write succeeds
+/// once faults end.
+fn clients<G: Ghost<Variant<Database>>>(
+    name: &str,
+    cluster: Cluster,
+    ops: &[Script],
+    ghost: G,
+    make: Make<'_, Database>,
+) -> Model<G> {
+    let world = World::new(name, cluster.machines(make), ghost);
+    let scripts = scripts(ops, cluster).into_iter();
+    let world = scripts.fold(world, World::client);
+    serving(world.contacts(cluster.contacts()), cluster, new_write())
+}
+
+/// A world of reads and writes.
+fn world(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
+    let observed = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
+    observed
+        .fold(
+            clients(name, cluster, ops, History::default(), make),
+            |world, property| {
+                world.always_observed(property, move |seen| !seen.ghost.violations.of(property))
+            },
+        )
+        .always(VISIBLE, move |snapshot| is_visible(snapshot, cluster))
+        .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
+        .always_of_nodes(PLACEMENT, move |nodes| {
+            only_replicas_have_it(nodes, cluster)
+        })
+        // Each call in progress needs its own retry timer, once.
+        .recovers_for_clients(
+            CALLS_RETURN,
+            ops.len().try_into().unwrap_or(u32::MAX),
+            nobody_waits,
+        )
+        .sometimes_observed("a read finds a write", |seen| seen.ghost.is_found)
+        .sometimes_observed("a read finds a write that has not returned", |seen| {
+            seen.ghost.is_found_early
+        })
+}
+
+/// A world of the correct machine.
+fn correct(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
+    let world = world(name, cluster, ops, &Variant::correct)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        // A retry only repeats messages that are already in the network, so retries matter only to
+        // *calls return*.
+        .never("fire Retry");
+    match cluster.read_repair {
+        ReadRepair::Blocking => world,
+        ReadRepair::Off => world.except(MONOTONIC),
+    }
+}
+
+/// The time in which a cluster must serve again after a cut has begun.
+pub(crate) const UNDER_A_CUT: Duration = Duration::from_secs(5);
+
+/// Returns one node that reaches a majority despite the cut. A node at an end of the broken link is
+/// preferred, because the cut affects it most.
+pub(crate) fn worst_placed(cut: &Cut, nodes: NodeSet) -> NodeSet {
+    let able = cut.with_majority(nodes);
+    let affected = able.difference(cut.well_connected(nodes));
+    affected.iter().chain(able).take(1).collect()
+}
+
+/// A world of three replicas, in which clients make a write and a read at the first two. A cut may
+/// begin at any point, and a new transaction must succeed while the cut lasts.
+fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
+    let cluster = Cluster {
+        coordinators: 0,
+        ..QUORUM
+    };
+    let replicas = cluster.replicas();
+    world(name, cluster, &[&[Write("A")], &[Read]], make)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        .contacts(NodeSet::first(2))
+        .tolerates_cuts(
+            SERVES_UNDER_CUTS,
+            UNDER_A_CUT,
+            Cut::partial(replicas),
+            move |snapshot, cut| {
+                let able = cut.with_majority(replicas);
+                let mut running = snapshot.running().filter(|(node, _)| able.contains(*node));
+                running.all(|(_, state)| state.volatile.pending.is_empty())
+            },
+            move |recovery, cut| {
+                let call = transactions::new_transaction();
+                let contact = worst_placed(cut, replicas);
+                (recovery.without_history()).then_serves(contact, call, is_served)
+            },
+        )
+}
+
+/// A world with a seeded bug. The world keeps obsolete messages, since they may matter to the buggy
+/// machine.
+fn buggy(cluster: Cluster, ops: &[Script], bug: Bug) -> Model {
+    world(&name_of(bug), cluster, ops, &with(bug))
+}
+
+/// The database, its worlds and its seeded bugs.
+pub fn protocol() -> Suite {
+    let worlds = [
+        worlds(),
+        repair::worlds(),
+        transactions::worlds(),
+        sessions::worlds(),
+        request_ids::worlds(),
+    ];
+    let bugs = [
+        bugs(),
+        weakened(),
+        repair::bugs(),
+        transactions::bugs(),
+        sessions::bugs(),
+        request_ids::bugs(),
+    ];
+    let obligations = [
+        obligations(),
+        repair::obligations(),
+        transactions::obligations(),
+        request_ids::obligations(),
+    ];
+    Suite {
+        name: "database",
+        summary: "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions, sessions",
+        worlds: worlds.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
+        obligations: obligations.into_iter().flatten().collect(),
+    }
+}
+
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
+fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct("quorum", QUORUM, &[&[Write("A")], &[Read, Read]])
+                .describe("one client writes, another reads twice, all at QUORUM")
+                .symmetric(QUORUM.replicas())
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "two-writers",
+                QUORUM,
+                &[&[Write("A")], &[Write("B")], &[Read]],
+            )
+            .describe("two clients write, a third reads, all at QUORUM")
+            .symmetric(QUORUM.replicas())
+        }),
+        Check::holds(|| {
+            let replicas = Cluster {
+                coordinators: 0,
+                ..QUORUM
+            };
+            correct("replicas-coordinate", replicas, &[&[Write("A")], &[Read]])
+                .describe("one client writes, another reads, both called at replicas")
+                .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            under_cuts("lasting-cuts", &Variant::correct)
+                .never("fire Retry")
+                .describe("a cut begins during a write and a read, and a transaction follows")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct("crash", QUORUM, &[&[Write("A")], &[Read, Read]])
+                .describe("one client writes, another reads twice; any one node crashes")
+                .symmetric(QUORUM.replicas())
+                .crashes(QUORUM.nodes(), 1)
+        }),
+        Check::holds(|| {
+            let levels = Cluster {
+                read: Level::One,
+                write: Level::All,
+                ..QUORUM
+            };
+            correct("one-and-all", levels, &[&[Write("A")], &[Read, Read]])
+                .describe("one client writes at ALL, another reads twice at ONE")
+                // The second read may ask another replica.
+                .except(MONOTONIC)
+                .symmetric(QUORUM.replicas())
+        }),
+        Check::holds(|| {
+            let levels = Cluster {
+                read: Level::All,
+                write: Level::One,
+                ..QUORUM
+            };
+            correct("all-and-one", levels, &[&[Write("A")], &[Read, Read]])
+                .describe("one client writes at ONE, another reads twice at ALL")
+                .symmetric(QUORUM.replicas())
+        }),
+        Check::holds(|| {
+            let levels = Cluster {
+                read: Level::Two,
+                write: Level::Two,
+                ..QUORUM
+            };
+            correct("two-and-two", levels, &[&[Write("A"), Write("B")], &[Read]])
+                .describe("one client writes twice, another reads, all at TWO")
+                .symmetric(QUORUM.replicas())
+        }),
+        Check::holds(|| {
+            correct(
+                "no-read-repair",
+                NO_READ_REPAIR,
+                &[&[Write("A")], &[Read, Read]],
+            )
+            .describe("reads repair nothing, and are still regular")
+            .symmetric(QUORUM.replicas())
+        }),
+        Check::holds(|| {
+            correct(
+                "suspicions",
+                ONE_COORDINATOR,
+                &[&[Write("A")], &[Read], &[SuspectFirst(1), SuspectFirst(3)]],
+            )
+            .describe("a failure detector suspects one replica, then all three, and is wrong")
+            .sometimes_observed("a call is refused", |seen| seen.ghost.is_refused)
+        }),
+        Check::holds(|| {
+            let local = Cluster {
+                replicas: 4,
+                coordinators: 1,
+                remote: 1,
+                read: Level::LocalQuorum,
+                write: Level::LocalQuorum,
+                ..QUORUM
+            };
+            correct("local-quorum", local, &[&[Write("A")], &[Read]])
+                .describe("four replicas, one of them in another data centre; all at LOCAL_QUORUM")
+                .symmetric(NodeSet::first(3))
+        }),
+        Check::holds(|| {
+            let impatient = Cluster {
+                retries_max: Some(1),
+                ..ONE_COORDINATOR
+            };
+            world(
+                "timeout",
+                impatient,
+                &[&[Write("A")], &[Read]],
+                &Variant::correct,
+            )
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            .describe("a call fails after one retry")
+            .symmetric(QUORUM.replicas())
+            .sometimes_observed("a call is given up", |seen| seen.ghost.is_failed)
+        })
+        .cross_checked(),
+    ]
+}
+
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
+fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(ONE_VERSION, || {
+            buggy(QUORUM, &[&[Write("A")]], Bug::StampPerReplica)
+                .describe("each replica gives a write its own stamp")
+        }),
+        Check::violates(REGULAR, || {
+            buggy(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Bug::StampPerReplica,
+            )
+            .named("stamp-per-replica-loses-write")
+            .describe("each replica gives a write its own stamp, and a later write is lost")
+        }),
+        Check::violates(PLACEMENT, || {
+            let two = Cluster {
+                replicas: 2,
+                ..ONE_COORDINATOR
+            };
+            buggy(two, &[&[Write("A")]], Bug::ForwardsToAllNodes)
+                .describe("each replica forwards a write to all nodes, and they store it")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(ONE_COORDINATOR, &[&[Read]], Bug::IgnoresEmptyReplies)
+                .describe("an answer without a value does not count")
+        }),
+        Check::violates(REGULAR, || {
+            buggy(
+                QUORUM,
+                &[&[SuspectFirst(2), Write("A"), Read]],
+                Bug::QuorumOfTheUnsuspected,
+            )
+            .describe("quorums are counted from the nodes that are not suspected")
+        }),
+        Check::violates(MONOTONIC, || {
+            buggy(
+                QUORUM,
+                &[&[Write("A")], &[Read, Read]],
+                Bug::RepairAfterTheAnswer,
+            )
+            .describe("a read returns first and repairs afterwards")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+        Check::violates(REGULAR, || {
+            buggy(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Read]],
+                Bug::ReplyCountedTwice,
+            )
+            .describe("a repeated answer counts again")
+        }),
+        Check::violates(REGULAR, || {
+            buggy(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Bug::StoreUnconditionally,
+            )
+            .named("unconditional-store")
+            .describe("a replica stores the cell that arrives last, whatever its stamp")
+        }),
+        Check::violates(REGULAR, || {
+            buggy(
+                ONE_COORDINATOR,
+                &[&[Write("A"), Write("B"), Read]],
+                Bug::IncarnationForgotten,
+            )
+            .describe("after a restart, operation numbers begin anew")
+            .crashes(ONE_COORDINATOR.nodes(), 1)
+        }),
+        Check::violates(SERVED, || {
+            let replicas = Cluster {
+                coordinators: 0,
+                ..QUORUM
+            };
+            world(
+                "coordinator-not-repaired",
+                replicas,
+                &[&[Write("A")], &[Read]],
+                &with(CoordinatorNotRepaired),
+            )
+            .describe("a read repairs every stale replica but the one that coordinates it")
+        }),
+        Check::violates(RETURN_ON_FAIR_RUNS, || {
+            buggy(ONE_COORDINATOR, &[&[Read]], Bug::IgnoresEmptyReplies)
+                .named("read-never-returns")
+                .describe(
+                    "an answer without a value does not count, so a fair run ends with a \
+                     read waiting",
+                )
+                .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+        }),
+        Check::violates(SERVES_UNDER_CUTS, || {
+            under_cuts("writes-wait-for-all", &with(Bug::WritesWaitForAll))
+                .only(&[SERVES_UNDER_CUTS])
+                .describe("a write at QUORUM waits for all replicas")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(ONE_COORDINATOR, &[&[Write("A")]], Bug::NoRetries)
+                .describe("lost messages are not sent again")
+        }),
+    ]
+}
+
+/// Worlds in which the correct machine fails, because an assumption or a feature is removed.
+fn weakened() -> Vec<Check> {
+    let weak = |name, cluster, ops: &[Script]| world(name, cluster, ops, &Variant::correct);
+    vec![
+        Check::violates(MONOTONIC, move || {
+            weak(
+                "unrepaired",
+                NO_READ_REPAIR,
+                &[&[Write("A")], &[Read, Read]],
+            )
+            .describe("reads repair nothing")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+        Check::violates(REGULAR, move || {
+            let levels = Cluster {
+                read: Level::One,
+                ..ONE_COORDINATOR
+            };
+            weak("quorum-and-one", levels, &[&[Write("A"), Read]])
+                .describe("writes at QUORUM and reads at ONE need not intersect")
+        }),
+        Check::violates(VISIBLE, move || {
+            let sloppy = Cluster {
+                coordinators: 1,
+                ..SLOPPY
+            };
+            weak("sloppy", sloppy, &[&[Write("A")]])
+                .describe("in a sloppy quorum, a hint counts as an acknowledgement")
+        }),
+        Check::violates(REGULAR, move || {
+            weak("sloppy-and-read", SLOPPY, &[&[Write("A")], &[Read]])
+                .describe("a read at QUORUM misses a write with a sloppy quorum")
+        }),
+        Check::violates(REGULAR, move || {
+            let local = Cluster {
+                replicas: 2,
+                remote: 1,
+                read: Level::LocalQuorum,
+                write: Level::LocalQuorum,
+                ..QUORUM
+            };
+            weak("two-data-centres", local, &[&[Write("A"), Read]]).describe(
+                "a client writes at LOCAL_QUORUM in one data centre and reads so in another",
+            )
+        }),
+        Check::violates(VISIBLE, move || {
+            weak("lying-disk", ONE_COORDINATOR, &[&[Write("A")]])
+                .describe("a disk loses what it acknowledged")
+                .crashes(ONE_COORDINATOR.nodes(), 1)
+                .disk(DiskModel::Lying)
+        }),
+        Check::violates(NEWER_WINS, move || {
+            weak(
+                "slow-clock",
+                QUORUM,
+                &[&[Write("A")], &[SetClockBack, Write("B")]],
+            )
+            .describe("the second of two writers has a slow clock and has read nothing")
+            .always_observed(NEWER_WINS, |seen| !seen.ghost.violations.of(NEWER_WINS))
+        }),
+    ]
+}
+
+/// Checks, in small worlds, that the reductions used above (dropping obsolete messages, and
+/// symmetry) are sound. A stamp names its writer and breaks ties by node id, so nodes that clients
+/// call are not symmetric.
+fn obligations() -> Vec<Obligation> {
+    let two = |cluster: Cluster| Cluster {
+        replicas: 2,
+        coordinators: 1,
+        ..cluster
+    };
+    let symmetric = |name, cluster: Cluster, ops: &'static [Script]| {
+        Obligation::symmetric(name, move || {
+            correct("", cluster, ops).symmetric(cluster.replicas())
+        })
+    };
+    let obsolete = |name, ops: &'static [Script], bug| {
+        Obligation::obsolete(name, move || {
+            buggy(two(QUORUM), ops, bug).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        })
+    };
+    vec![
+        Obligation::obsolete("obsolete reads and writes", move || {
+            correct("", two(QUORUM), &[&[Write("A")], &[Read]])
+        }),
+        Obligation::obsolete("obsolete without read repair", move || {
+            correct("", two(NO_READ_REPAIR), &[&[Write("A")], &[Read]])
+        }),
+        Obligation::obsolete("obsolete with a crash", move || {
+            correct("", two(LEVEL_ONE), &[&[Write("A")], &[Read]]).crashes(NodeSet::first(3), 1)
+        }),
+        obsolete(
+            "obsolete repair",
+            &[&[Write("A")], &[Read]],
+            Bug::RepairAfterTheAnswer,
+        ),
+        obsolete(
+            "unconditional stores are obsolete",
+            &[&[Write("A")], &[Write("B")]],
+            Bug::StoreUnconditionally,
+        )
+        .refuted(),
+        symmetric(
+            "symmetric replicas",
+            ONE_COORDINATOR,
+            &[&[Write("A")], &[Read]],
+        ),
+        symmetric(
+            "two symmetric replicas",
+            Cluster {
+                replicas: 2,
+                ..QUORUM
+            },
+            &[&[Write("A")], &[Write("B")], &[Read]],
+        ),
+        symmetric(
+            "symmetric coordinators",
+            Cluster {
+                replicas: 2,
+                coordinators: 0,
+                ..QUORUM
+            },
+            &[&[Write("A")], &[Write("B")]],
+        )
+        .refuted(),
+    ]
+}

@@ -1,0 +1,226 @@
+//! Obsolete messages of the database: see
+//! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
+
+use quorate_storage::database::{
+    Cell, Database, Durable, Fence, Key, Message, OperationId, Phase, Reply, Stamp, Task, Volatile,
+};
+
+use crate::prelude::*;
+
+/// The database's state at one node. The node may run the database alone, or a larger machine that
+/// contains it.
+#[derive(Clone, Copy)]
+pub(crate) struct Replica<'a> {
+    pub(crate) durable: Option<&'a Durable>,
+    /// The volatile state, or `None` if the node is down.
+    pub(crate) volatile: Option<&'a Volatile>,
+}
+
+/// True if the sender no longer waits for the message to be handled or answered.
+pub(super) fn obsolete_at_sender(
+    envelope: &Envelope<'_, Message>,
+    from: &NodeState<Variant<Database>>,
+) -> bool {
+    Replica::new(from).is_obsolete_sent(envelope)
+}
+
+/// True if the receiver ignores the message, or only answers it.
+pub(super) fn obsolete_at_receiver(
+    envelope: &Envelope<'_, Message>,
+    to: &NodeState<Variant<Database>>,
+) -> bool {
+    Replica::new(to).is_obsolete_received(envelope)
+}
+
+impl<'a> Replica<'a> {
+    fn new(node: &'a NodeState<Variant<Database>>) -> Self {
+        Self {
+            durable: node.durable(),
+            volatile: node.up().map(|state| &state.volatile),
+        }
+    }
+
+    /// True if the sender no longer waits for the message to be handled or answered.
+    pub(crate) fn is_obsolete_sent(self, envelope: &Envelope<'_, Message>) -> bool {
+        match envelope.message {
+            Message::Write { operation, .. } => !self.awaits_written(*operation, envelope.to),
+            Message::Read { operation, .. } => !self.awaits_data(*operation, envelope.to),
+            Message::Prepare {
+                operation, ballot, ..
+            }
+            | Message::Propose {
+                operation, ballot, ..
+            }
+            | Message::Commit {
+                operation, ballot, ..
+            } => !self.awaits_in_ballot(*operation, *ballot, envelope),
+            Message::Written { .. }
+            | Message::Data { .. }
+            | Message::Promised { .. }
+            | Message::Accepted { .. }
+            | Message::Committed { .. }
+            | Message::Preempted { .. }
+            | Message::TooOld { .. }
+            | Message::Compare { .. }
+            | Message::Children { .. }
+            | Message::Entries { .. }
+            | Message::Fenced { .. }
+            | Message::Swept { .. } => true,
+            // A replica that has already collected its tombstones says so in its answer, which ends
+            // the sender's collection. So the message matters until the sender has collected too.
+            Message::Fence { group, upto } => self
+                .durable
+                .is_none_or(|durable| has_swept(durable, *group, *upto)),
+        }
+    }
+
+    /// True if the receiver ignores the message, or only answers it.
+    pub(crate) fn is_obsolete_received(self, envelope: &Envelope<'_, Message>) -> bool {
+        let Some(durable) = self.durable else {
+            return true;
+        };
+        let covers_all = |cells: &[(Key, Cell)]| {
+            let mut cells = cells.iter();
+            cells.all(|(key, cell)| covers(durable, key, cell))
+        };
+        let promise = |key| durable.promises.get(key);
+        match envelope.message {
+            Message::Read { .. } => true,
+            Message::Data { operation, .. } => !self.awaits_data(*operation, envelope.from),
+            Message::Written { operation } => !self.awaits_written(*operation, envelope.from),
+            Message::Write { writes, .. } => covers_all(writes),
+            Message::Prepare { key, ballot, .. } => {
+                promise(key).is_some_and(|promise| *ballot <= promise.promised)
+            }
+            Message::Propose { key, ballot, .. } => promise(key).is_some_and(|promise| {
+                let is_accepted = promise.accepted.iter().any(|it| it.ballot == *ballot);
+                *ballot < promise.promised || (*ballot == promise.promised && is_accepted)
+            }),
+            Message::Commit { key, version, .. } => {
+                covers(durable, key, &Cell::Last(version.clone()))
+            }
+            Message::Promised {
+                operation, ballot, ..
+            }
+            | Message::Accepted { operation, ballot }
+            | Message::Committed { operation, ballot } => {
+                !self.awaits_in_ballot(*operation, *ballot, envelope)
+            }
+            Message::Preempted {
+                operation, ballot, ..
+            } => !self.can_be_preempted(*operation, *ballot),
+            Message::TooOld { operation, fence } => {
+                fence.time <= durable.time
+                    && !self.awaits_written(*operation, envelope.from)
+                    && !matches!(self.task(*operation), Some(Task::Transact(_)))
+            }
+            Message::Entries {
+                cells,
+                reply: Reply::Unwanted,
+                ..
+            } => covers_all(cells),
+            // The answer depends on the cells of the receiver.
+            Message::Entries {
+                reply: Reply::Wanted,
+                ..
+            }
+            | Message::Compare { .. }
+            | Message::Children { .. } => false,
+            Message::Fence { group, upto }
+            | Message::Fenced { group, upto, .. }
+            | Message::Swept { group, upto } => has_swept(durable, *group, *upto),
+        }
+    }
+
+    fn task(self, operation: OperationId) -> Option<&'a Task> {
+        let pending = self.volatile?.pending.get(&operation.number)?;
+        (self.durable?.incarnation == operation.incarnation).then_some(&pending.task)
+    }
+
+    /// True if the coordinator still waits for the cell of this replica.
+    fn awaits_data(self, operation: OperationId, replica: NodeId) -> bool {
+        match self.task(operation) {
+            Some(Task::Read {
+                answered,
+                seen,
+                cell,
+                ..
+            }) => !answered.contains(replica) || !seen.is_in(cell),
+            Some(Task::Write { .. } | Task::Repair { .. } | Task::Transact(_)) | None => false,
+        }
+    }
+
+    /// True if the coordinator still waits for this replica to store a write, or keeps a hint for
+    /// it.
+    fn awaits_written(self, operation: OperationId, replica: NodeId) -> bool {
+        let hint = self
+            .durable
+            .and_then(|durable| durable.hints.get(&operation));
+        let is_pending = match self.task(operation) {
+            Some(Task::Write { stored, .. }) => !stored.contains(replica),
+            Some(Task::Repair { holders, .. }) => !holders.contains(replica),
+            // The repair that may follow this read will use the same operation id.
+            Some(Task::Read { .. }) => true,
+            Some(Task::Transact(_)) | None => false,
+        };
+        is_pending || hint.is_some_and(|hint| hint.missing.contains(replica))
+    }
+
+    /// True if the coordinator is still in this ballot, and waits for the message or for an answer
+    /// to it.
+    fn awaits_in_ballot(
+        self,
+        operation: OperationId,
+        ballot: Stamp,
+        envelope: &Envelope<'_, Message>,
+    ) -> bool {
+        let Some(Task::Transact(transaction)) = self.task(operation) else {
+            return false;
+        };
+        if ballot < transaction.ballot {
+            return false;
+        }
+        let Envelope { to, from, message } = envelope;
+        match (&transaction.phase, message) {
+            (Phase::Prepare { promised, .. }, Message::Promised { .. }) => {
+                !promised.contains(*from)
+            }
+            (Phase::Propose { accepted, .. }, Message::Accepted { .. }) => {
+                !accepted.contains(*from)
+            }
+            (Phase::Commit { stored, .. }, Message::Commit { .. }) => !stored.contains(*to),
+            (Phase::Commit { stored, .. }, Message::Committed { .. }) => !stored.contains(*from),
+            // These messages belong to an earlier phase.
+            (Phase::Propose { .. } | Phase::Commit { .. }, Message::Promised { .. })
+            | (
+                Phase::Commit { .. },
+                Message::Prepare { .. } | Message::Propose { .. } | Message::Accepted { .. },
+            ) => false,
+            // A replica that has answered may since have promised a later ballot, and would then
+            // reject a duplicate of the request.
+            _ => true,
+        }
+    }
+
+    /// True if a rejection of this ballot would still affect the transaction: the ballot is the
+    /// current one, and has not reached its commit phase.
+    fn can_be_preempted(self, operation: OperationId, ballot: Stamp) -> bool {
+        match self.task(operation) {
+            Some(Task::Transact(transaction)) => {
+                ballot == transaction.ballot && !matches!(transaction.phase, Phase::Commit { .. })
+            }
+            Some(Task::Write { .. } | Task::Read { .. } | Task::Repair { .. }) | None => false,
+        }
+    }
+}
+
+fn has_swept(durable: &Durable, group: NodeSet, upto: Stamp) -> bool {
+    Some(upto) <= durable.fences.get(&group).and_then(|fence| fence.swept)
+}
+
+/// True if storing `cell` would change nothing: the disk has this cell or a newer one, or has
+/// collected its tombstones up to the cell's stamp and so rejects the cell.
+fn covers(durable: &Durable, key: &str, cell: &Cell) -> bool {
+    let is_swept = |fence: &Fence| cell.stamp().is_some() && cell.stamp() <= fence.swept;
+    durable.table.cell(key).covers(cell) || durable.fences.values().any(is_swept)
+}

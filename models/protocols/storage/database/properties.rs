@@ -1,0 +1,176 @@
+//! Properties of the database.
+
+use quorate_storage::database::{Cell, Database, Durable, Message, Stamp};
+
+use super::{Cluster, History, KEY};
+use crate::prelude::*;
+
+/// A read returns nothing older than any write that returned before the read began.
+pub(crate) const REGULAR: &str = "regular";
+/// A read returns nothing older than an earlier read returned.
+pub(crate) const MONOTONIC: &str = "reads do not go back";
+/// Every read quorum includes a replica that has the newest acknowledged write, or a newer write.
+pub(crate) const VISIBLE: &str = "acknowledged writes are visible";
+/// A write has one stamp, on every disk and in every message.
+pub(super) const ONE_VERSION: &str = "a write is one version";
+/// No node stores a key of which it is not a replica.
+pub(super) const PLACEMENT: &str = "only replicas have a key";
+pub(crate) const RETURN_ONCE: &str = "calls return at most once";
+/// Once faults end, every call returns.
+pub(super) const CALLS_RETURN: &str = "calls return";
+/// On every fair run, every call returns.
+pub(super) const RETURN_ON_FAIR_RUNS: &str = "calls return on every fair run";
+/// Once faults end a new call succeeds, even if a minority of the replicas fails permanently.
+pub(crate) const SERVED: &str = "new calls are served";
+/// While a cut lasts, the calls in progress end at every node that reaches a majority, and a new
+/// call succeeds there.
+pub(crate) const SERVES_UNDER_CUTS: &str = "serves while a cut lasts";
+/// Once faults end, all replicas become equal.
+pub(crate) const CONVERGE: &str = "replicas converge";
+/// Once faults end, every write that began reaches all replicas.
+pub(crate) const HINTED: &str = "begun writes arrive";
+/// Once faults end, either all writes of a batch are at their replicas, or none of them is.
+pub(super) const WHOLE: &str = "batches are whole in the end";
+/// If two writes are concurrent, the values of both are kept.
+pub(super) const CONCURRENT_STAY: &str = "concurrent writes are kept";
+/// A read returns no value that was deleted before the read began.
+pub(crate) const DELETED_STAYS: &str = "deleted keys stay deleted";
+/// A replica stores nothing older than the tombstones that it collected.
+pub(super) const SWEPT_STAYS: &str = "no resurrection at a replica";
+/// A write supersedes every write that returned before it began. The database does not guarantee
+/// this, because that would need synchronized clocks.
+pub(super) const NEWER_WINS: &str = "later writes win";
+
+/// Transactions take effect at one moment between call and return.
+pub(crate) const LINEARIZABLE: &str = "linearizable";
+/// A transaction that timed out either is seen by every transaction that begins later, or never
+/// takes effect.
+pub(crate) const SETTLED: &str = "strictly linearizable";
+/// A command and its retries all get the same reply, unless a reply says that the command's request
+/// id has expired.
+pub(super) const ONCE: &str = "a command has one result";
+/// The completion records (stored replies) of all replicas agree on when a command took effect.
+pub(super) const ONE_MOMENT: &str = "a command takes effect at one moment";
+/// A command whose request id is used for the first time is never told that the id has expired,
+/// unless the command's ballot is preempted.
+pub(super) const NEW: &str = "fresh request ids do not expire";
+/// No replica accepts a Paxos proposal that is older than the tombstones that it has collected.
+/// Such a proposal could bring a deleted value back.
+pub(super) const GONE_STAYS: &str = "collected proposals are not resumed";
+
+/// A read returns nothing older than the writes of its client.
+pub(super) const READ_YOUR_WRITES: &str = "sessions read their writes";
+/// A read returns nothing older than the earlier reads of its client.
+pub(super) const MONOTONIC_READS: &str = "reads of a session do not go back";
+/// A write has a later stamp than the earlier writes of its client.
+pub(super) const MONOTONIC_WRITES: &str = "writes of a session are in order";
+/// A write has a later stamp than everything that its client has read.
+pub(super) const WRITES_FOLLOW_READS: &str = "writes of a session follow its reads";
+
+type View<'a, G = History> = Snapshot<'a, Variant<Database>, G>;
+
+/// True if every read quorum includes a replica that has the newest acknowledged write.
+pub(super) fn is_visible(snapshot: &View<'_>, cluster: Cluster) -> bool {
+    let Some(acknowledged) = snapshot.ghost.acknowledged() else {
+        return true;
+    };
+    let replicas = cluster.replicas();
+    let has_it = |durable: &Durable| {
+        let swept = durable.fences.get(&replicas).and_then(|fence| fence.swept);
+        durable.table.cell(KEY).stamp().max(swept) >= Some(acknowledged)
+    };
+    let counted = cluster.read.counted(replicas, cluster.nearby(NodeId(0)));
+    let holders = (snapshot.durable_states())
+        .filter(|(node, durable)| counted.contains(*node) && has_it(durable))
+        .count();
+    counted.len() - holders < cluster.read.needed(counted.len())
+}
+
+fn stamped<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<(String, Stamp)> {
+    let versions = cells.into_iter().filter_map(Cell::version);
+    versions
+        .filter_map(|version| Some((version.value.clone()?, version.stamp)))
+        .collect()
+}
+
+/// The values on a disk, with their stamps. The scripts write each value only once, so a value
+/// identifies its write.
+pub(super) fn stamps_kept(durable: &Durable) -> Vec<(String, Stamp)> {
+    stamped(durable.table.cells.values())
+}
+
+/// The values in a message, and their stamps.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the others carry no write of a client"
+)]
+pub(super) fn stamps_sent(message: &Message) -> Vec<(String, Stamp)> {
+    match message {
+        Message::Write { writes, .. } => stamped(writes.iter().map(|(_, cell)| cell)),
+        Message::Data { cell, .. } => stamped([cell]),
+        _ => Vec::new(),
+    }
+}
+
+pub(super) fn only_replicas_have_it(
+    nodes: &[&NodeState<Variant<Database>>],
+    cluster: Cluster,
+) -> bool {
+    let mut nodes = (0..).map(NodeId).zip(nodes);
+    nodes.all(|(id, node)| {
+        let is_empty = |durable: &Durable| durable.table.cells.is_empty();
+        cluster.replicas().contains(id) || node.durable().is_none_or(is_empty)
+    })
+}
+
+/// The disks of the replicas.
+fn replicas<'a>(snapshot: &View<'a>, cluster: Cluster) -> impl Iterator<Item = &'a Durable> {
+    let disks = snapshot.durable_states();
+    disks.filter_map(move |(node, durable)| cluster.replicas().contains(node).then_some(durable))
+}
+
+/// True if all replicas are equal.
+pub(super) fn have_converged(snapshot: &View<'_>, cluster: Cluster) -> bool {
+    let mut tables = replicas(snapshot, cluster).map(|durable| &durable.table);
+    let first = tables.next();
+    tables.all(|table| Some(table) == first)
+}
+
+/// True if all replicas have the newest write that was ever given a stamp.
+pub(super) fn have_newest(snapshot: &View<'_>, cluster: Cluster) -> bool {
+    let newest = snapshot
+        .durable_states()
+        .map(|(_, durable)| durable.time)
+        .max();
+    replicas(snapshot, cluster).all(|durable| {
+        let stamp = durable.table.cell(KEY).stamp();
+        Some(stamp.map(|stamp| stamp.time).unwrap_or_default()) == newest
+    })
+}
+
+/// True if a batch is half written: node 0 has the key `x` or node 1 has the key `y`, but not both.
+pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
+    let has = |node, key| {
+        let durable = snapshot.node(NodeId(node)).and_then(|node| node.durable());
+        durable.is_some_and(|durable| durable.table.cells.contains_key(key))
+    };
+    has(0, KEY) != has(1, "y")
+}
+
+/// True if no replica has a cell that is older than the tombstones that it collected.
+pub(super) fn nothing_comes_back(nodes: &[&NodeState<Variant<Database>>]) -> bool {
+    let mut disks = nodes.iter().filter_map(|node| node.durable());
+    disks.all(|durable| {
+        let stamp = durable.table.cell(KEY).stamp();
+        let mut swept = durable.fences.values().map(|fence| fence.swept);
+        stamp.is_none() || swept.all(|swept| swept < stamp)
+    })
+}
+
+/// True if some replica has collected tombstones.
+pub(super) fn has_collected<G: Ghost<Variant<Database>>>(snapshot: &View<'_, G>) -> bool {
+    let mut fences = snapshot
+        .durable_states()
+        .flat_map(|(_, durable)| durable.fences.values());
+    fences.any(|fence| fence.swept.is_some())
+}

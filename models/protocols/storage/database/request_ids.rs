@@ -1,0 +1,626 @@
+//! Commands with request ids. Each command takes effect once, even if it is retried at another
+//! coordinator or after other writes and deletes.
+//!
+//! Each version of a key carries *completion records*: the latest reply to each of up to
+//! `clients_max` clients. A cluster *remembers* a client while it has that client's record.
+
+use quorate_checker::histories::OperationId;
+use quorate_storage::database::{
+    Attempt, Call, Database, Durable, Event, Failure, Level, Outcome, Pending, Phase, Task, Token,
+    Version,
+};
+use quorate_values::clock::HybridTime;
+use quorate_values::kv::{self, Reply, RequestId};
+
+use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::properties::{
+    CALLS_RETURN, GONE_STAYS, LINEARIZABLE, NEW, ONCE, ONE_MOMENT, RETURN_ON_FAIR_RUNS, SERVED,
+    has_collected,
+};
+use super::repair::COLLECTED;
+use super::transactions::{ONE_BALLOT, TWO_BALLOTS};
+use super::{Cluster, KEY, NEW_CALL, ROUNDS, answered_call, call_id, serving};
+use crate::kv::{CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, operation_id};
+use crate::prelude::*;
+
+mod bugs;
+
+use super::script::CommandOp::{
+    DeleteAsOtherClient, DeleteWithSameId, FreshIncrement, Get, Increment, Retry, SetClockBack,
+    Write, WriteAtFullCounter,
+};
+use super::script::CommandScript;
+use bugs::Bug;
+
+const GONE: &str = "a tombstone is collected with its request ids";
+
+/// A hybrid time whose counter is almost full. Such a time results from one write with a clock that
+/// was an hour ahead, followed by 65,534 more writes.
+const ALMOST_FULL: HybridTime = HybridTime {
+    physical: 3_600_000,
+    counter: 65_534,
+};
+
+/// Commands, their retries and their replies.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct History {
+    calls: ClientHistory,
+    /// The first reply to each command.
+    replies: BTreeMap<OperationId, Reply>,
+    /// True while all replies to each command have been the same.
+    is_once: bool,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            calls: ClientHistory::default(),
+            replies: BTreeMap::new(),
+            is_once: true,
+        }
+    }
+}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.calls, f)?;
+        f.write_str(if self.is_once {
+            ""
+        } else {
+            "; a command had two results"
+        })
+    }
+}
+
+impl Ghost<Variant<Database>> for History {
+    fn call_id(call: &Call) -> Option<CallId> {
+        call_id(call)
+    }
+
+    fn finished(event: &Event) -> Option<CallId> {
+        Some(answered_call(event))
+    }
+
+    fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
+        let (call_id, operation) = match call.clone() {
+            Call::Command {
+                call_id, operation, ..
+            } => (call_id, operation),
+            Call::Write {
+                call_id, writes, ..
+            } => {
+                let Some((key, Some(value))) = writes.into_iter().next() else {
+                    return;
+                };
+                (call_id, kv::Operation::Put { key, value })
+            }
+            Call::Read { .. } | Call::Transact { .. } | Call::Suspect { .. } => return,
+        };
+        self.calls.asked(operation_id(call_id), operation);
+    }
+
+    fn on_event(&mut self, _: NodeId, event: &Event) {
+        let (call_id, reply) = match event {
+            Event::Replied { call_id, reply } => (call_id, reply.clone()),
+            Event::Wrote { call_id, .. } => (call_id, Reply::Done),
+            Event::Transacted {
+                call_id,
+                outcome: Outcome::Found(value),
+            } => (call_id, Reply::Value(value.clone())),
+            // The command did not begin, or proposed nothing.
+            Event::Refused { call_id, .. }
+            | Event::Failed {
+                call_id,
+                failure: Failure::NoEffect,
+            } => return self.calls.refused(operation_id(*call_id)),
+            // The effect is unknown.
+            Event::Failed { .. } | Event::Read { .. } | Event::Transacted { .. } => return,
+        };
+        let id = operation_id(*call_id);
+        if reply != Reply::Forgotten {
+            let first = self.replies.entry(id).or_insert_with(|| reply.clone());
+            self.is_once &= *first == reply;
+        }
+        self.calls.replied(id, &reply);
+    }
+}
+
+/// Translates a script into the calls of one client. The client's clock shows 10 at its first call,
+/// 20 at its second, and so on.
+fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
+    let mut calls: Vec<Call> = Vec::new();
+    let mut serial = 0;
+    let mut now = 0_i64;
+    let mut incremented = 0;
+    for &op in ops {
+        if op == SetClockBack {
+            now = -9;
+            continue;
+        }
+        now += 10;
+        let now = u64::try_from(now).unwrap_or(0);
+        let call_id = *call_ids;
+        let key = KEY.to_owned();
+        *call_ids += 1;
+        if let Increment | FreshIncrement = op {
+            serial += 1;
+            incremented = call_id;
+        }
+        let command = |call_id, client, operation| Call::Command {
+            call_id,
+            now,
+            request_id: RequestId::new(client, serial),
+            attempt: if op == FreshIncrement {
+                Attempt::First
+            } else {
+                Attempt::Retry
+            },
+            operation,
+        };
+        let write = |key, value: &str, time| Call::Write {
+            call_id,
+            now,
+            writes: vec![(key, Some(value.to_owned()))],
+            level: Level::Quorum,
+            token: Token {
+                time,
+                ..Token::default()
+            },
+        };
+        let by = 1;
+        calls.push(match op {
+            Increment | FreshIncrement => {
+                command(call_id, client, kv::Operation::Increment { key, by })
+            }
+            Retry => command(
+                incremented + RETRY,
+                client,
+                kv::Operation::Increment { key, by },
+            ),
+            DeleteWithSameId => command(call_id, client, kv::Operation::Delete { key }),
+            DeleteAsOtherClient => command(call_id, client + 100, kv::Operation::Delete { key }),
+            Get => command(call_id, client, kv::Operation::Get { key }),
+            Write(value) => write(key, value, HybridTime::default()),
+            WriteAtFullCounter(value) => write(key, value, ALMOST_FULL),
+            SetClockBack => unreachable!("setting the clock makes no call"),
+        });
+    }
+    calls
+}
+
+type Model = World<Variant<Database>, History>;
+
+/// A world whose clients call the separate coordinators or, if there are none, the first two
+/// replicas.
+fn world(
+    name: &str,
+    cluster: Cluster,
+    clients: &[CommandScript],
+    make: Make<'_, Database>,
+) -> Model {
+    let mut call_ids = 0;
+    let scripts = (0..).zip(clients);
+    let scripts = scripts.map(|(client, ops)| script(client, ops, &mut call_ids));
+    let contacts = match cluster.coordinators {
+        0 => NodeSet::first(2),
+        _ => cluster.contacts(),
+    };
+    let world = World::new(name, cluster.machines(make), History::default());
+    let increment = Call::Command {
+        call_id: NEW_CALL,
+        now: NEW_CALL,
+        request_id: RequestId::new(NEW_CALL, 1),
+        attempt: Attempt::First,
+        operation: kv::Operation::Increment {
+            key: KEY.into(),
+            by: 1,
+        },
+    };
+    serving(scripts.fold(world, World::client), cluster, increment)
+        .contacts(contacts)
+        .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.linearizable)
+        .always_observed(ONCE, |seen| seen.ghost.is_once)
+        .always_of_nodes(ONE_MOMENT, commands_have_one_moment)
+        .always_of_nodes(GONE_STAYS, nothing_superseded_is_accepted)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
+
+fn correct(name: &str, cluster: Cluster, clients: &[CommandScript]) -> Model {
+    world(name, cluster, clients, &Variant::correct)
+}
+
+fn buggy(cluster: Cluster, clients: &[CommandScript], bug: Bug) -> Model {
+    world(&name_of(bug), cluster, clients, &with(bug))
+}
+
+/// True if the completion records of all replicas agree on when each command took effect.
+fn commands_have_one_moment(nodes: &[&NodeState<Variant<Database>>]) -> bool {
+    let mut moments: BTreeMap<(u64, u64), u64> = BTreeMap::new();
+    let mut disks = nodes.iter().filter_map(|node| node.durable());
+    disks.all(|durable| {
+        let cell = durable.table.cell(KEY);
+        let records = cell.version().and_then(|it| it.completions.as_ref());
+        records.is_none_or(|records| {
+            records.range(..).all(|(client, record)| {
+                let moment = moments.entry((*client, record.serial));
+                *moment.or_insert(record.moment) == record.moment
+            })
+        })
+    })
+}
+
+fn nothing_superseded_is_accepted(nodes: &[&NodeState<Variant<Database>>]) -> bool {
+    let mut disks = nodes.iter().filter_map(|node| node.durable());
+    disks.all(|durable| {
+        let accepted = durable
+            .promises
+            .get(KEY)
+            .and_then(|it| it.accepted.as_ref());
+        let version = accepted.and_then(|accepted| accepted.version.as_ref());
+        version.is_none_or(|version| !is_superseded(durable, version))
+    })
+}
+
+/// True if a tombstone that this disk has collected may have superseded the version.
+fn is_superseded(durable: &Durable, version: &Version) -> bool {
+    let swept = durable
+        .fences
+        .values()
+        .filter_map(|fence| fence.swept)
+        .max();
+    Some(version.stamp) <= swept
+}
+
+/// True for a transaction that waits for another transaction at the same coordinator.
+fn is_queued(pending: &Pending) -> bool {
+    matches!(&pending.task, Task::Transact(transaction) if transaction.phase == Phase::Wait)
+}
+
+/// True if a transaction of this replica waits for its retry with a ballot that it has not sent.
+/// Only a ballot later than the replica's promise is recognized as unsent, so some yields are
+/// missed.
+fn is_yielding(state: &State<Variant<Database>>) -> bool {
+    let promised = state.durable.promises.get(KEY).map(|it| it.promised);
+    state.volatile.pending.values().any(|pending| {
+        matches!(&pending.task, Task::Transact(it) if it.is_preempted && promised < Some(it.ballot))
+    })
+}
+
+/// Two replicas that collect tombstones.
+const SWEEPING: Cluster = Cluster {
+    anti_entropy: false,
+    clients_max: 2,
+    retries_max: Some(0),
+    ..COLLECTED
+};
+
+/// Three replicas that remember two clients. Each command tries one ballot.
+const THREE: Cluster = Cluster {
+    clients_max: 2,
+    ..ONE_BALLOT
+};
+
+const TWO: Cluster = Cluster {
+    replicas: 2,
+    ..THREE
+};
+
+/// Two replicas that remember one client.
+const FORGETTING: Cluster = Cluster {
+    clients_max: 1,
+    ..TWO
+};
+
+/// Two replicas, and two ballots for each command. A command that yields sends only its second.
+const RETRYING: Cluster = Cluster {
+    retries_max: TWO_BALLOTS.retries_max,
+    ..TWO
+};
+
+/// Two replicas that remember one client, and two ballots for each command.
+const RETRYING_AND_FORGETTING: Cluster = Cluster {
+    clients_max: 1,
+    ..RETRYING
+};
+
+/// A world in which commands queue at one coordinator. Clients call the first of two replicas,
+/// which remember one client. Commands are retried without limit.
+fn queued(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Model {
+    let cluster = Cluster {
+        retries_max: None,
+        ..FORGETTING
+    };
+    world(name, cluster, clients, make)
+        .contacts(NodeSet::first(1))
+        .always_observed(NEW, |seen| !seen.ghost.calls.forgotten)
+        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+}
+
+/// A world in which a client makes a plain write with a fast clock, and then increments twice with
+/// a slow clock.
+fn fast_clock(name: &str, make: Make<'_, Database>) -> Model {
+    world(
+        name,
+        THREE,
+        &[&[Write("5"), SetClockBack, FreshIncrement, FreshIncrement]],
+        make,
+    )
+}
+
+/// A world in which a client makes a write that fills the counter of the hybrid clock, and then
+/// increments.
+fn full_counter(name: &str, make: Make<'_, Database>) -> Model {
+    let patient = Cluster {
+        retries_max: None,
+        ..THREE
+    };
+    world(
+        name,
+        patient,
+        &[&[WriteAtFullCounter("9"), FreshIncrement]],
+        make,
+    )
+    .contacts(NodeSet::first(1))
+}
+
+fn sees_retry(world: Model) -> Model {
+    world.sometimes_observed(RETRIED, |seen| seen.ghost.calls.has_retried())
+}
+
+fn sees_forgotten(world: Model) -> Model {
+    world.sometimes_observed(FORGOTTEN, |seen| seen.ghost.calls.forgotten)
+}
+
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            queued(
+                "queued",
+                &[&[FreshIncrement], &[FreshIncrement], &[FreshIncrement]],
+                &Variant::correct,
+            )
+            // A retry only repeats messages that are already in the network.
+            .never("fire Retry")
+            .sometimes("a client waits for another", |snapshot| {
+                let mut running = snapshot.running();
+                running.any(|(_, state)| state.volatile.pending.values().any(is_queued))
+            })
+            .describe("one client is remembered; three increment at one replica, by fresh ids")
+        }),
+        Check::holds(|| {
+            full_counter("counter-full", &Variant::correct)
+                .crashes(THREE.nodes(), 1)
+                .never("fire Retry")
+                .always_observed(NEW, |seen| !seen.ghost.calls.forgotten)
+                .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+                .describe(
+                    "a clock was an hour ahead, 65,535 writes ago; a client increments; one crash",
+                )
+        }),
+        Check::holds(|| {
+            correct(
+                "fresh-ids-preempted",
+                RETRYING_AND_FORGETTING,
+                &[&[FreshIncrement], &[FreshIncrement]],
+            )
+            .describe(
+                "one client is remembered; two increment by fresh request ids, in two ballots each",
+            )
+        }),
+        Check::holds(|| {
+            fast_clock("clock-ahead", &Variant::correct).describe(
+                "a client writes plainly by a fast clock, and then increments twice by a slow one",
+            )
+        }),
+        Check::holds(|| {
+            sees_retry(correct("retry", THREE, &[&[Increment, Retry]]))
+                .describe("a client increments and retries that, at two of three replicas")
+        }),
+        Check::holds(|| {
+            sees_retry(correct("retry-crash", THREE, &[&[Increment, Retry]]))
+                .crashes(THREE.nodes(), 1)
+                .describe("a client increments and retries that; any one node crashes")
+        }),
+        Check::holds(|| {
+            sees_retry(correct(
+                "retry-two-clients",
+                THREE,
+                &[&[Increment, Retry], &[Increment]],
+            ))
+            .contacts(NodeSet::first(1))
+            .symmetric(THREE.nodes().difference(NodeSet::first(1)))
+            .describe("two clients increment at one replica, and one retries")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "retry-two-coordinators",
+                THREE,
+                &[&[Increment, Retry], &[Increment]],
+            )
+            .describe("two clients increment at any of two replicas, and one retries")
+        })
+        .deep(),
+        Check::holds(|| {
+            correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]])
+                .sometimes("a command yields to another coordinator", |snapshot| {
+                    snapshot.running().any(|(_, state)| is_yielding(state))
+                })
+                .describe(
+                    "two clients increment; a preempted command learns whether it took effect",
+                )
+        }),
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster {
+                retries_max: Some(2),
+                ..FORGETTING
+            };
+            correct(
+                "yielded-and-preempted",
+                cluster,
+                &[&[FreshIncrement], &[Increment]],
+            )
+            .describe("two clients increment; a command that yields still has two ballots")
+        }),
+        Check::holds(|| {
+            sees_retry(sees_forgotten(correct(
+                "retry-between-writes",
+                TWO,
+                &[&[Increment, Retry], &[Write("5")]],
+            )))
+            .except(LINEARIZABLE)
+            .describe("a client increments and retries that, while another writes plainly")
+        }),
+        Check::holds(|| {
+            correct("id-conflict", THREE, &[&[Increment, DeleteWithSameId]])
+                .sometimes_observed(CONFLICT, |seen| seen.ghost.calls.has_conflict())
+                .describe("a client increments, and deletes by the same request id")
+        }),
+        Check::holds(|| {
+            sees_forgotten(correct(
+                "session-expiry",
+                FORGETTING,
+                &[&[Increment, Retry], &[Increment]],
+            ))
+            .describe("one client is remembered; two increment, and one retries")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "session-expiry-tombstone",
+                SWEEPING,
+                &[&[Increment, DeleteAsOtherClient, Retry, Get]],
+            )
+            .sometimes(GONE, |snapshot| {
+                snapshot.ghost.calls.forgotten && has_collected(snapshot)
+            })
+            .describe("a client retries an increment when a later tombstone is gone")
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    let mut all = coordination_bugs();
+    all.extend(retry_bugs());
+    all
+}
+
+fn coordination_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(CALLS_RETURN, || {
+            queued(
+                "queue-never-drains",
+                &[&[FreshIncrement], &[FreshIncrement]],
+                &with(Bug::QueueNeverDrains),
+            )
+            .describe("queued transactions never begin")
+        }),
+        Check::violates(SERVED, || {
+            full_counter("counter-saturates", &with(Bug::CounterSaturates)).describe(
+                "the 16 bits of the clock's counter saturate, and increments count as forgotten",
+            )
+        }),
+        Check::violates(NEW, || {
+            queued(
+                "fresh-id-taken-for-retry",
+                &[&[FreshIncrement], &[FreshIncrement], &[FreshIncrement]],
+                &with(Bug::FreshIdTakenForRetry),
+            )
+            .describe("a fresh request id is taken for a possible retry")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            fast_clock("old-ballot", &with(Bug::OldBallot))
+                .describe("a coordinator keeps a ballot that is older than the version it finds")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(TWO, &[&[Increment], &[Get]], Bug::UnknownReportedAsFailed).describe(
+                "a command that proposed a change and timed out is reported as without effect",
+            )
+        }),
+        Check::violates(ONE_MOMENT, || {
+            let cluster = RETRYING_AND_FORGETTING;
+            buggy(
+                cluster,
+                &[&[FreshIncrement], &[FreshIncrement]],
+                Bug::FreshAfterProposal,
+            )
+            .describe("a preempted command with a fresh request id is taken for not proposed")
+        }),
+    ]
+}
+
+fn retry_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(LINEARIZABLE, || {
+            buggy(TWO, &[&[Increment, Retry]], Bug::NoRequestIds)
+                .describe("a retry has another request id")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                TWO,
+                &[&[Increment, DeleteWithSameId]],
+                Bug::IdConflictIgnored,
+            )
+            .describe("another command with the same request id gets the reply of the first")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(RETRYING, &[&[Increment], &[Get]], Bug::NewIdAfterPreemption)
+                .describe("a preempted command bids again by a new request id")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                THREE,
+                &[&[Increment, Retry], &[Get]],
+                Bug::RetryAnsweredLocally,
+            )
+            .describe("a coordinator answers from a proposal that it has accepted, chosen or not")
+        }),
+        Check::violates(GONE_STAYS, || {
+            buggy(
+                SWEEPING,
+                &[&[Increment, DeleteAsOtherClient, Retry, Get]],
+                Bug::ResumesCollectedProposal,
+            )
+            .describe("a proposal that a collected tombstone superseded counts as unfinished")
+        }),
+        Check::violates(ONCE, || {
+            buggy(
+                TWO,
+                &[&[Increment, Write("5"), Retry]],
+                Bug::PlainWriteHidesExpiry,
+            )
+            .describe("a plain write does not note that it loses the records")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                FORGETTING,
+                &[&[Increment, Retry], &[Increment]],
+                Bug::ExpiredSessionAccepted,
+            )
+            .describe("an expired record counts as none")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                SWEEPING,
+                &[&[Increment, DeleteAsOtherClient, Retry, Get]],
+                Bug::CollectedSessionAccepted,
+            )
+            .describe("records that went with a tombstone count as none")
+        }),
+    ]
+}
+
+pub(super) fn obligations() -> Vec<Obligation> {
+    vec![
+        Obligation::obsolete("obsolete with request ids", || {
+            correct("", TWO, &[&[Increment, Retry]])
+        }),
+        Obligation::obsolete("obsolete with a tombstone and request ids", || {
+            correct("", SWEEPING, &[&[DeleteAsOtherClient]])
+        }),
+        Obligation::symmetric("symmetric replicas with request ids", || {
+            correct("", THREE, &[&[Increment, Retry]])
+                .contacts(NodeSet::first(1))
+                .symmetric(THREE.nodes().difference(NodeSet::first(1)))
+        }),
+    ]
+}

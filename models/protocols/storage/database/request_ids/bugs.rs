@@ -1,0 +1,273 @@
+//! Seeded bugs of commands with request ids.
+//!
+//! A *completion record* is the stored reply to a client's latest command. It is kept in the key's
+//! version, so that a retry gets the same reply and is not executed again.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "each seeded bug changes one thing and leaves the rest alone"
+)]
+
+use quorate_storage::database::{
+    Accepted, Attempt, Call, Cell, Database, Event, Failure, Message, Request, Task, Timer, Version,
+};
+use quorate_values::clock::HybridTime;
+use quorate_values::kv::{Records, Reply};
+
+use super::super::KEY;
+use super::{ALMOST_FULL, is_queued, is_superseded};
+use crate::prelude::*;
+
+/// A seeded bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    /// When the counter of the hybrid logical clock reaches its maximum, the clock stops advancing.
+    CounterSaturates,
+    /// A retry has another request id.
+    NoRequestIds,
+    /// Another command with the same request id gets the reply of the first.
+    IdConflictIgnored,
+    /// A preempted command tries again under a new request id.
+    NewIdAfterPreemption,
+    /// A coordinator answers from a proposal that it has accepted, whether or not that proposal was
+    /// chosen.
+    RetryAnsweredLocally,
+    /// A proposal that is older than a collected tombstone is treated as unfinished, and is
+    /// proposed again.
+    ResumesCollectedProposal,
+    /// A plain write discards the completion records without marking them as expired.
+    PlainWriteHidesExpiry,
+    /// A command whose record has expired is treated as new.
+    ExpiredSessionAccepted,
+    /// A command whose record was collected with a tombstone is treated as new.
+    CollectedSessionAccepted,
+    /// Queued transactions never begin.
+    QueueNeverDrains,
+    /// A command that is declared a first attempt is treated as a possible retry.
+    FreshIdTakenForRetry,
+    /// A coordinator keeps a ballot that is older than the version it finds.
+    OldBallot,
+    /// A command that proposed a change and timed out is reported as without effect.
+    UnknownReportedAsFailed,
+    /// A preempted command is treated as if it had never been proposed.
+    FreshAfterProposal,
+}
+
+impl Modification<Database> for Bug {
+    fn modify_input(
+        &self,
+        _: &Database,
+        state: &mut State<Database>,
+        input: Input<Database>,
+        out: &mut Outbox<Database>,
+    ) -> Option<Input<Database>> {
+        if *self == Self::CounterSaturates && matches!(input, Input::Call(_)) {
+            state.durable.time = state.durable.time.min(ALMOST_FULL);
+        }
+        match input {
+            Input::Call(call) => self.modify_call(state, call, out).map(Input::Call),
+            Input::Message { from, message } => self.modify_message(state, from, message, out),
+            Input::Timer(timer) => {
+                self.modify_preempted(state, &timer);
+                Some(Input::Timer(timer))
+            }
+        }
+    }
+
+    fn modify_output(
+        &self,
+        _: &Database,
+        before: &State<Database>,
+        state: &mut State<Database>,
+        mut outputs: Vec<Output<Database>>,
+    ) -> Vec<Output<Database>> {
+        if *self == Self::QueueNeverDrains {
+            let pending = before.volatile.pending.iter();
+            for (number, queued) in pending.filter(|(_, pending)| is_queued(pending)) {
+                if state.volatile.pending.contains_key(number) {
+                    state.volatile.pending.insert(*number, queued.clone());
+                }
+                outputs.retain(|output| !is_prepare(output, *number));
+            }
+        }
+        if let Cell::Last(version) = state.durable.table.cell(KEY)
+            && let Some(modified) = self.modify_version(&version)
+        {
+            let cell = Cell::Last(modified);
+            state.durable.table.cells.insert(KEY.to_owned(), cell);
+        }
+        for output in &mut outputs {
+            match output {
+                Output::Event(event) => self.modify_event(state, event),
+                Output::Send {
+                    message:
+                        Message::Commit { version, .. }
+                        | Message::Propose {
+                            version: Some(version),
+                            ..
+                        }
+                        | Message::Promised {
+                            version: Some(version),
+                            ..
+                        },
+                    ..
+                } => {
+                    if let Some(modified) = self.modify_version(version) {
+                        *version = modified;
+                    }
+                }
+                _ => {}
+            }
+        }
+        outputs
+    }
+}
+
+impl Bug {
+    fn modify_call(
+        self,
+        state: &State<Database>,
+        mut call: Call,
+        out: &mut Outbox<Database>,
+    ) -> Option<Call> {
+        let Call::Command {
+            call_id,
+            request_id,
+            attempt,
+            ..
+        } = &mut call
+        else {
+            return Some(call);
+        };
+        match self {
+            Self::FreshIdTakenForRetry => *attempt = Attempt::Retry,
+            Self::NoRequestIds => request_id.serial = *call_id,
+            Self::RetryAnsweredLocally => {
+                let accepted = (state.durable.promises.get(KEY))
+                    .and_then(|promise| promise.accepted.as_ref()?.version.as_ref());
+                let records = accepted.and_then(|version| version.completions.as_ref());
+                let record = records.and_then(|records| records.get(&request_id.client));
+                if let Some(record) = record.filter(|record| record.serial == request_id.serial) {
+                    out.emit(Event::Replied {
+                        call_id: *call_id,
+                        reply: record.reply.clone(),
+                    });
+                    return None;
+                }
+            }
+            _ => {}
+        }
+        Some(call)
+    }
+
+    fn modify_message(
+        self,
+        state: &mut State<Database>,
+        from: NodeId,
+        mut message: Message,
+        out: &mut Outbox<Database>,
+    ) -> Option<Input<Database>> {
+        match (self, &mut message) {
+            (
+                Self::OldBallot,
+                Message::Promised {
+                    ballot,
+                    version: Some(version),
+                    ..
+                },
+            ) if *ballot < version.stamp => version.stamp.time = HybridTime::default(),
+            (
+                Self::CollectedSessionAccepted | Self::ResumesCollectedProposal,
+                Message::Promised { swept, .. },
+            ) => {
+                *swept = None;
+            }
+            (
+                Self::ResumesCollectedProposal,
+                Message::Propose {
+                    operation,
+                    ballot,
+                    version: Some(version),
+                    ..
+                },
+            ) if is_superseded(&state.durable, version) => {
+                let operation = *operation;
+                let ballot = *ballot;
+                let promise = state.durable.promises.get_mut(&KEY.to_owned());
+                if let Some(promise) = promise.filter(|promise| promise.promised <= ballot) {
+                    promise.promised = ballot;
+                    promise.accepted = Some(Accepted {
+                        ballot,
+                        version: Some(version.clone()),
+                    });
+                    out.send(from, Message::Accepted { operation, ballot });
+                }
+                return None;
+            }
+            _ => {}
+        }
+        Some(Input::Message { from, message })
+    }
+
+    /// Changes a preempted transaction before it tries another ballot.
+    fn modify_preempted(self, state: &mut State<Database>, timer: &Timer) {
+        if let Timer::Retry(number) = timer
+            && let Some(pending) = state.volatile.pending.get_mut(number)
+            && let Task::Transact(transaction) = &mut pending.task
+            && transaction.is_preempted
+        {
+            match (self, &mut transaction.request) {
+                (Self::NewIdAfterPreemption, Request::Command { request_id, .. }) => {
+                    request_id.serial += 1;
+                }
+                (Self::FreshAfterProposal, _) => transaction.proposed = None,
+                _ => {}
+            }
+        }
+    }
+
+    fn modify_event(self, state: &State<Database>, event: &mut Event) {
+        match (self, event) {
+            (Self::IdConflictIgnored, Event::Replied { reply, .. })
+                if *reply == Reply::Conflict =>
+            {
+                let cell = state.durable.table.cell(KEY);
+                let version = cell.version();
+                let records = version.and_then(|version| version.completions.as_ref());
+                if let Some((_, record)) = records.and_then(|records| records.range(..).next()) {
+                    *reply = record.reply.clone();
+                }
+            }
+            (Self::UnknownReportedAsFailed, Event::Failed { failure, .. }) => {
+                *failure = Failure::NoEffect;
+            }
+            _ => {}
+        }
+    }
+
+    /// The version with its completion records changed, or `None` if this bug leaves them alone.
+    fn modify_version(self, version: &Version) -> Option<Version> {
+        let records = match (self, version.completions.as_deref()) {
+            (Self::PlainWriteHidesExpiry, None) => Records::default(),
+            (Self::ExpiredSessionAccepted, Some(records)) if records.forgotten() > 0 => {
+                crate::kv::without_expiry(records)
+            }
+            _ => return None,
+        };
+        Some(Version {
+            completions: Some(Box::new(records)),
+            ..version.clone()
+        })
+    }
+}
+
+/// True if the output is a `Prepare` of the transaction with this operation number.
+fn is_prepare(output: &Output<Database>, number: u64) -> bool {
+    match output {
+        Output::Send {
+            message: Message::Prepare { operation, .. },
+            ..
+        } => operation.number == number,
+        _ => false,
+    }
+}

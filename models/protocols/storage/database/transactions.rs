@@ -1,0 +1,508 @@
+//! Transactions, mixed with plain reads and writes. All are checked as operations on one
+//! linearizable register.
+
+use quorate_checker::histories::{self, OperationId, Specification};
+use quorate_storage::database::{
+    Call, CompareAndSet, Database, Event, Failure, Level, Message, Outcome, Token, Value,
+};
+
+use super::bugs::Bug;
+use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::properties::{LINEARIZABLE, RETURN_ONCE, SETTLED};
+use super::script::TransactionOp::{PlainRead, PlainWrite, SerialRead, SetIfAbsent};
+use super::script::{TransactionOp, TransactionScript};
+use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, serving};
+use crate::prelude::*;
+
+/// A cluster in which a transaction gives up after two ballots. A transaction that yields to
+/// another coordinator sends only the second.
+pub(super) const TWO_BALLOTS: Cluster = Cluster {
+    coordinators: 0,
+    retries_max: Some(1),
+    ..QUORUM
+};
+
+/// A cluster in which a transaction gives up after one ballot.
+pub(super) const ONE_BALLOT: Cluster = Cluster {
+    retries_max: Some(0),
+    ..TWO_BALLOTS
+};
+
+/// The history of the calls, and whether that history is linearizable.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct History {
+    calls: histories::History<Request, Reply>,
+    pub(crate) is_linearizable: bool,
+    /// True if the transactions are linearizable even under the condition that each timed-out one
+    /// took effect before its timeout or never. This is *strict linearizability* (Aguilera and
+    /// Frølund, 2003).
+    pub(crate) is_settled: bool,
+    is_once: bool,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            calls: histories::History::default(),
+            is_linearizable: true,
+            is_settled: true,
+            is_once: true,
+        }
+    }
+}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let verdict = match (self.is_linearizable, self.is_settled) {
+            (true, true) => "linearizable",
+            (true, false) => "linearizable, but a transaction took effect after it timed out",
+            (false, _) => "not linearizable",
+        };
+        write!(f, "{} ({verdict})", self.calls)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Request {
+    /// A compare-and-set, or a serial read if the value is `None`.
+    Transact(Option<CompareAndSet>),
+    /// A plain write.
+    Put(Value),
+    /// A plain read.
+    Get,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Reply {
+    /// The reply to a transaction.
+    Outcome(Outcome),
+    /// The reply to a plain write.
+    Done,
+    /// The reply to a plain read.
+    Value(Value),
+    /// The reply to a change that timed out. The change may or may not have taken effect.
+    TimedOut,
+}
+
+fn text(value: Option<&String>) -> &str {
+    value.map_or("nothing", String::as_str)
+}
+
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Transact(None) => write!(f, "serial read"),
+            Self::Transact(Some(CompareAndSet { expected, new })) => {
+                write!(f, "{} if {}", text(new.as_ref()), text(expected.as_ref()))
+            }
+            Self::Put(value) => write!(f, "put {}", text(value.as_ref())),
+            Self::Get => write!(f, "get"),
+        }
+    }
+}
+
+impl fmt::Display for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Outcome(Outcome::Applied) => f.write_str("applied"),
+            Self::Outcome(Outcome::Unexpected(found)) => {
+                write!(f, "not applied, it has {}", text(found.as_ref()))
+            }
+            Self::Outcome(Outcome::Found(found)) | Self::Value(found) => {
+                f.write_str(text(found.as_ref()))
+            }
+            Self::Done => f.write_str("done"),
+            Self::TimedOut => f.write_str("timed out"),
+        }
+    }
+}
+
+/// The specification: one register.
+struct Register;
+
+impl Specification for Register {
+    type Call = Request;
+    type Reply = Reply;
+    type Key = ();
+    type Part = Value;
+
+    fn key_of(_: &Request) -> &() {
+        &()
+    }
+
+    fn part(&self, (): &()) -> Value {
+        None
+    }
+
+    fn apply(value: &Value, call: &Request) -> (Value, Reply) {
+        let kept = || value.clone();
+        match call {
+            Request::Get => (kept(), Reply::Value(kept())),
+            Request::Put(new) => (new.clone(), Reply::Done),
+            Request::Transact(None) => (kept(), Reply::Outcome(Outcome::Found(kept()))),
+            Request::Transact(Some(CompareAndSet { expected, new })) if expected == value => {
+                (new.clone(), Reply::Outcome(Outcome::Applied))
+            }
+            Request::Transact(Some(_)) => (kept(), Reply::Outcome(Outcome::Unexpected(kept()))),
+        }
+    }
+
+    fn only_reads(call: &Request) -> bool {
+        match call {
+            Request::Get | Request::Transact(None) => true,
+            Request::Put(_) | Request::Transact(Some(_)) => false,
+        }
+    }
+
+    fn allows(value: &Value, call: &Request, reply: Option<&Reply>) -> Option<Value> {
+        let (next, expected) = Self::apply(value, call);
+        let is_allowed = |reply: &Reply| *reply == Reply::TimedOut || *reply == expected;
+        reply.is_none_or(is_allowed).then_some(next)
+    }
+}
+
+fn operation_id(call_id: CallId) -> OperationId {
+    OperationId(u32::try_from(call_id).unwrap_or(u32::MAX))
+}
+
+impl Ghost<Variant<Database>> for History {
+    fn call_id(call: &Call) -> Option<CallId> {
+        call_id(call)
+    }
+
+    fn finished(event: &Event) -> Option<CallId> {
+        Some(answered_call(event))
+    }
+
+    fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
+        let (call_id, request) = match call {
+            Call::Write {
+                call_id, writes, ..
+            } => {
+                let value = writes.first().and_then(|(_, value)| value.clone());
+                (call_id, Request::Put(value))
+            }
+            Call::Read { call_id, .. } => (call_id, Request::Get),
+            Call::Transact {
+                call_id, change, ..
+            } => (call_id, Request::Transact(change.clone())),
+            Call::Command { .. } | Call::Suspect { .. } => return,
+        };
+        self.is_once &= self.calls.called(operation_id(*call_id), request).is_ok();
+    }
+
+    fn on_event(&mut self, _: NodeId, event: &Event) {
+        let (call_id, reply) = match event {
+            Event::Wrote { call_id, .. } => (call_id, Reply::Done),
+            Event::Read {
+                call_id, values, ..
+            } => (call_id, Reply::Value(values.first().cloned())),
+            Event::Transacted { call_id, outcome } => (call_id, Reply::Outcome(outcome.clone())),
+            Event::Failed {
+                call_id,
+                failure: Failure::TimedOut,
+            } => return self.on_timeout(operation_id(*call_id)),
+            // The call did not begin, or its effect is unknown.
+            Event::Refused { .. } | Event::Failed { .. } | Event::Replied { .. } => return,
+        };
+        self.is_once &= self.calls.returned(operation_id(*call_id), reply).is_ok();
+        self.evaluate();
+    }
+}
+
+impl History {
+    fn request(&self, id: OperationId) -> Option<&Request> {
+        self.calls.events().iter().find_map(|event| match event {
+            histories::Event::Called(called, request) if *called == id => Some(request),
+            histories::Event::Called(..) | histories::Event::Returned(..) => None,
+        })
+    }
+
+    fn on_timeout(&mut self, id: OperationId) {
+        if matches!(self.request(id), Some(Request::Transact(Some(_)))) {
+            self.is_once &= self.calls.returned(id, Reply::TimedOut).is_ok();
+        }
+    }
+
+    fn evaluate(&mut self) {
+        let is_timeout = |event: &histories::Event<Request, Reply>| {
+            matches!(event, histories::Event::Returned(_, Reply::TimedOut))
+        };
+        let timeouts = self.calls.events().iter().filter(|event| is_timeout(event));
+        let timed_out: Vec<OperationId> = timeouts.map(histories::Event::id).collect();
+        // A change that timed out may take effect at any later time, or never.
+        self.is_linearizable = self.is_linearizable_if(|event| !is_timeout(event));
+        let is_plain = |id| !matches!(self.request(id), None | Some(Request::Transact(_)));
+        // Each change that timed out either took effect before its timeout or never will. Try every
+        // combination, one bit per change, until one explains the history.
+        self.is_settled = (0..1_u32 << timed_out.len()).any(|effects| {
+            self.is_linearizable_if(|event| {
+                let place = timed_out.iter().position(|id| *id == event.id());
+                place.is_none_or(|at| effects & (1 << at) != 0) && !is_plain(event.id())
+            })
+        });
+    }
+
+    /// True if the history is linearizable after all events that fail `is_kept` are removed.
+    fn is_linearizable_if(
+        &self,
+        is_kept: impl Fn(&histories::Event<Request, Reply>) -> bool,
+    ) -> bool {
+        let mut kept = histories::History::default();
+        for event in self.calls.events().iter().filter(|event| is_kept(event)) {
+            let recorded = kept.record(event.clone());
+            assert!(recorded.is_ok(), "a part of a history is a history");
+        }
+        histories::linearizable(&Register, &kept).is_ok()
+    }
+
+    fn has_applied(&self) -> bool {
+        let operations = self.calls.operations();
+        let is_applied = |reply| matches!(reply, Some(&Reply::Outcome(Outcome::Applied)));
+        operations.iter().any(|one| is_applied(one.reply))
+    }
+
+    /// True if a transaction saw the value of a compare-and-set that has not returned or has timed
+    /// out.
+    fn is_finished_by_another(&self) -> bool {
+        let operations = self.calls.operations();
+        operations.iter().any(|one| {
+            let Request::Transact(Some(CompareAndSet { new, .. })) = one.call else {
+                return false;
+            };
+            let sees = |other: &histories::Operation<'_, Request, Reply>| match other.reply {
+                Some(Reply::Outcome(Outcome::Found(found) | Outcome::Unexpected(found))) => {
+                    found == new
+                }
+                Some(
+                    Reply::Outcome(Outcome::Applied)
+                    | Reply::Value(_)
+                    | Reply::Done
+                    | Reply::TimedOut,
+                )
+                | None => false,
+            };
+            matches!(one.reply, None | Some(Reply::TimedOut)) && operations.iter().any(sees)
+        })
+    }
+}
+
+/// Translates a script into the calls of one client.
+pub(crate) fn script(ops: TransactionScript, call_ids: &mut CallId) -> Vec<Call> {
+    let call = |op: TransactionOp| {
+        let call_id = *call_ids;
+        let key = KEY.to_owned();
+        let now = 10;
+        let level = Level::Quorum;
+        *call_ids += 1;
+        let token = Token::default();
+        let change = match op {
+            PlainRead => {
+                return Call::Read {
+                    call_id,
+                    key,
+                    level,
+                    token,
+                };
+            }
+            PlainWrite(value) => {
+                return Call::Write {
+                    call_id,
+                    now,
+                    writes: vec![(key, Some(value.to_owned()))],
+                    level,
+                    token,
+                };
+            }
+            SerialRead => None,
+            SetIfAbsent(value) => Some(CompareAndSet {
+                expected: None,
+                new: Some(value.to_owned()),
+            }),
+        };
+        Call::Transact {
+            call_id,
+            now,
+            key,
+            change,
+        }
+    };
+    ops.iter().copied().map(call).collect()
+}
+
+/// The transaction that is made once faults end, to check that the cluster serves again.
+pub(crate) fn new_transaction() -> Call {
+    Call::Transact {
+        call_id: NEW_CALL,
+        now: NEW_CALL,
+        key: KEY.into(),
+        change: Some(CompareAndSet {
+            expected: None,
+            new: Some("Z".into()),
+        }),
+    }
+}
+
+type Model = World<Variant<Database>, History>;
+
+fn world(
+    name: &str,
+    cluster: Cluster,
+    clients: &[TransactionScript],
+    make: Make<'_, Database>,
+) -> Model {
+    let mut call_ids = 0;
+    let scripts = clients.iter().map(|ops| script(ops, &mut call_ids));
+    let world = World::new(name, cluster.machines(make), History::default());
+    serving(
+        scripts.fold(world, World::client),
+        cluster,
+        new_transaction(),
+    )
+    .contacts(cluster.contacts())
+    .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
+    .always_observed(SETTLED, |seen| seen.ghost.is_settled)
+    .always_observed(RETURN_ONCE, |seen| seen.ghost.is_once)
+    .sometimes_observed("a change is applied", |seen| seen.ghost.has_applied())
+}
+
+/// A world of the correct machine. Clients call two of the replicas.
+fn correct(name: &str, cluster: Cluster, clients: &[TransactionScript]) -> Model {
+    world(name, cluster, clients, &Variant::correct)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        .contacts(NodeSet::first(2))
+        .sometimes_observed("what never returned is seen", |seen| {
+            seen.ghost.is_finished_by_another()
+        })
+}
+
+/// A world with a seeded bug and one ballot for each transaction. Clients call two of the replicas.
+fn buggy(clients: &[TransactionScript], bug: Bug) -> Model {
+    world(&name_of(bug), ONE_BALLOT, clients, &with(bug))
+        .contacts(NodeSet::first(2))
+        .drop_obsolete(obsolete_at_sender, move |sent, to| {
+            let is_ballot = matches!(
+                sent.message,
+                Message::Prepare { .. } | Message::Propose { .. }
+            );
+            // With this bug a replica breaks its promises, so a ballot is never obsolete.
+            (bug != Bug::AcceptsLowerBallot || !is_ballot) && obsolete_at_receiver(sent, to)
+        })
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct(
+                "transactions",
+                ONE_BALLOT,
+                &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
+            )
+            .describe("two clients set a key if it has no value; each tries one ballot")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "serial-reads",
+                ONE_BALLOT,
+                &[&[SetIfAbsent("A")], &[SerialRead, SerialRead]],
+            )
+            .describe(
+                "one client sets a key, another reads it twice by transactions; one ballot each",
+            )
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "plain-reads",
+                ONE_BALLOT,
+                &[&[SetIfAbsent("A")], &[SerialRead, PlainRead]],
+            )
+            .describe("one client sets a key, another reads it by a transaction and then plainly")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "serial-read-again",
+                TWO_BALLOTS,
+                &[&[SetIfAbsent("A")], &[SerialRead]],
+            )
+            .describe("one client sets a key, another reads it by a transaction; two ballots each")
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                &[&[SetIfAbsent("A")], &[SerialRead, SetIfAbsent("B")]],
+                Bug::SerialReadDoesNotFinish,
+            )
+            .describe("a read by a transaction does not finish an accepted proposal that it finds")
+        }),
+        Check::violates(SETTLED, || {
+            buggy(
+                &[&[SetIfAbsent("A")], &[SerialRead, SerialRead]],
+                Bug::NoOpSkipsPropose,
+            )
+            .describe("a transaction that changes nothing returns without a propose phase")
+        }),
+        Check::violates(SETTLED, || {
+            buggy(
+                &[&[SetIfAbsent("A")], &[SerialRead, SerialRead]],
+                Bug::CommitForgetsBallot,
+            )
+            .describe(
+                "a replica that stores a chosen version forgets the ballot in which it accepted it",
+            )
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
+                Bug::IgnoresAcceptedValue,
+            )
+            .describe("a coordinator proposes its own change, whatever was accepted before")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
+                Bug::AcceptsLowerBallot,
+            )
+            .describe("a replica accepts a ballot that is older than the one it has promised")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            let make = with(Bug::AnsweredWhenProposed);
+            world(
+                "answered-when-proposed",
+                TWO_BALLOTS,
+                &[&[SetIfAbsent("A"), SerialRead]],
+                &make,
+            )
+            .describe("a change returns when the first replica has accepted it")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            world(
+                "mixed",
+                TWO_BALLOTS,
+                &[&[SetIfAbsent("A")], &[PlainWrite("P"), PlainRead]],
+                &Variant::correct,
+            )
+            .describe("one client sets the key by a transaction, another writes it plainly")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+    ]
+}
+
+pub(super) fn obligations() -> Vec<Obligation> {
+    vec![Obligation::obsolete("obsolete in transactions", || {
+        let two = Cluster {
+            replicas: 2,
+            ..ONE_BALLOT
+        };
+        world(
+            "",
+            two,
+            &[&[SetIfAbsent("A")], &[SerialRead]],
+            &Variant::correct,
+        )
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+    })]
+}

@@ -1,0 +1,244 @@
+//! Seeded bugs of gossip. The checks in `mod.rs` describe them.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "each seeded bug changes one thing and leaves the rest alone"
+)]
+
+use quorate_checker::variant::Modification;
+use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_storage::gossip::{
+    Batch, Call, Cell, Durable, Event, Gossip, Index, Message, Timer, VALUE_BYTES_MAX, Value,
+    Volatile,
+};
+use quorate_values::clock::{Dot, Vector, Version};
+
+/// A seeded bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    NoTieBreak,
+    RemoteWinsTies,
+    LastArrivalWins,
+    CountsOwnWrites,
+    NoTombstones,
+    CollectsAlone,
+    CollectsWithOne,
+    TakesLateCopies,
+    ForgetsEverything,
+    ForgetsTombstones,
+    TakesBatchForAll,
+    AnswersWithMajority,
+    SkipsGaps,
+    NoLazyRepair,
+    NoBypass,
+    ForwardsLastBatch,
+    ForgetsLosers,
+    OnePeer,
+    FirstBlockOnly,
+    NeverGivesUp,
+    TrustsReports,
+    SweepsOwnOnly,
+    HidesStrays,
+    NoVisits,
+    BypassesAll,
+    CutsLongValues,
+    TrustsOutsiders,
+    NoForwarding,
+    SweepsByTreeAlone,
+    ServesOwnWritesOnly,
+    TrustsTallies,
+}
+
+impl Modification<Gossip> for Bug {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Gossip>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Gossip>,
+    ) -> Volatile {
+        match self {
+            Self::ForgetsEverything => *durable = Durable::default(),
+            Self::ForgetsTombstones => remove_tombstones(durable, |_| true),
+            _ => {}
+        }
+        correct(durable, out)
+    }
+
+    fn modify_input(
+        &self,
+        correct: &Gossip,
+        state: &mut State<Gossip>,
+        input: Input<Gossip>,
+        out: &mut Outbox<Gossip>,
+    ) -> Option<Input<Gossip>> {
+        match input {
+            Input::Message { from, message } => {
+                self.modify_message(correct, state, from, message, out)
+            }
+            Input::Call(mut call) if *self == Self::CutsLongValues => {
+                if let Call::Put { value, .. } = &mut call {
+                    value.truncate(VALUE_BYTES_MAX);
+                }
+                Some(Input::Call(call))
+            }
+            Input::Timer(Timer::Repair(_)) if *self == Self::NoLazyRepair => None,
+            Input::Timer(Timer::Bypass(..)) if *self == Self::NoBypass => None,
+            Input::Timer(Timer::Overdue) if *self == Self::SweepsByTreeAlone => None,
+            Input::Timer(Timer::Visit(_)) if *self == Self::NoVisits => None,
+            Input::Timer(timer @ Timer::Bypass(child, _)) if *self == Self::BypassesAll => {
+                state.volatile.bypassed.insert(child);
+                Some(Input::Timer(timer))
+            }
+            Input::Timer(Timer::Repair(origin)) if *self == Self::NeverGivesUp => {
+                let repairs = state.volatile.repairs.clone();
+                correct.on_timer(state, Timer::Repair(origin), out);
+                state.volatile.repairs = repairs;
+                out.set_timer(Timer::Repair(origin));
+                None
+            }
+            Input::Timer(timer @ Timer::Gossip(_)) if *self == Self::OnePeer => {
+                let mut outputs = Outbox::default();
+                correct.on_timer(state, timer.clone(), &mut outputs);
+                outputs
+                    .drain()
+                    .filter(|it| !matches!(it, Output::SetTimer(_)))
+                    .for_each(|it| out.push(it));
+                out.set_timer(timer);
+                None
+            }
+            input => Some(input),
+        }
+    }
+
+    fn modify_output(
+        &self,
+        correct: &Gossip,
+        before: &State<Gossip>,
+        state: &mut State<Gossip>,
+        mut outputs: Vec<Output<Gossip>>,
+    ) -> Vec<Output<Gossip>> {
+        match self {
+            Self::NoTombstones => remove_tombstones(&mut state.durable, |_| true),
+            Self::CollectsAlone => {
+                let horizon = correct.own_side(state, None).closed;
+                remove_tombstones(&mut state.durable, |dot| dot.counter <= horizon);
+            }
+            Self::AnswersWithMajority => {
+                let known = state.volatile.sweep.sides.len() + 1;
+                let answers = correct.members.ids().len() < 2 * known;
+                outputs.retain(|output| answers || !matches!(output, Output::Event(_)));
+            }
+            Self::NoForwarding
+                if before.durable.seen.get(correct.me) == state.durable.seen.get(correct.me) =>
+            {
+                outputs.retain(|it| {
+                    !matches!(
+                        it,
+                        Output::Send {
+                            message: Message::Push(_),
+                            ..
+                        }
+                    )
+                });
+            }
+            Self::ForgetsLosers => edit(&mut state.durable, |it| it.past = Vector::new()),
+            Self::CountsOwnWrites => {
+                let mut own = before.durable.seen.get(correct.me);
+                for output in &mut outputs {
+                    if let Output::Event(Event::Done { dot, .. }) = output {
+                        own += 1;
+                        let node = correct.me;
+                        let new = Dot { node, counter: own };
+                        edit(&mut state.durable, |it| {
+                            if it.dot == *dot {
+                                it.dot = new;
+                            }
+                        });
+                        *dot = new;
+                    }
+                }
+                let seen = state.durable.seen.iter();
+                let others = seen.filter(|(node, _)| *node != correct.me);
+                state.durable.seen = others.chain([(correct.me, own)]).collect();
+            }
+            _ => {}
+        }
+        state.volatile.index = Index::of(correct, &state.durable);
+        outputs
+    }
+}
+
+impl Bug {
+    fn modify_message(
+        self,
+        correct: &Gossip,
+        state: &mut State<Gossip>,
+        from: NodeId,
+        mut message: Message,
+        out: &mut Outbox<Gossip>,
+    ) -> Option<Input<Gossip>> {
+        let time = |cell: &Cell| cell.versions().first().map(|it| it.dot.counter);
+        match (self, &mut message) {
+            (Self::CollectsWithOne, Message::Digest(digest)) => {
+                remove_tombstones(&mut state.durable, |dot| digest.seen.covers(dot));
+            }
+            (Self::NoTieBreak, Message::Delta(update, _)) => update
+                .cells
+                .retain(|(key, new)| time(new) != time(&state.durable.cell(key))),
+            (Self::TakesBatchForAll, Message::Delta(_, batch))
+            | (Self::ForwardsLastBatch, Message::Delta(_, batch @ Batch::Last)) => {
+                *batch = Batch::Only;
+            }
+            (Self::TrustsOutsiders, Message::Push(update)) if !correct.members.contains(from) => {
+                let from = update.origin;
+                return Some(Input::Message { from, message });
+            }
+            (Self::SkipsGaps, Message::Push(update)) => update.after = 0,
+            (Self::FirstBlockOnly, Message::Digest(digest)) if digest.block > 0 => return None,
+            (Self::HidesStrays, Message::Digest(digest)) => digest.strays.retain(|_, _| false),
+            (Self::TrustsReports, Message::Report { seen, .. }) => *seen = Vector::new(),
+            (Self::TrustsTallies, Message::Tally { written, .. }) => *written = Vector::new(),
+            (Self::ServesOwnWritesOnly, Message::Fetch { after, .. })
+                if after.node != correct.me =>
+            {
+                return None;
+            }
+            (Self::SweepsOwnOnly, Message::Sweep { wanted, .. }) => *wanted = 0,
+            (Self::TakesLateCopies, Message::Delta(update, _)) => state
+                .durable
+                .cells
+                .merge_left(&update.cells.iter().cloned().collect()),
+            (Self::RemoteWinsTies | Self::LastArrivalWins, Message::Delta(update, _)) => {
+                let mut cells = update.cells.clone();
+                cells.retain(|(key, new)| {
+                    self == Self::LastArrivalWins || time(new) == time(&state.durable.cell(key))
+                });
+                correct.on_message(state, from, message, out);
+                state.durable.cells.extend(cells);
+                state.volatile.index = Index::of(correct, &state.durable);
+                return None;
+            }
+            _ => {}
+        }
+        Some(Input::Message { from, message })
+    }
+}
+
+/// Removes each key whose versions are all tombstones that `is_removed` selects.
+fn remove_tombstones(durable: &mut Durable, is_removed: impl Fn(Dot) -> bool) {
+    let is_removed = |version: &Version<Value>| version.value.is_none() && is_removed(version.dot);
+    (durable.cells).retain(|_, cell| !cell.versions().iter().all(is_removed));
+}
+
+/// Applies `change` to every version on the disk.
+pub(super) fn edit(durable: &mut Durable, change: impl Fn(&mut Version<Value>)) {
+    let edited = |cell: &Cell| {
+        let mut versions = cell.versions().to_vec();
+        versions.iter_mut().for_each(&change);
+        Cell::try_from(versions).unwrap_or_default()
+    };
+    let cells = durable.cells.iter();
+    durable.cells = cells
+        .map(|(key, cell)| (key.clone(), edited(cell)))
+        .collect();
+}

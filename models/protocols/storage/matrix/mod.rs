@@ -1,0 +1,391 @@
+//! The CAP matrix: the guarantees of a store, by the number of nodes that its gets and puts reach
+//! and by the fault. The checker computes every cell.
+//!
+//! Three nodes run [`quorate_storage::cap`] without a leader, and clients change nodes
+//! as they like. A cell is a combination of a read level, a write level and a fault. A property
+//! holds in a cell if no reachable state of its worlds violates it; otherwise it is *refuted*, and
+//! [`protocol`] has the trace.
+//!
+//! | property | it holds if |
+//! |---|---|
+//! | linearizable | each call takes effect at one moment between call and return |
+//! | sequential | all calls take effect in one order, which keeps each client's own order |
+//! | read your writes | a client reads what it wrote, or a later version |
+//! | available | every live node answers, though the fault persists |
+//! | convergent | once faults have ended, all copies become equal |
+//!
+//! *Sequential* is violated wherever *linearizable* is, because clients change nodes and remember
+//! nothing.
+//!
+//! No cell is both linearizable and available during a cut. This illustrates the theorem of Gilbert
+//! and Lynch, and does not prove it.
+
+use std::fmt::{self, Write as _};
+use std::num::NonZero;
+use std::thread;
+
+use quorate_storage::cap::{Cap, Level, Setting, Timer};
+
+use crate::cap::during_faults::all_answer;
+use crate::cap::script::Op::{Get, Put};
+use crate::cap::{History, Scripts, all_are_equal, of_sessions};
+use crate::prelude::*;
+use quorate_checker::engine::{Options, ignore_progress, search};
+
+mod refuted;
+
+pub use refuted::{REFUTED, Refutation};
+
+/// A fault besides those of the network, which loses and delays messages in every cell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// No further fault.
+    None,
+    /// Any one node crashes, and may restart.
+    Crash,
+    /// Any one node is isolated, and the cut may heal.
+    Cut,
+}
+
+/// A guarantee. The table in the module's documentation defines each one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the table above has them")]
+pub enum Property {
+    Linearizable,
+    Sequential,
+    ReadYourWrites,
+    Available,
+    Convergent,
+}
+
+/// The levels, in the order in which the matrix is printed.
+pub const LEVELS: [Level; 3] = [Level::Local, Level::Quorum, Level::All];
+/// The faults, in the order in which the matrix is printed.
+pub const FAULTS: [Fault; 3] = [Fault::None, Fault::Crash, Fault::Cut];
+const PROPERTIES: [Property; 5] = [
+    Property::Linearizable,
+    Property::Sequential,
+    Property::ReadYourWrites,
+    Property::Available,
+    Property::Convergent,
+];
+
+impl Property {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Linearizable => "linearizable",
+            Self::Sequential => "sequential",
+            Self::ReadYourWrites => "read your writes",
+            Self::Available => "available",
+            Self::Convergent => "convergent",
+        }
+    }
+
+    /// The first letter of the name, as a capital.
+    fn letter(self) -> char {
+        match self {
+            Self::Linearizable => 'L',
+            Self::Sequential => 'S',
+            Self::ReadYourWrites => 'R',
+            Self::Available => 'A',
+            Self::Convergent => 'C',
+        }
+    }
+}
+
+fn name_of(level: Level) -> &'static str {
+    match level {
+        Level::Local => "local",
+        Level::Quorum => "quorum",
+        Level::All => "all",
+    }
+}
+
+/// The coordinates of a cell: its two levels and its fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Place {
+    /// The number of nodes that a get reaches.
+    pub reads: Level,
+    /// The number of nodes that a put reaches.
+    pub writes: Level,
+    pub fault: Fault,
+}
+
+impl Place {
+    fn all() -> impl Iterator<Item = Self> {
+        (0..27).map(|index| Self {
+            writes: LEVELS[index / 9],
+            reads: LEVELS[index / 3 % 3],
+            fault: FAULTS[index % 3],
+        })
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fault = match self.fault {
+            Fault::None => "none",
+            Fault::Crash => "crash",
+            Fault::Cut => "cut",
+        };
+        write!(
+            f,
+            "{}-{}-{fault}",
+            name_of(self.reads),
+            name_of(self.writes)
+        )
+    }
+}
+
+/// Disables timeouts in the correct machine. Timeouts would only add refusals, and no property
+/// concerns refusals.
+#[derive(Debug)]
+struct NoTimeouts;
+
+impl Modification<Cap> for NoTimeouts {
+    fn modify_output(
+        &self,
+        _: &Cap,
+        _: &State<Cap>,
+        _: &mut State<Cap>,
+        mut outputs: Vec<Output<Cap>>,
+    ) -> Vec<Output<Cap>> {
+        outputs.retain(|output| !matches!(output, Output::SetTimer(Timer::GiveUp(_))));
+        outputs
+    }
+}
+
+type Model = World<Variant<Cap>, History>;
+
+/// The clients' scripts for each world of a cell, and the properties that are checked in that
+/// world.
+const SCRIPTS: [(Scripts, &[Property]); 4] = [
+    (&[&[Put("A")], &[Get, Get]], OF_SESSIONS),
+    (&[&[Put("A"), Put("B"), Get]], OF_SESSIONS),
+    (&[&[Put("A"), Get]], &[Property::Available]),
+    (&[&[Put("A")], &[Put("B")]], &[Property::Convergent]),
+];
+
+const OF_SESSIONS: &[Property] = &[
+    Property::Linearizable,
+    Property::Sequential,
+    Property::ReadYourWrites,
+];
+
+/// The maximum number of timers that may fire between the last fault and convergence. It lets each
+/// node send its copy to every other node a few times.
+const ROUNDS: u32 = 40;
+
+fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
+    let Place {
+        reads,
+        writes,
+        fault,
+    } = place;
+    let make = || {
+        let setting = Setting::Leaderless { reads, writes };
+        let without_timeouts = |correct| Variant::correct(correct).bounded(NoTimeouts);
+        let world = of_sessions(setting, scripts, &without_timeouts);
+        match fault {
+            Fault::None => world,
+            Fault::Crash => world.crashes(NodeSet::first(3), 1),
+            Fault::Cut => {
+                let cuts = NodeSet::first(3).iter().map(Cut::Isolate);
+                world.cuts(cuts.collect(), 1)
+            }
+        }
+    };
+    let add = |world: Model, property: &Property| {
+        let name = property.name();
+        match property {
+            Property::Linearizable => {
+                world.always_observed(name, |seen| seen.ghost.is_linearizable)
+            }
+            Property::Sequential => world.always_observed(name, |seen| seen.ghost.is_sequential),
+            Property::ReadYourWrites => {
+                world.always_observed(name, |seen| seen.ghost.has_read_your_writes())
+            }
+            Property::Available => {
+                let fair = make();
+                world.always(name, move |state| all_answer(&fair, state))
+            }
+            Property::Convergent => world.recovers(name, ROUNDS, all_are_equal),
+        }
+    };
+    properties.iter().fold(make(), add)
+}
+
+/// The guarantees for one level of gets, one level of puts and one fault.
+#[derive(Clone, Debug)]
+pub struct Cell {
+    /// The levels and the fault of this cell.
+    pub place: Place,
+    verdicts: Vec<Verdict>,
+}
+
+/// A property, and its violation if it is refuted.
+#[derive(Clone, Copy, Debug)]
+struct Verdict {
+    property: Property,
+    refuted: Option<Refuted>,
+}
+
+/// The least number of steps to a violation, and the index of the script that leads to it.
+#[derive(Clone, Copy, Debug)]
+struct Refuted {
+    steps: usize,
+    script: usize,
+}
+
+impl Cell {
+    fn new(place: Place) -> Self {
+        let mut verdicts = PROPERTIES.map(|property| Verdict {
+            property,
+            refuted: None,
+        });
+        for (script, (scripts, properties)) in SCRIPTS.into_iter().enumerate() {
+            let world = world(place, scripts, properties);
+            let outcome = search(&world, Options::default(), &mut ignore_progress);
+            assert_eq!(outcome.waiting, 0, "{place} is exhausted");
+            for finding in outcome.findings {
+                let Some(steps) = finding.steps else {
+                    continue;
+                };
+                let mut verdicts = verdicts.iter_mut();
+                let verdict = verdicts.find(|one| one.property.name() == finding.property);
+                let Some(Verdict { refuted, .. }) = verdict else {
+                    panic!("{:?} is violated in {place}", finding.property);
+                };
+                if refuted.is_none_or(|least| steps < least.steps) {
+                    *refuted = Some(Refuted { steps, script });
+                }
+            }
+        }
+        Self {
+            place,
+            verdicts: verdicts.into(),
+        }
+    }
+
+    /// True if the property holds here.
+    pub fn has(&self, property: Property) -> bool {
+        let mut verdicts = self.verdicts.iter();
+        verdicts.any(|verdict| verdict.property == property && verdict.refuted.is_none())
+    }
+}
+
+/// All cells, ordered by the level of puts, then by the level of gets, then by fault.
+#[derive(Clone, Debug)]
+pub struct Matrix(pub Vec<Cell>);
+
+/// Computes the matrix, by searching every state of every world of every cell.
+///
+/// # Panics
+///
+/// Panics if a world is not exhausted, or violates a property that is not in the table.
+pub fn matrix() -> Matrix {
+    let threads = thread::available_parallelism().map_or(1, NonZero::get);
+    let mut cells: Vec<(usize, Cell)> = thread::scope(|scope| {
+        let threads = (0..threads).map(|first| {
+            let places = Place::all().enumerate().skip(first).step_by(threads);
+            let cells = places.map(|(at, place)| (at, Cell::new(place)));
+            scope.spawn(move || cells.collect::<Vec<_>>())
+        });
+        let threads: Vec<_> = threads.collect();
+        let cells = threads.into_iter().map(thread::ScopedJoinHandle::join);
+        cells
+            .flat_map(|cells| cells.expect("every world is exhausted"))
+            .collect()
+    });
+    cells.sort_unstable_by_key(|(at, _)| *at);
+    Matrix(cells.into_iter().map(|(_, cell)| cell).collect())
+}
+
+fn bug_name(place: Place, property: Property) -> String {
+    format!("{place}-{}", property.name().replace(' ', "-"))
+}
+
+fn describe(place: Place) -> String {
+    let nodes = |level| match level {
+        Level::Local => "its own node",
+        Level::Quorum => "a majority",
+        Level::All => "every node",
+    };
+    let fault = match place.fault {
+        Fault::None => "no crash and no cut",
+        Fault::Crash => "one node may crash",
+        Fault::Cut => "one node may be isolated",
+    };
+    let reads = nodes(place.reads);
+    let writes = nodes(place.writes);
+    format!("a get needs {reads}, a put needs {writes}; {fault}")
+}
+
+/// A suite with one check for each refuted property of each cell. The checks are listed as seeded
+/// bugs, so that each has a trace.
+pub fn protocol() -> Suite {
+    let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
+    let bugs = all.filter_map(|(place, property)| {
+        let name = bug_name(place, property);
+        let Refutation { script, .. } = REFUTED.iter().find(|row| row.name == name)?;
+        let (scripts, _) = SCRIPTS.get(*script)?;
+        Some(Check::violates(property.name(), move || {
+            world(place, scripts, &[property])
+                .named(&name)
+                .describe(&describe(place))
+        }))
+    });
+    Suite {
+        name: "matrix",
+        summary: "the CAP matrix: what a store lacks, by the nodes that gets and puts need",
+        worlds: Vec::new(),
+        bugs: bugs.collect(),
+        obligations: Vec::new(),
+    }
+}
+
+impl Matrix {
+    /// The cell with these levels and this fault.
+    pub fn cell(&self, place: Place) -> Option<&Cell> {
+        self.0.iter().find(|cell| cell.place == place)
+    }
+
+    /// The refuted properties, as in [`REFUTED`], each with the least number of steps to a
+    /// violation.
+    pub fn refuted(&self) -> Vec<(Refutation, usize)> {
+        let verdicts = (self.0.iter())
+            .flat_map(|cell| cell.verdicts.iter().map(|verdict| (cell.place, verdict)));
+        let refuted = verdicts.filter_map(|(place, verdict)| {
+            let Refuted { steps, script } = verdict.refuted?;
+            let name = bug_name(place, verdict.property).into();
+            Some((Refutation { name, script }, steps))
+        });
+        refuted.collect()
+    }
+
+    /// The table as text: the letter of each property that holds, and a dot for each that is
+    /// refuted.
+    pub fn text(&self) -> String {
+        let mut text = String::from("gets     puts      no fault    one crash   one cut\n");
+        for cells in self.0.chunks(FAULTS.len()) {
+            let mut line = String::new();
+            if let Some(Cell { place, .. }) = cells.first() {
+                let reads = name_of(place.reads);
+                let writes = name_of(place.writes);
+                let _ = write!(line, "{reads:<8} {writes:<8}");
+            }
+            for cell in cells {
+                let marks = PROPERTIES.map(|property| match property.letter() {
+                    letter if cell.has(property) => letter.to_string(),
+                    _ => ".".to_owned(),
+                });
+                let _ = write!(line, "  {:<10}", marks.join(" "));
+            }
+            text.push_str(line.trim_end());
+            text.push('\n');
+        }
+        let names = PROPERTIES.map(|property| format!("{} {}", property.letter(), property.name()));
+        let _ = writeln!(text, "\n{}; a dot is refuted", names.join(", "));
+        text
+    }
+}

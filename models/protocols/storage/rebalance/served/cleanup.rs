@@ -1,0 +1,357 @@
+//! Worlds in which a transaction leaves Paxos state behind, and no later call touches its key.
+//!
+//! Terms used here:
+//!
+//! - A proposal or version is *open* at a replica that has accepted it without knowing whether it
+//!   was chosen. An *orphan* is an open proposal whose coordinator has died or given up.
+//! - An open version is *displaced* when its replica accepts a later proposal in its place.
+//! - A *collection* removes old tombstones and promises. First it *fences* each replica, which then
+//!   rejects writes and ballots up to the stamp of the fence.
+//! - A *change* is a compare-and-set.
+//! - The *recovery* is the fair, fault-free run that the checker makes from every state.
+
+use quorate_storage::database::{self, Database, Level};
+use quorate_storage::rebalance::{Rebalance, Timer};
+use quorate_values::kv::Operation;
+
+use super::calls::{command, compare_and_set, delete, read, serial_read, write};
+use super::deployment::{Deployment, nodes, stamp};
+use super::ledger::Ledger;
+use super::properties::{
+    are_promises_freed, has_open_proposal, has_tombstone, is_kept, is_visible,
+};
+use super::{
+    COLLECT, Client, FINISH, Model, RECOVERY, State, client, ledgered, settings, some_disk, world,
+};
+use crate::database::properties::{LINEARIZABLE, SETTLED, VISIBLE};
+use crate::database::transactions;
+use crate::prelude::*;
+
+/// Once faults end no tombstone is left, even if a coordinator that is not a replica stays down.
+pub(super) const TOMBSTONES_FREED: &str = "tombstones are freed";
+/// Once faults end no running node has an open proposal, even if any one node stays down.
+pub(super) const FINISHED: &str = "orphaned proposals are finished";
+/// Once faults end no promise is left for a key without a value.
+pub(super) const PROMISES_FREED: &str = "promises are freed";
+
+/// Two clients. The first increments a key at node 0. The second, at node 1, deletes another key
+/// that has the same replicas, with a later stamp. Among four members, those replicas are the nodes
+/// 1 to 3.
+pub(super) fn increment_and_delete() -> Vec<Client> {
+    let key = "a".into();
+    vec![
+        client(&[0], [command(Operation::Increment { key, by: 1 })]),
+        client(&[1], [delete("b", Level::One)]),
+    ]
+}
+
+/// True for the messages of a plain write.
+pub(super) fn is_of_write(message: Option<&database::Message>) -> bool {
+    matches!(message, Some(database::Message::Write { .. }))
+}
+
+/// A world of [`increment_and_delete`]. Tombstones must be collected even if one of the `outsiders`
+/// stays down.
+fn orphaned(
+    name: &str,
+    deployment: &Deployment,
+    outsiders: NodeSet,
+    make: Make<'_, Rebalance>,
+) -> Model<Ledger> {
+    let all = deployment.nodes();
+    let has_no_tombstone = |snapshot: &State<'_, Ledger>| {
+        let mut running = snapshot.running();
+        running.all(|(_, state)| !has_tombstone(&state.durable))
+    };
+    let has_no_proposal = |snapshot: &State<'_, Ledger>| {
+        let mut running = snapshot.running();
+        running.all(|(_, state)| !has_open_proposal(&state.durable))
+    };
+    ledgered(name, deployment, increment_and_delete(), make)
+        .recovers_with(TOMBSTONES_FREED, RECOVERY, has_no_tombstone, |recovery| {
+            let recovery = recovery.without_history().without_calls();
+            recovery.without_messages().despite(1, outsiders)
+        })
+        .recovers_with(FINISHED, RECOVERY, has_no_proposal, |recovery| {
+            let recovery = recovery.without_history().without_calls();
+            recovery.without_messages().despite(1, all)
+        })
+}
+
+pub(super) fn orphan(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        // Node 2 misses the prepare phase of the increment, and first hears of it through the
+        // proposal.
+        arrives: |route| match route.of_database() {
+            Some(database::Message::Prepare { .. }) => route.to == 1,
+            message => !is_of_write(message) && route.from != 2,
+        },
+        ..Deployment::new(3, 0)
+    };
+    orphaned(name, &deployment, NodeSet::EMPTY, make)
+        .crashes(nodes(&[0]), 1)
+        .sometimes_without_messages("a proposal has lost its coordinator", |state| {
+            state.running().all(|(node, _)| node != NodeId(0))
+                && state
+                    .durable_states()
+                    .all(|(_, durable)| has_open_proposal(durable))
+        })
+        .describe("three members; one crashes at any point of an increment, and another deletes")
+}
+
+pub(super) fn orphan_of_outsider(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| !is_of_write(route.of_database()) && !route.involves(3),
+        ..Deployment::new(4, 0)
+    };
+    let world = orphaned(name, &deployment, nodes(&[0]), make);
+    some_disk(world, "a proposal is older than a tombstone", |durable| {
+        has_open_proposal(durable) && has_tombstone(durable)
+    })
+    .describe("four members; one that is no replica dies permanently at any point of an increment")
+}
+
+/// The run after which `superseded` begins. Node 0 alone has accepted its change, and has told its
+/// client that the call timed out.
+const GIVEN_UP: &[&str] = &[
+    "client 0 calls n0",
+    "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
+    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
+    "n0's timer fires: Database(Retry(0))",
+    "n0's timer fires: Database(Retry(0))",
+];
+
+/// A world with an orphan: an accepted proposal whose coordinator has given up. The ballot that
+/// finishes the orphan competes with a read that supersedes the orphan, and with the collection
+/// that frees the promises of that read. A second read must agree with the first.
+pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
+    use database::Message::{Commit, Fence, Fenced, Prepare, Propose};
+    let deployment = Deployment {
+        sizes: |database| Database {
+            retries_max: Some(1),
+            ..database
+        },
+        // The first read reaches node 2, the ballot of node 0 reaches node 1, and the second read
+        // is left to the recovery.
+        arrives: |route| match (route.from, route.to, route.of_database()) {
+            (0, 1, Some(Propose { ballot, .. })) => *ballot != stamp(10),
+            (1, 2, Some(Prepare { operation, .. })) => operation.number == 0,
+            (_, _, Some(Fence { .. } | Fenced { .. })) => true,
+            (0, 2, _) | (1, 0, Some(Prepare { .. } | Propose { .. } | Commit { .. })) => false,
+            _ => true,
+        },
+        fires: |timer| {
+            matches!(timer, Timer::Database(database::Timer::Retry(_)))
+                || [COLLECT, FINISH].contains(timer)
+        },
+        fires_at: |me, state, timer| {
+            if *timer == COLLECT {
+                let mut promises = state.durable.database.promises.values();
+                me == 2 && promises.any(|promise| promise.accepted.is_some())
+            } else if me == 1 {
+                // The first read yields to the ballot that node 0 has given up, and so begins only
+                // with its retry.
+                let first_read = state.volatile.database.pending.get(&0);
+                *timer == Timer::Database(database::Timer::Retry(0))
+                    && first_read.is_some_and(|read| read.retries == 0)
+            } else {
+                // Node 0 tries once to finish its orphan, in up to two ballots.
+                me == 0 && (*timer != FINISH || state.volatile.database.next == 1)
+            }
+        },
+        ..Deployment::new(3, 0)
+    };
+    let clients = vec![
+        client(&[0], [compare_and_set("x", None, Some("A"))]),
+        client(&[1], [serial_read("x"), serial_read("x")]),
+    ];
+    let is_right = |_: &Rebalance, _: &super::properties::Nodes<'_>, it: &transactions::History| {
+        it.is_linearizable && it.is_settled
+    };
+    let ghost = transactions::History::default();
+    let world = world(name, &deployment, clients, ghost, is_right, make);
+    let machine = settings(&world);
+    let world = some_disk(world, "a promise is freed", |durable| {
+        let mut fences = durable.database.fences.values();
+        fences.any(|it| it.swept.is_some()) && durable.database.promises.is_empty()
+    });
+    some_disk(world, "the orphan is committed", |durable| {
+        durable.database.table.has_value("x")
+    })
+    .begins_after(GIVEN_UP)
+    .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
+    .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
+    .recovers_with(
+        PROMISES_FREED,
+        RECOVERY,
+        move |snapshot| are_promises_freed(&machine, &snapshot.nodes().collect::<Vec<_>>()),
+        |recovery| {
+            recovery
+                .without_history()
+                .without_calls()
+                .without_messages()
+        },
+    )
+    .describe("three members; an orphan is finished while another reads and a third collects")
+}
+
+/// The run after which `displaced` begins. All nodes store a value. Only node 0 accepts the
+/// deletion of that value, and then gives up. Node 2 begins to collect a later promise for another
+/// key, and node 1 is fenced. Then a read at node 1 gets the deletion chosen, and only node 1
+/// stores the deletion.
+const CHOSEN_BEHIND_FENCE: &[&str] = &[
+    "client 0 calls n0",
+    "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
+    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
+    "n1 receives from n0: Database { stage: e1 settled, message: Propose",
+    "n0 receives from n1: Database { stage: e1 settled, message: Accepted",
+    "n1 receives from n0: Database { stage: e1 settled, message: Commit",
+    "n2 receives from n0: Database { stage: e1 settled, message: Commit",
+    "n0 receives from n1: Database { stage: e1 settled, message: Committed",
+    "client 0 calls n0",
+    "n2 receives from n0: Database { stage: e1 settled, message: Prepare { operation: 1#1",
+    "n0 receives from n2: Database { stage: e1 settled, message: Promised",
+    "n0's timer fires: Database(Retry(1))",
+    "n0's timer fires: Database(Retry(1))",
+    "client 1 calls n2",
+    "n2's timer fires: Database(Collect)",
+    "n2's timer fires: Database(Collect)",
+    "n1 receives from n2: Database { stage: e1 settled, message: Fence",
+    "n2 receives from n1: Database { stage: e1 settled, message: Fenced",
+    "client 2 calls n1",
+    "n0 receives from n1: Database { stage: e1 settled, message: Prepare",
+    "n1 receives from n0: Database { stage: e1 settled, message: Promised",
+    "n0 receives from n1: Database { stage: e1 settled, message: Propose",
+    "n1 receives from n0: Database { stage: e1 settled, message: Accepted",
+];
+
+/// A world in which a compare-and-set deletes a key, and the deletion is chosen. Only the open
+/// version at node 0 keeps garbage collection from discarding the deletion. The next
+/// compare-and-set displaces that open version.
+pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
+    use database::Message::{Prepare, Propose, Read};
+    let deployment = Deployment {
+        sizes: |database| Database {
+            retries_max: Some(1),
+            ..database
+        },
+        // Node 0 prepares the deletion at node 2, and runs its other compare-and-sets with node 1.
+        // The read of the other key reaches nobody, and the plain read does not hear from node 1.
+        arrives: |route| match (route.from, route.to, route.of_database()) {
+            (0, to, Some(Prepare { ballot, .. })) => (*ballot == stamp(20)) == (to == 2),
+            (0, to, Some(Propose { ballot, .. })) => *ballot != stamp(20) && to == 1,
+            (1, 2, Some(Prepare { .. } | Propose { .. })) | (2, _, Some(Prepare { .. })) => false,
+            (_, _, Some(Read { .. })) => !route.involves(1),
+            _ => true,
+        },
+        fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(1))].contains(timer),
+        fires_at: |me, state, timer| {
+            if *timer == COLLECT {
+                me == 2 && state.durable.database.fences.is_empty()
+            } else {
+                me == 0
+            }
+        },
+        ..Deployment::new(3, 0)
+    };
+    let clients = vec![
+        client(
+            &[0],
+            [
+                compare_and_set("x", None, Some("A")),
+                compare_and_set("x", Some("A"), None),
+            ],
+        ),
+        // The history ignores keys, and so treats this call as a read of `x` that finds nothing.
+        // That is harmless, because `x` is empty at some moment of the call.
+        client(&[2], [serial_read("y")]),
+        client(&[1, 2], [serial_read("x"), read("x")]),
+        client(&[0], [compare_and_set("x", None, Some("B"))]),
+    ];
+    let is_right = |_: &Rebalance, _: &super::properties::Nodes<'_>, it: &transactions::History| {
+        it.is_linearizable && it.is_settled
+    };
+    let ghost = transactions::History::default();
+    let world = world(name, &deployment, clients, ghost, is_right, make);
+    some_disk(world, "a chosen version is displaced", |durable| {
+        !durable.database.displaced.is_empty()
+    })
+    .begins_after(CHOSEN_BEHIND_FENCE)
+    .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
+    .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
+    .describe("three members; a deletion is chosen during a collection, and a change displaces it")
+}
+
+/// The run after which `hidden` begins. Node 2 begins to collect its promise of a ballot, and node
+/// 1 is fenced. Then the second ballot of node 0 gets the same change chosen, and only node 0
+/// stores the change.
+const RETRIED_BEHIND_FENCE: &[&str] = &[
+    "client 0 calls n0",
+    "n2 receives from n0: Database { stage: e1 settled, message: Prepare",
+    "n0 receives from n2: Database { stage: e1 settled, message: Promised",
+    "n2's timer fires: Database(Collect)",
+    "n2's timer fires: Database(Collect)",
+    "n1 receives from n2: Database { stage: e1 settled, message: Fence",
+    "n2 receives from n1: Database { stage: e1 settled, message: Fenced",
+    "n1 receives from n0: Database { stage: e1 settled, message: Propose",
+    "n0 receives from n1: Database { stage: e1 settled, message: Preempted",
+    "n0's timer fires: Database(Retry(0))",
+    "n1 receives from n0: Database { stage: e1 settled, message: Prepare { operation: 1#0, key: \
+     \"x\", ballot: 10.1",
+    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
+    "n1 receives from n0: Database { stage: e1 settled, message: Propose { operation: 1#0, key: \
+     \"x\", ballot: 10.1",
+    "n0 receives from n1: Database { stage: e1 settled, message: Accepted",
+];
+
+/// A world in which a plain write replaces the only copy of a chosen version, so that the digests
+/// which replicas compare in a collection do not show that version. The write and the version have
+/// the same value, so the `Ledger` of expected values allows that value whichever call returns
+/// first.
+pub(super) fn hidden(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| !is_of_write(route.of_database()),
+        fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(0))].contains(timer),
+        fires_at: |me, state, timer| {
+            let durable = &state.durable.database;
+            if *timer == COLLECT {
+                me == 2 && durable.fences.is_empty()
+            } else {
+                me == 0 && durable.table.cells.is_empty()
+            }
+        },
+        ..Deployment::new(3, 0)
+    };
+    let clients = vec![
+        client(&[0], [compare_and_set("x", None, Some("A"))]),
+        client(&[0], [write("x", "A", Level::Quorum)]),
+    ];
+    let world = world(name, &deployment, clients, Ledger::new(&[]), is_kept, make);
+    let machine = settings(&world);
+    super::collecting(world)
+        .begins_after(RETRIED_BEHIND_FENCE)
+        .always_without_messages(VISIBLE, move |state| {
+            let nodes: Vec<_> = state.nodes().collect();
+            is_visible(&machine, &nodes, &state.ghost.calls, &[])
+        })
+        .describe("three members; a change is chosen during a collection, and a write replaces it")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| orphan("served-orphan", &Variant::correct)),
+        Check::holds(|| orphan_of_outsider("served-orphan-of-outsider", &Variant::correct)),
+        Check::holds_by_subsumption(|| superseded("served-superseded", &Variant::correct)),
+        Check::holds_by_subsumption(|| {
+            displaced("served-displaced", &Variant::correct)
+                .never("fire Database Collect")
+                .never("fire Database Retry")
+        }),
+        Check::holds_by_subsumption(|| {
+            hidden("served-hidden", &Variant::correct)
+                .never("call Database Transact")
+                .never("fire Database Collect")
+                .never("fire Database Retry")
+        }),
+    ]
+}

@@ -1,0 +1,181 @@
+//! Worlds that require progress while one link is down in one or both directions, or while one node
+//! cannot receive, cannot send, or is isolated.
+
+use quorate_storage::database::{self, Level};
+use quorate_storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Step};
+
+use super::calls::{change, compare_and_set, numbered, read, write};
+use super::cleanup::{increment_and_delete, is_of_write};
+use super::deployment::{self, Deployment, nodes, stored};
+use super::ledger::Ledger;
+use super::properties::{has_open_proposal, has_tombstone};
+use super::{Model, RECOVERY, client, ledgered, logged, settings};
+use crate::database::properties::SERVES_UNDER_CUTS;
+use crate::database::{UNDER_A_CUT, worst_placed};
+use crate::prelude::*;
+
+/// While a cut lasts, the replicas that reach a majority converge, and are left with no undecided
+/// Paxos proposal. If all replicas reach a majority, no tombstone is left either.
+pub(super) const CLEANS_UP: &str = "cleans up while a cut lasts";
+/// While a cut lasts, the nodes that reach a majority learn the same steps of a ring change, and
+/// then serve writes. The change ends, unless a node that gains keys cannot reach a majority.
+pub(super) const CHANGE_ENDS: &str = "a change ends while a cut lasts";
+
+const MEMBERS: NodeSet = NodeSet::first(3);
+
+/// The id of the call that is made while the cut lasts.
+const NEW_CALL: CallId = 900;
+
+fn is_success(event: &Event) -> bool {
+    use database::Event::{Read, Transacted, Wrote};
+    matches!(
+        event,
+        Event::Database(Wrote { call_id, .. } | Read { call_id, .. } | Transacted { call_id, .. })
+            if *call_id == NEW_CALL
+    )
+}
+
+/// Adds the property that, at each member that reaches a majority, the calls in progress end and
+/// `call` then succeeds.
+fn serving(world: Model<Ledger>, call: Call) -> Model<Ledger> {
+    let call = numbered(NEW_CALL, call);
+    world.tolerates_cuts(
+        SERVES_UNDER_CUTS,
+        UNDER_A_CUT,
+        Cut::partial(MEMBERS),
+        |snapshot, cut| {
+            let able = cut.with_majority(MEMBERS);
+            let mut running = snapshot.running().filter(|(node, _)| able.contains(*node));
+            running.all(|(_, state)| state.volatile.database.pending.is_empty())
+        },
+        move |recovery, cut| {
+            let contact = worst_placed(cut, MEMBERS);
+            (recovery.without_history()).then_serves(contact, call.clone(), is_success)
+        },
+    )
+}
+
+/// A world of three members with a write and a read, of which node 2 hears nothing before the cut.
+fn plain(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| !route.involves(2),
+        ..Deployment::new(3, 0)
+    };
+    let clients = vec![
+        client(&[0], [write("x", "A", Level::Quorum)]),
+        client(&[1], [read("x")]),
+    ];
+    ledgered(name, &deployment, clients, make)
+}
+
+pub(super) fn writes(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    serving(plain(name, make), write("x", "B", Level::Quorum))
+        .describe("three members; a cut begins during a write and a read, and a write follows")
+}
+
+fn reads(name: &str) -> Model<Ledger> {
+    serving(plain(name, &Variant::correct), read("x"))
+        .describe("three members; a cut begins during a write and a read, and a read follows")
+}
+
+pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |route| !is_of_write(route.of_database()) && !route.involves(2),
+        ..Deployment::new(3, 0)
+    };
+    let world = ledgered(name, &deployment, increment_and_delete(), make);
+    serving(world, compare_and_set("a", Some("1"), Some("B")))
+        .crashes(nodes(&[0]), 1)
+        .tolerates_cuts(
+            CLEANS_UP,
+            RECOVERY,
+            Cut::partial(MEMBERS),
+            |snapshot, cut| {
+                let able = cut.with_majority(MEMBERS);
+                let disks = || {
+                    snapshot
+                        .durable_states()
+                        .filter(|(node, _)| able.contains(*node))
+                };
+                disks().all(|(_, durable)| {
+                    disks().all(|(_, other)| other.database.table == durable.database.table)
+                        && !has_open_proposal(durable)
+                        && (able != MEMBERS || !has_tombstone(durable))
+                })
+            },
+            |recovery, _| recovery.without_history(),
+        )
+        .describe("three members; a cut begins during an increment, whose coordinator may crash")
+}
+
+/// A world in which node 1 proposes a ring change, which must end while a cut lasts.
+fn changing(
+    name: &str,
+    deployment: &Deployment,
+    proposal: Proposal,
+    make: Make<'_, Rebalance>,
+) -> Model<Ledger> {
+    let all = deployment.nodes();
+    let clients = vec![client(&[1], [change(proposal)])];
+    let world = logged(ledgered(name, deployment, clients, make));
+    let machine = settings(&world);
+    let call = numbered(NEW_CALL, write("x", "B", Level::Quorum));
+    world.tolerates_cuts(
+        CHANGE_ENDS,
+        UNDER_A_CUT,
+        Cut::partial(all),
+        move |snapshot, cut| {
+            let able = cut.with_majority(all);
+            let running = || snapshot.running().filter(|(node, _)| able.contains(*node));
+            let stages = running().map(|(_, state)| super::stage_on(&state.durable));
+            let stages: BTreeSet<_> = stages.collect();
+            stages.len() == 1
+                && running().all(|(_, state)| {
+                    let view = machine.view(&state.durable);
+                    let has_to_wait = || view.moves().iter().any(|it| !it.gains().is_subset(able));
+                    state.volatile.call.is_none()
+                        && state.durable.vote.accepted.is_none()
+                        && match view.stage().step {
+                            Step::Settled => true,
+                            Step::Announced => has_to_wait(),
+                            Step::Switched => false,
+                        }
+                })
+        },
+        move |recovery, cut| {
+            let contact = worst_placed(cut, all);
+            (recovery.without_history()).then_serves(contact, call.clone(), is_success)
+        },
+    )
+}
+
+pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+    let deployment = Deployment {
+        stored: vec![stored("x", 1, &[0, 1, 2])],
+        // `Ready` is lost, so the step that settles the ring happens only after the cut has begun.
+        arrives: |route| !route.involves(2) && !matches!(route.message, Message::Ready { .. }),
+        ..Deployment::new(3, 1)
+    };
+    changing(name, &deployment, deployment::join(NodeId(3)), make)
+        .describe("a cut begins while a spare joins three members, before or after the switch")
+}
+
+fn leave(name: &str) -> Model<Ledger> {
+    let deployment = Deployment {
+        arrives: |_| false,
+        ..Deployment::new(4, 1)
+    };
+    let proposal = Proposal::Leave { node: NodeId(0) };
+    changing(name, &deployment, proposal, &Variant::correct)
+        .describe("one of four members leaves while a cut lasts; there is a spare")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| writes("served-cut-writes", &Variant::correct)),
+        Check::holds(|| reads("served-cut-reads")),
+        Check::holds(|| transactions("served-cut-transactions", &Variant::correct)),
+        Check::holds(|| join("served-cut-join", &Variant::correct).never("deliver Ready")),
+        Check::holds(|| leave("served-cut-leave").never("deliver Prepare")),
+    ]
+}

@@ -1,0 +1,546 @@
+//! Worlds, properties and seeded bugs of [`quorate_storage::register`].
+
+use quorate_checker::{obsolete as reduction, symmetry};
+use quorate_machine::Quorums;
+use quorate_storage::register::{Call, Event, Message, Reads, Register, Tag, Timeouts, Version};
+
+mod bugs;
+mod history;
+mod obsolete;
+mod script;
+mod served;
+
+use bugs::Bug;
+pub use history::History;
+use obsolete::{obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender};
+
+use crate::prelude::*;
+use script::Op::{Get, Put};
+use script::Script;
+
+/// Each put and get takes effect at one moment between call and return.
+pub const LINEARIZABLE: &str = "linearizable";
+/// A get returns the value of the last put that finished before the get began, or of a put that
+/// overlaps the get.
+pub const REGULAR: &str = "regular";
+/// Versions with equal tags have equal values, on every disk and in every message.
+pub const ONE_VALUE: &str = "a tag names one value";
+/// No call returns twice.
+pub const RETURN_ONCE: &str = "calls return at most once";
+/// Once faults end, every call returns and a new put succeeds, even if only a quorum of replicas is
+/// left.
+pub const CALLS_RETURN: &str = "calls return";
+/// The calls in progress return, in whatever order messages arrive and timers fire.
+pub const FAIR_RUNS: &str = "calls return on every fair run";
+
+type Model = World<Variant<Register>, History>;
+
+/// The replicas, the quorum sizes and the consistency of gets.
+#[derive(Clone, Copy)]
+struct Cluster {
+    replicas: usize,
+    /// The number of coordinators that are not replicas, like `quorate client`. If there are any,
+    /// clients call only these coordinators.
+    coordinators: usize,
+    read: usize,
+    write: usize,
+    reads: Reads,
+}
+
+const THREE: Cluster = Cluster {
+    replicas: 3,
+    coordinators: 0,
+    read: 2,
+    write: 2,
+    reads: Reads::Atomic,
+};
+
+const TWO: Cluster = Cluster {
+    replicas: 2,
+    ..THREE
+};
+
+/// Five replicas and two separate coordinators. A tag names the coordinator that wrote it, so nodes
+/// that coordinate are not interchangeable. Here no replica coordinates, so the search can treat
+/// the replicas as symmetric.
+const FIVE: Cluster = Cluster {
+    replicas: 5,
+    coordinators: 2,
+    read: 3,
+    write: 3,
+    reads: Reads::Atomic,
+};
+
+impl Cluster {
+    fn machines(self, make: Make<'_, Register>) -> Vec<Variant<Register>> {
+        let members = NodeSet::first(self.replicas);
+        let quorums = Quorums::unchecked(members, self.read, self.write);
+        let reads = self.reads;
+        (NodeSet::first(self.replicas + self.coordinators).iter())
+            .map(|me| {
+                make(Register {
+                    me,
+                    quorums,
+                    reads,
+                    timeouts: Timeouts::DEFAULT,
+                })
+            })
+            .collect()
+    }
+
+    fn contacts(self) -> NodeSet {
+        let replicas = NodeSet::first(self.replicas);
+        match self.coordinators {
+            0 => replicas,
+            coordinators => NodeSet::first(self.replicas + coordinators).difference(replicas),
+        }
+    }
+}
+
+const REGULAR_READS: Cluster = Cluster {
+    reads: Reads::Regular,
+    ..THREE
+};
+
+/// Adds a client for each script.
+fn scripts(mut world: Model, scripts: &[Script]) -> Model {
+    let mut call_ids = 0..;
+    for script in scripts {
+        let calls = script
+            .iter()
+            .copied()
+            .zip(call_ids.by_ref())
+            .map(|(op, call_id)| {
+                let key = "x".to_owned();
+                match op {
+                    Get => Call::Get { call_id, key },
+                    Put(value) => Call::Put {
+                        call_id,
+                        key,
+                        value: value.to_string(),
+                    },
+                }
+            });
+        world = world.client(calls.collect::<Vec<_>>());
+    }
+    world
+}
+
+/// A world with all properties, and without faults except those of the network.
+fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
+    let world = World::new(name, cluster.machines(make), History::default());
+    scripts(world.contacts(cluster.contacts()), clients)
+        .always_observed(LINEARIZABLE, |seen| seen.ghost.linearizable)
+        .always_observed(REGULAR, |seen| seen.ghost.regular)
+        .always_one_value(
+            ONE_VALUE,
+            |durable| durable.versions.values().map(tagged).collect(),
+            |message| match message {
+                Message::Answer { version, .. } | Message::Store { version, .. } => {
+                    vec![tagged(version)]
+                }
+                Message::Query { .. } | Message::Stored { .. } => Vec::new(),
+            },
+        )
+        .always_observed(RETURN_ONCE, |seen| seen.ghost.once)
+        // The bound is the number of timers that may fire: one retry for each client's call.
+        .recovers_with(
+            CALLS_RETURN,
+            clients.len().try_into().unwrap_or(u32::MAX),
+            |state| nobody_waits(state.clients),
+            |recovery| {
+                let call_id = 99;
+                let key = "x".into();
+                let value = "new".into();
+                recovery
+                    .without_history()
+                    .despite(
+                        cluster.replicas - cluster.read.max(cluster.write),
+                        everyone(cluster),
+                    )
+                    .then_serves(
+                        cluster.contacts(),
+                        Call::Put {
+                            call_id,
+                            key,
+                            value,
+                        },
+                        |event| matches!(event, Event::Done { .. }),
+                    )
+            },
+        )
+        .sometimes_observed("operations overlap", |seen| seen.ghost.has_overlap())
+        .sometimes_observed("a get sees a put", |seen| seen.ghost.has_seen_put())
+        .sometimes_observed("a get sees a put that has not returned", |seen| {
+            seen.ghost.has_seen_unfinished_put()
+        })
+}
+
+fn tagged(version: &Version) -> (Tag, Option<String>) {
+    (version.tag, version.value.clone())
+}
+
+/// A world of the correct machine.
+fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
+    let world = world(name, cluster, clients, &Variant::correct);
+    // The modelled network can deliver a sent message at any time, so a retry adds nothing. Retries
+    // matter only to the progress properties, which may lose the messages in flight.
+    let world = (world.drop_obsolete(obsolete_at_sender, obsolete_at_receiver)).never("fire Retry");
+    match cluster.reads {
+        Reads::Atomic => world,
+        Reads::Regular => world.except(LINEARIZABLE),
+    }
+}
+
+/// A world with a seeded bug. The world keeps every message, because the conditions for obsolete
+/// messages assume the correct machine.
+fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
+    world(&name_of(bug), cluster, clients, &with(bug))
+}
+
+fn everyone(cluster: Cluster) -> NodeSet {
+    NodeSet::first(cluster.replicas)
+}
+
+/// The quorum register, with its worlds and seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "register",
+        summary: "A quorum register: linearizable reads and writes while a majority is up",
+        worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
+        bugs: [bugs(), weakened(), served::bugs()]
+            .into_iter()
+            .flatten()
+            .collect(),
+        obligations: obligations(),
+    }
+}
+
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
+fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct("two-gets", THREE, &[&[Put("A")], &[Get, Get]])
+                .describe("3 replicas; one client puts, another gets twice")
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            correct("two-writers", THREE, &[&[Put("A")], &[Put("B")], &[Get]])
+                .describe("3 replicas; two clients put, a third gets")
+        }),
+        Check::holds(|| {
+            correct("two-replicas", TWO, &[&[Put("A"), Get], &[Put("B"), Get]])
+                .describe("2 replicas, both needed; two clients put and get")
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            correct("crash", THREE, &[&[Put("A")], &[Get, Get]])
+                .describe("3 replicas, 1 crash; one client puts, another gets twice")
+                .crashes(everyone(THREE), 1)
+        }),
+        Check::holds(|| {
+            correct("two-crashes", THREE, &[&[Put("A")], &[Get]])
+                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .describe("3 replicas, 2 crashes; one client puts, another gets")
+                .crashes(everyone(THREE), 2)
+        }),
+        Check::holds(|| {
+            correct("cut", THREE, &[&[Put("A")], &[Get]])
+                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .describe("3 replicas, 1 partition; one client puts, another gets")
+                .cuts(Cut::all(3), 1)
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct(
+                "clients-apart",
+                Cluster {
+                    coordinators: 2,
+                    ..THREE
+                },
+                &[&[Put("A")], &[Get, Get]],
+            )
+            .describe("3 replicas, 2 other coordinators; one client puts, another gets twice")
+            .symmetric(everyone(THREE))
+        }),
+        Check::holds_by_subsumption(|| {
+            correct("five", FIVE, &[&[Put("A")], &[Get, Get]])
+                .describe("5 replicas, 2 other coordinators; one client puts, another gets twice")
+                .symmetric(everyone(FIVE))
+        }),
+        Check::holds(|| {
+            correct(
+                "read-one",
+                Cluster {
+                    read: 1,
+                    write: 3,
+                    ..THREE
+                },
+                &[&[Put("A")], &[Get, Get]],
+            )
+            .describe("3 replicas, R = 1 and W = 3; one client puts, another gets twice")
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct(
+                "write-one",
+                Cluster {
+                    read: 3,
+                    write: 1,
+                    ..THREE
+                },
+                &[&[Put("A")], &[Get, Get]],
+            )
+            .describe("3 replicas, R = 3 and W = 1; one client puts, another gets twice")
+            // With W = 1 a put returns in the step in which it starts to store.
+            .except("a get sees a put that has not returned")
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            correct("regular", REGULAR_READS, &[&[Put("A")], &[Get, Get]])
+                .describe("3 replicas, gets without write-back, which are only regular")
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "two-writers-two-readers",
+                THREE,
+                &[&[Put("A"), Get], &[Put("B"), Get]],
+            )
+            .describe("3 replicas; two clients put and then get")
+        }),
+        Check::holds_by_subsumption(|| {
+            correct("two-writers-crash", THREE, &[&[Put("A")], &[Put("B"), Get]])
+                .describe("3 replicas, 1 crash; two clients put, one of them gets")
+                .crashes(everyone(THREE), 1)
+        }),
+    ]
+}
+
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
+fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                Bug::RepairAfterTheAnswer,
+                THREE,
+                &[&[Put("A")], &[Get, Get]],
+            )
+            .describe("a get returns before it has written its value back")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                Bug::StoreUnconditionally,
+                THREE,
+                &[&[Put("A"), Put("B"), Get]],
+            )
+            .named("unconditional-store")
+            .describe("a replica stores the version that arrives last, whatever its tag")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(Bug::NoQueryPhase, THREE, &[&[Put("A"), Put("B"), Get]])
+                .describe("a put chooses its tag without a query")
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                Bug::VersionNotIncremented,
+                THREE,
+                &[&[Put("A"), Put("B"), Get]],
+            )
+            .describe("a put reuses the largest tag that it saw")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(Bug::NoTieBreak, TWO, &[&[Put("A"), Get], &[Put("B"), Get]])
+                .describe("tags with equal numbers are equal, whoever wrote them")
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+        Check::violates(ONE_VALUE, || {
+            buggy(
+                Bug::CoordinatorSkipsStore,
+                THREE,
+                &[&[Put("A")], &[Put("B")]],
+            )
+            .describe("a coordinator does not store the version that it writes")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(Bug::LateReplyCounted, THREE, &[&[Put("A"), Put("B"), Get]])
+                .named("late-reply")
+                .describe("an answer to an earlier operation counts for the present one")
+        }),
+        Check::violates(RETURN_ONCE, || {
+            buggy(Bug::AnswerTwice, TWO, &[&[Get]])
+                .named("answered-twice")
+                .describe("a call is answered again by every late reply")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                Bug::IncarnationForgotten,
+                THREE,
+                &[&[Put("A"), Get], &[Get]],
+            )
+            .describe("operation ids repeat after a restart")
+            .crashes(everyone(THREE), 1)
+        }),
+        Check::violates(LINEARIZABLE, || {
+            let cluster = Cluster {
+                coordinators: 1,
+                ..THREE
+            };
+            buggy(Bug::ReplyCountedTwice, cluster, &[&[Put("A"), Get]])
+                .describe("a repeated answer counts again")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(Bug::MajorityOfTheReachable, THREE, &[&[Put("A"), Get]])
+                .describe("a majority of the replicas that answer in time is enough")
+        }),
+        Check::violates(FAIR_RUNS, || {
+            buggy(Bug::IgnoresEmptyReplies, THREE, &[&[Get]])
+                .named("get-of-no-value-starves")
+                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .describe(
+                    "a get of a key without a value waits forever, though every message arrives",
+                )
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(Bug::IgnoresEmptyReplies, THREE, &[&[Get]])
+                .describe("an answer without a value does not count")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(Bug::NoRetries, THREE, &[&[Put("A")]])
+                .describe("lost messages are not sent again")
+        }),
+    ]
+}
+
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+fn weakened() -> Vec<Check> {
+    vec![
+        Check::violates(LINEARIZABLE, || {
+            world(
+                "no-write-back",
+                REGULAR_READS,
+                &[&[Put("A")], &[Get, Get]],
+                &Variant::correct,
+            )
+            .describe("gets do not write back the value that they return")
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
+        Check::violates(REGULAR, || {
+            world(
+                "disjoint-quorums",
+                Cluster { read: 1, ..THREE },
+                &[&[Put("A"), Get]],
+                &Variant::correct,
+            )
+            .describe("quorums need not intersect: R = 1, W = 2, N = 3")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            world(
+                "lying-disk",
+                THREE,
+                &[&[Put("A")], &[Get]],
+                &Variant::correct,
+            )
+            .describe("a disk loses writes that it acknowledged")
+            .crashes(everyone(THREE), 1)
+            .disk(DiskModel::Lying)
+        }),
+    ]
+}
+
+/// A world with a put and a get on three replicas, and up to `cuts` partitions. Tests use it to
+/// compare the reachable states for different numbers of partitions.
+pub fn with_cuts(cuts: u32) -> World<Variant<Register>, History> {
+    correct("cuts", THREE, &[&[Put("A")], &[Get]]).cuts(Cut::all(3), cuts)
+}
+
+/// Checks that the reductions used above (dropping obsolete messages, and symmetry) are sound.
+/// Nodes that write are not symmetric, because the writer's id breaks ties between tags.
+fn obligations() -> Vec<Obligation> {
+    let mut all = obsolescence_obligations();
+    all.extend(symmetry_obligations());
+    all
+}
+
+fn obsolescence_obligations() -> Vec<Obligation> {
+    let obsolete = |name, bug, clients: &'static [Script]| {
+        Obligation::obsolete(name, move || {
+            buggy(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        })
+    };
+    vec![
+        Obligation::obsolete("obsolete put", || correct("", THREE, &[&[Put("A")]])),
+        Obligation::obsolete("obsolete with a crash", || {
+            correct("", TWO, &[&[Put("A")], &[Get]]).crashes(everyone(TWO), 1)
+        }),
+        Obligation::obsolete("obsolete regular get", || {
+            correct("", REGULAR_READS, &[&[Get]])
+        }),
+        obsolete(
+            "obsolete repair",
+            Bug::RepairAfterTheAnswer,
+            &[&[Put("A")], &[Get]],
+        ),
+        obsolete(
+            "obsolete without a query",
+            Bug::NoQueryPhase,
+            &[&[Put("A")], &[Get]],
+        ),
+        obsolete(
+            "obsolete old version",
+            Bug::VersionNotIncremented,
+            &[&[Put("A")], &[Get]],
+        ),
+        obsolete("obsolete tie", Bug::NoTieBreak, &[&[Put("A")], &[Put("B")]]),
+        obsolete(
+            "obsolete forgotten version",
+            Bug::CoordinatorSkipsStore,
+            &[&[Put("A")], &[Put("B")]],
+        ),
+        Obligation::obsolete("obsolete unconditional store", || {
+            buggy(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
+        }),
+        // If a replica stores every version that it receives, no store message is obsolete.
+        Obligation::new("unconditional stores are obsolete", || {
+            let world = || {
+                buggy(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
+                    .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            };
+            reduction::obligations(world)?;
+            Ok(())
+        })
+        .refuted(),
+    ]
+}
+
+fn symmetry_obligations() -> Vec<Obligation> {
+    let symmetric = |name, replicas: Cluster, clients: &'static [Script]| {
+        let cluster = Cluster {
+            coordinators: 1,
+            ..replicas
+        };
+        Obligation::symmetric(name, move || {
+            correct(name, cluster, clients).symmetric(everyone(replicas))
+        })
+    };
+    vec![
+        symmetric("symmetric replicas", THREE, &[&[Put("A")], &[Get]]),
+        symmetric(
+            "two symmetric replicas",
+            TWO,
+            &[&[Put("A")], &[Put("B")], &[Get]],
+        ),
+        Obligation::new("symmetric writers", || {
+            let world = || correct("", TWO, &[&[Put("A")], &[Put("B")]]).symmetric(everyone(TWO));
+            symmetry::obligations(world)?;
+            Ok(())
+        })
+        .refuted(),
+    ]
+}

@@ -1,0 +1,110 @@
+//! The growth of the election timeout of [`Server::new`], which the other worlds turn off.
+
+use quorate_checker::bounded::Bound;
+use quorate_storage::store::server::Server;
+use quorate_storage::store::{Role, Term, Timer};
+
+use super::history::History;
+use super::lasting_cuts::ELECTION;
+use super::properties::{has_leader, invariants};
+use super::rules::has_its_timers;
+use crate::prelude::*;
+use crate::trials::{self, TIMERS};
+
+/// Once faults have ended, a leader is elected, and each member returns to the shortest timeout.
+const SHRINK: &str = "timeouts shrink again";
+
+type Model = World<Variant<Server>, History>;
+type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
+
+/// The bounds of a member. n0 campaigns only for the first term, and may fail its quorum checks. n1
+/// campaigns only for the second term.
+#[derive(Debug)]
+struct Bounds {
+    me: NodeId,
+}
+
+impl Bound<Server> for Bounds {
+    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
+        let term = state.durable.term;
+        match timer {
+            Timer::Election => term != Term(self.me.0),
+            Timer::QuorumCheck | Timer::Extension { .. } | Timer::Shrink => Term(2) < term,
+            Timer::Heartbeat | Timer::Resend(_) | Timer::GiveUp(_) => true,
+        }
+    }
+}
+
+fn world() -> Model {
+    let all = NodeSet::first(2);
+    let machines = all.iter().map(|me| {
+        let mut server = Server::new(me, all);
+        server.0.election_doublings_max = 2;
+        Variant::correct(server).within(Bounds { me })
+    });
+    let world = World::new("", machines.collect(), History::new(all.len()));
+    trials::always(invariants(world, all), TIMERS, has_its_timers)
+        // Under one leader, the timeouts shrink back within 11 s.
+        .recovers_with(SHRINK, Duration::from_secs(15), has_shrunk, |recovery| {
+            recovery.without_history().without_calls()
+        })
+        .begins_after(&ELECTION)
+        .never("fire Heartbeat")
+}
+
+fn has_shrunk(state: &Seen<'_>) -> bool {
+    let mut members = state.running();
+    has_leader(state) && members.all(|(_, node)| node.volatile.growth.doublings == 0)
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![Check::holds(|| {
+        world()
+            .sometimes("a leader extends a quorum check", |state| {
+                state.running().any(|(_, node)| {
+                    node.volatile.growth.is_extended
+                        && matches!(node.volatile.role, Role::Leader(_))
+                })
+            })
+            .sometimes("a timeout doubles twice", |state| {
+                let mut members = state.running();
+                members.any(|(_, node)| node.volatile.growth.doublings == 2)
+            })
+            .named("served-growing-timeouts")
+            .describe(
+                "as served: two members, whose election timeouts double up to twice; n0 may \
+                 step down, and n1 may campaign",
+            )
+    })]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    vec![Check::violates(SHRINK, || {
+        let bug = Bug::TimeoutNeverShrinks;
+        world()
+            .with_bug(bug)
+            .named(&name_of(bug))
+            .describe("a member keeps an election timeout that has grown")
+    })]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    TimeoutNeverShrinks,
+}
+
+impl Modification<Server> for Bug {
+    fn modify_input(
+        &self,
+        _: &Server,
+        _: &mut State<Server>,
+        input: Input<Server>,
+        out: &mut Outbox<Server>,
+    ) -> Option<Input<Server>> {
+        if let Input::Timer(Timer::Shrink) = input {
+            out.set_timer(Timer::Shrink);
+            return None;
+        }
+        Some(input)
+    }
+}

@@ -1,0 +1,323 @@
+//! Progress of [`Server::new`] while a cut lasts, that is, while some links stay down. Pre-votes
+//! and quorum checks are on, as in a deployment.
+//!
+//! The worlds begin after the election of n0. Heartbeats and retries by timers are left out of the
+//! search. They happen only in the fair runs that check progress.
+
+use quorate_checker::bounded::Bound;
+use quorate_storage::store::server::Server;
+use quorate_storage::store::{Call, Event, Message, Role, Term, Timer};
+
+use super::history::History;
+use super::properties::{DECIDED, SERVES, has_leader, invariants};
+use super::rules::has_its_timers;
+use super::script;
+use super::script::Op::Put;
+use crate::prelude::*;
+use crate::trials::{self, TIMERS};
+
+/// Under every cut of one node or one link, every call returns. The members that are connected to
+/// every possible leader follow one leader, keep that leader, and serve a new put.
+const UNDER_CUTS: &str = "serves while a cut lasts";
+/// Once faults have ended, every member follows the leader. That includes a member that has
+/// campaigned for a later term and no longer gets pre-votes.
+const ALL_FOLLOW: &str = "every member follows one leader again";
+
+type Model = World<Variant<Server>, History>;
+type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
+
+/// The timers that may fire during the search, besides the one that begins the election of n0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Adversary {
+    FiresNoTimer,
+    FailsQuorumChecks,
+    /// The election timer of n1 may fire in the first term.
+    TimesOutN1,
+}
+
+#[derive(Debug)]
+struct Bounds {
+    me: NodeId,
+    adversary: Adversary,
+}
+
+impl Bound<Server> for Bounds {
+    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
+        match timer {
+            Timer::Election => match (self.me, state.durable.term) {
+                (NodeId(0), Term(0)) => false,
+                (NodeId(1), Term(1)) => self.adversary != Adversary::TimesOutN1,
+                _ => true,
+            },
+            Timer::QuorumCheck => self.adversary != Adversary::FailsQuorumChecks,
+            Timer::Heartbeat
+            | Timer::Resend(_)
+            | Timer::GiveUp(_)
+            | Timer::Extension { .. }
+            | Timer::Shrink => true,
+        }
+    }
+}
+
+/// A world without clients.
+fn world(members: usize, adversary: Adversary) -> Model {
+    let all = NodeSet::first(members);
+    let machines = all.iter().map(|me| {
+        let mut server = Server::new(me, all);
+        server.0.election_doublings_max = 0;
+        Variant::correct(server).within(Bounds { me, adversary })
+    });
+    let world = World::new("", machines.collect(), History::new(members));
+    let put = Call::Put {
+        call_id: CallId::MAX,
+        key: "x".into(),
+        value: "new".into(),
+    };
+    trials::always(invariants(world, all), TIMERS, has_its_timers)
+        .recovers_with(
+            ALL_FOLLOW,
+            Duration::from_secs(2),
+            move |state| is_led(state, all),
+            |recovery| recovery.without_history().without_calls(),
+        )
+        .recovers_with(SERVES, Duration::from_secs(2), has_leader, |recovery| {
+            let recovery = recovery.without_history().without_messages();
+            recovery.despite(members - all.majority(), all)
+        })
+        .tolerates_cuts(
+            UNDER_CUTS,
+            Duration::from_secs(5),
+            Cut::partial(all),
+            move |state, cut| is_led(state, cut.well_connected(all)),
+            |recovery, cut| {
+                recovery
+                    .without_history()
+                    // The terms must stay the same for two quorum checks, or four election
+                    // timeouts.
+                    .then_keeps(Duration::from_millis(1200), terms)
+                    .then_serves(cut.well_connected(all), put.clone(), |event| {
+                        matches!(
+                            event,
+                            Event::Done {
+                                call_id: CallId::MAX
+                            }
+                        )
+                    })
+            },
+        )
+        .never("fire Heartbeat")
+}
+
+/// True if no call is waiting, and all of these members follow the same leader or are that leader.
+fn is_led(state: &Seen<'_>, members: NodeSet) -> bool {
+    let mut leaders =
+        (state.running()).filter(|(_, it)| matches!(it.volatile.role, Role::Leader(_)));
+    nobody_waits(state.clients)
+        && leaders.any(|(leader, leading)| {
+            let follower = Role::Follower {
+                leader: Some(leader),
+            };
+            state.running().all(|(id, node)| {
+                let follows =
+                    node.durable.term == leading.durable.term && node.volatile.role == follower;
+                id == leader || follows || !members.contains(id)
+            })
+        })
+}
+
+fn terms(state: &Seen<'_>) -> Vec<Term> {
+    state
+        .durable_states()
+        .map(|(_, durable)| durable.term)
+        .collect()
+}
+
+/// The steps with which a world begins: n1 elects n0, and then follows it.
+pub(super) const ELECTION: [&str; 7] = [
+    "n0's timer fires: Election",
+    "n1 receives from n0: RequestPreVote",
+    "n0 receives from n1: PreVote",
+    "n1 receives from n0: RequestVote",
+    "n0 receives from n1: Vote",
+    "n1 receives from n0: Heartbeat",
+    "n0 receives from n1: HeartbeatReply",
+];
+
+/// The steps with which the world of five begins. n1 and n2 elect n0, and all members follow it. A
+/// client then puts: n1 and n2 answer the leader's inquiry about the key, and n1 prepares the
+/// write.
+const ELECTION_OF_FIVE: [&str; 24] = [
+    "n0's timer fires: Election",
+    "n1 receives from n0: RequestPreVote",
+    "n2 receives from n0: RequestPreVote",
+    "n0 receives from n1: PreVote",
+    "n0 receives from n2: PreVote",
+    "n1 receives from n0: RequestVote",
+    "n2 receives from n0: RequestVote",
+    "n0 receives from n1: Vote",
+    "n0 receives from n2: Vote",
+    "n1 receives from n0: Heartbeat",
+    "n2 receives from n0: Heartbeat",
+    "n3 receives from n0: Heartbeat",
+    "n4 receives from n0: Heartbeat",
+    "n0 receives from n1: HeartbeatReply",
+    "n0 receives from n2: HeartbeatReply",
+    "n0 receives from n3: HeartbeatReply",
+    "n0 receives from n4: HeartbeatReply",
+    "client 0 calls n0",
+    "n1 receives from n0: Inquire",
+    "n2 receives from n0: Inquire",
+    "n0 receives from n1: Report",
+    "n0 receives from n2: Report",
+    "n1 receives from n0: Prepare",
+    "n0 receives from n1: Prepared",
+];
+
+/// A world in which n1 forwards a put to n0, and n0 may step down at any moment.
+fn with_a_put() -> Model {
+    world(3, Adversary::FailsQuorumChecks)
+        .client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
+        .begins_after(&[&ELECTION[..], &N2_FOLLOWS].concat())
+}
+
+const N2_FOLLOWS: [&str; 3] = [
+    "n2 receives from n0: RequestVote",
+    "n2 receives from n0: Heartbeat",
+    "n0 receives from n2: HeartbeatReply",
+];
+
+/// A world in which n1 may time out and campaign for the second term.
+fn with_a_campaign() -> Model {
+    world(3, Adversary::TimesOutN1)
+        .begins_after(&ELECTION)
+        .never("fire QuorumCheck")
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            with_a_put()
+                .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
+                .sometimes("a leader steps down in its own term", |state| {
+                    let mut roles = state.running().map(|(_, node)| &node.volatile.role);
+                    !roles.any(|role| matches!(role, Role::Leader(_)))
+                })
+                .never("fire Election")
+                .never("fire Resend")
+                .never("fire GiveUp")
+                .never("deliver Heartbeat")
+                .never("deliver PreVote")
+                .never("deliver RequestPreVote")
+                .never("deliver RequestVote")
+                .never("deliver Vote")
+                .named("served-lasting-cuts")
+                .describe(
+                    "as served: three members; n1 forwards a put to n0, which may fail a quorum \
+                     check; then any cut lasts",
+                )
+        }),
+        Check::holds(|| {
+            with_a_campaign()
+                .sometimes("a second term begins", |state| {
+                    terms(state).contains(&Term(2))
+                })
+                .named("served-lasting-cuts-in-elections")
+                .describe(
+                    "as served: three members; n1 may lose its leader n0 and campaign; then any \
+                     cut lasts",
+                )
+        }),
+        Check::holds(|| {
+            world(5, Adversary::FiresNoTimer)
+                .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
+                .begins_after(&ELECTION_OF_FIVE)
+                .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
+                .never("fire Election")
+                .never("fire QuorumCheck")
+                .never("call Put")
+                .never("deliver Heartbeat")
+                .never("deliver HeartbeatReply")
+                .never("deliver PreVote")
+                .never("deliver Report")
+                .never("deliver RequestPreVote")
+                .never("deliver Vote")
+                .named("served-lasting-cuts-of-five")
+                .describe("as served: five members; n0 has a put under way; then any cut lasts")
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    let seeded = |world: Model, bug| world.with_bug(bug).only(&[UNDER_CUTS]).named(&name_of(bug));
+    vec![
+        Check::violates(UNDER_CUTS, move || {
+            seeded(with_a_put(), Bug::NoQuorumCheck)
+                .describe("a leader that no member answers keeps sending heartbeats")
+        }),
+        Check::violates(UNDER_CUTS, move || {
+            seeded(with_a_put(), Bug::NoPreVotes)
+                .describe("a member that has lost its leader campaigns without pre-votes")
+        }),
+        Check::violates(UNDER_CUTS, move || {
+            seeded(with_a_put(), Bug::PreVotesDespiteLeader)
+                .describe("a member grants pre-votes although it has a leader")
+        }),
+        Check::violates(ALL_FOLLOW, || {
+            let bug = Bug::LaterTermUnreported;
+            with_a_campaign()
+                .with_bug(bug)
+                .named(&name_of(bug))
+                .describe("a member does not answer a leader of an earlier term")
+        }),
+    ]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    NoQuorumCheck,
+    NoPreVotes,
+    PreVotesDespiteLeader,
+    LaterTermUnreported,
+}
+
+impl Modification<Server> for Bug {
+    fn modify_input(
+        &self,
+        correct: &Server,
+        state: &mut State<Server>,
+        input: Input<Server>,
+        out: &mut Outbox<Server>,
+    ) -> Option<Input<Server>> {
+        let own = state.durable.term;
+        match (self, &input) {
+            (Self::NoQuorumCheck, Input::Timer(Timer::QuorumCheck)) => return None,
+            (
+                Self::LaterTermUnreported,
+                Input::Message {
+                    message: Message::Heartbeat { term },
+                    ..
+                },
+            ) if *term < own => {}
+            (Self::NoPreVotes, Input::Timer(Timer::Election)) if own > Term(0) => {
+                correct.on_timer(state, Timer::Election, out);
+                for voter in correct.0.members {
+                    correct.on_message(state, voter, Message::PreVote { term: own }, out);
+                }
+            }
+            (
+                Self::PreVotesDespiteLeader,
+                Input::Message {
+                    from,
+                    message: Message::RequestPreVote { term },
+                },
+            ) => out.send(
+                *from,
+                Message::PreVote {
+                    term: own.max(*term),
+                },
+            ),
+            _ => return Some(input),
+        }
+        None
+    }
+}

@@ -1,0 +1,194 @@
+//! Commands with request ids: each takes effect once, whoever leads and whatever is written in
+//! between.
+
+use quorate_storage::store::{Action, Call, Event, Message, Phase, Purpose, Role, Store, Work};
+use quorate_values::kv::Records;
+
+use super::properties::{ABORTED, FENCED_CALLED, LINEARIZABLE, SEEN, TWO_LEADERS};
+use super::script::Op::{DeleteWithSameId, Increment, Put, Retry};
+use super::script::Script;
+use super::{Cluster, Model, THREE, TWO, correct, reduced};
+use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, ignore_conflict, without_expiry};
+use crate::prelude::*;
+
+const ONE_TERM: Cluster = Cluster { terms: 1, ..TWO };
+
+/// A cluster that keeps, for each key, the completion record of only one client. That record holds
+/// the client's last request id and reply, by which a retry is recognized.
+const ONE_RECORD: Cluster = Cluster { clients: 1, ..TWO };
+
+pub(super) fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct(THREE, &[&[Increment, Retry]])
+                .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
+                .named("retry")
+                .describe("three members, two terms; a client increments, and retries that")
+                .except(ABORTED)
+                .except(SEEN)
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(THREE, &[&[Increment, Retry], &[Put("A")]])
+                .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
+                .named("retry-between-puts")
+                .describe("three members, two terms; one client retries an increment, another puts")
+                .except(SEEN)
+        }),
+        Check::holds(|| {
+            correct(THREE, &[&[Increment, DeleteWithSameId]])
+                .sometimes_observed(CONFLICT, |seen| seen.ghost.clients.has_conflict())
+                .named("id-conflict")
+                .describe("three members, two terms; a client uses one request id for two commands")
+                .except(ABORTED)
+                .except(SEEN)
+        }),
+        Check::holds(|| {
+            correct(ONE_RECORD, &[&[Increment, Retry], &[Increment]])
+                .sometimes_observed(FORGOTTEN, |seen| seen.ghost.clients.forgotten)
+                .named("session-expiry")
+                .describe("two members keep the record of one client; two increment, one retries")
+                .except(TWO_LEADERS)
+                .except(FENCED_CALLED)
+                .except(ABORTED)
+                .except(SEEN)
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    fn buggy(bug: Bug, cluster: Cluster, scripts: &[Script]) -> Model {
+        reduced(cluster, scripts, &with(bug)).named(&name_of(bug))
+    }
+    vec![
+        Check::violates(LINEARIZABLE, || {
+            buggy(Bug::NoRequestIds, ONE_TERM, &[&[Increment, Retry]])
+                .describe("a retried command is executed again")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                Bug::IdConflictIgnored,
+                ONE_TERM,
+                &[&[Increment, DeleteWithSameId]],
+            )
+            .describe("a command gets the reply of another one with its request id")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                Bug::PutsDropRecords,
+                ONE_TERM,
+                &[&[Increment, Retry], &[Put("A")]],
+            )
+            .describe("a put drops the records of earlier commands")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(Bug::FinishesWithoutRecords, THREE, &[&[Increment, Retry]])
+                .describe("a leader that finishes another's write drops its records")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            let cluster = Cluster {
+                terms: 1,
+                ..ONE_RECORD
+            };
+            buggy(
+                Bug::ExpiredSessionAccepted,
+                cluster,
+                &[&[Increment, Retry], &[Increment]],
+            )
+            .describe("a client whose record is forgotten counts as a new one")
+        }),
+    ]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    NoRequestIds,
+    IdConflictIgnored,
+    PutsDropRecords,
+    FinishesWithoutRecords,
+    ExpiredSessionAccepted,
+}
+
+impl Modification<Store> for Bug {
+    fn modify_input(
+        &self,
+        _: &Store,
+        _: &mut State<Store>,
+        mut input: Input<Store>,
+        _: &mut Outbox<Store>,
+    ) -> Option<Input<Store>> {
+        if let Input::Call(Call::Command {
+            call_id,
+            request_id,
+            ..
+        }) = &mut input
+            && *self == Self::NoRequestIds
+        {
+            request_id.serial = *call_id;
+        }
+        Some(input)
+    }
+
+    fn modify_output(
+        &self,
+        _: &Store,
+        _: &State<Store>,
+        state: &mut State<Store>,
+        mut outputs: Vec<Output<Store>>,
+    ) -> Vec<Output<Store>> {
+        let dropped: Vec<String> = match &state.volatile.role {
+            Role::Leader(leader) => (leader.work.iter())
+                .filter(|(_, work)| self.drops_records(work))
+                .map(|(key, _)| key.clone())
+                .collect(),
+            Role::Follower { .. } | Role::Candidate { .. } => Vec::new(),
+        };
+        let modify = |key: &String, records: &mut Records<u64>| {
+            if dropped.contains(key) {
+                *records = Records::default();
+            } else if *self == Self::ExpiredSessionAccepted {
+                *records = without_expiry(records);
+            }
+        };
+        for key in state.durable.records.keys().cloned().collect::<Vec<_>>() {
+            if let Some(mut record) = state.durable.records.remove(&key) {
+                modify(&key, &mut record.sessions);
+                state.durable.records.insert(key, record);
+            }
+        }
+        for output in &mut outputs {
+            match output {
+                Output::Send {
+                    message:
+                        Message::Prepare { key, write, .. } | Message::Commit { key, write, .. },
+                    ..
+                } => modify(key, &mut write.sessions),
+                Output::Event(Event::Replied { reply, .. }) if *self == Self::IdConflictIgnored => {
+                    if let Some(record) = state.durable.records.get("x") {
+                        ignore_conflict(reply, &record.sessions);
+                    }
+                }
+                Output::Send { .. }
+                | Output::Event(_)
+                | Output::SetTimer(_)
+                | Output::CancelTimer(_) => {}
+            }
+        }
+        outputs
+    }
+}
+
+impl Bug {
+    /// True if this bug drops the completion records from the write that `work` prepares.
+    fn drops_records(self, work: &Work) -> bool {
+        let Phase::Preparing { purpose, .. } = &work.phase else {
+            return false;
+        };
+        let first = work.requests.first();
+        let is_put = first.is_some_and(|first| matches!(first.action, Action::Put(_)));
+        match self {
+            Self::PutsDropRecords => *purpose == Purpose::Request && is_put,
+            Self::FinishesWithoutRecords => *purpose == Purpose::Finish,
+            Self::NoRequestIds | Self::IdConflictIgnored | Self::ExpiredSessionAccepted => false,
+        }
+    }
+}

@@ -1,0 +1,416 @@
+//! The strong store as `quorate serve` runs it: [`Server::new`], with all properties.
+//!
+//! The reductions of the search (symmetry, dropping obsolete messages) do not apply to a
+//! [`Server`]. To stay small, most of these worlds begin after the election of n0, and each client
+//! calls only one member. Heartbeats and retries by timers are left out of the search. They happen
+//! only in the fault-free runs that check progress.
+
+use quorate_checker::bounded::Bound;
+use quorate_storage::store::server::Server;
+use quorate_storage::store::{Call, Event, Message, Record, Refusal, Role, Store, Timer};
+
+use super::bounds::InstantPreVotes;
+use super::history::History;
+use super::properties::{
+    DECIDED, FENCED_CALLED, FINISHED, MISMATCHED, SEEN, SERVES, finishes, has_leader, invariants,
+};
+use super::rules::{
+    catches_up, has_its_timers, ignores_invalid_messages, is_busy_when_full,
+    recovers_before_it_writes, refuses_exactly, tells_outcomes,
+};
+use super::script;
+use super::script::Op::{Get, Increment, Put, Retry, Swap};
+use crate::kv::{FORGOTTEN, RETRIED};
+use crate::prelude::*;
+use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS};
+
+/// If a call is given up or its leader is deposed, its outcome is unknown only if it is a write
+/// that has already been sent. Any other call is refused, or forwarded to the next leader.
+const OUTCOMES: &str = "only a write that was sent has an unknown outcome";
+/// A member keeps a call until it has answered it, and no longer. So no call is answered twice.
+const OPEN_CALLS: &str = "a member holds exactly its unanswered calls";
+/// If a member forwards a command whose request id has expired, the leader sends it the decided
+/// record of the key. The member keeps that record, even if the record is from an earlier term.
+const CATCH_UP: &str = "a member with expired request ids catches up";
+/// Before a leader first writes a key in its term, it asks a majority for their records of that
+/// key. If the newest record is only prepared, the leader prepares that record again and commits
+/// it, before building on it.
+const RECOVERS_KEYS: &str = "a leader recovers a key before it writes it";
+
+type Model = World<Variant<Server>, History>;
+type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
+
+/// A cluster and its bounds.
+#[derive(Clone, Copy, Debug)]
+struct Cluster {
+    members: usize,
+    /// The last term. Only n0 may be elected in the first, and only n1 in the second; a member
+    /// that is alone may be elected in both.
+    terms: u64,
+    /// True if a member may give up a call that it forwards.
+    gives_up: bool,
+    /// Overrides the number of clients whose last command is remembered for each key, to recognize
+    /// retries.
+    clients_max: Option<u32>,
+}
+
+const TWO: Cluster = Cluster {
+    members: 2,
+    terms: 1,
+    gives_up: false,
+    clients_max: None,
+};
+const THREE: Cluster = Cluster { members: 3, ..TWO };
+
+#[derive(Debug)]
+struct Bounds {
+    me: NodeId,
+    cluster: Cluster,
+}
+
+impl Bound<Server> for Bounds {
+    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
+        let term = state.durable.term.0;
+        match timer {
+            Timer::Election => {
+                let is_its_turn = self.cluster.members == 1 || term == self.me.0;
+                !is_its_turn || self.cluster.terms <= term
+            }
+            Timer::GiveUp(_) => !self.cluster.gives_up,
+            Timer::Heartbeat
+            | Timer::Resend(_)
+            | Timer::QuorumCheck
+            | Timer::Extension { .. }
+            | Timer::Shrink => true,
+        }
+    }
+}
+
+/// A world without clients, and with all properties but [`BUSY`].
+fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
+    let all = NodeSet::first(cluster.members);
+    let server = |me| {
+        let Server(served) = Server::new(me, all);
+        make(Server(Store {
+            clients_max: cluster.clients_max.unwrap_or(served.clients_max),
+            election_doublings_max: 0,
+            ..served
+        }))
+    };
+    let machines = all.iter().map(|me| {
+        let server = server(me).bounded(InstantPreVotes);
+        server.within(Bounds { me, cluster })
+    });
+    let world = World::new("", machines.collect(), History::new(all.len()))
+        .recovery_machines(all.iter().map(server).collect());
+    let world = trials::always(invariants(world, all), REFUSALS, refuses_exactly);
+    let world = trials::always(world, INVALID, ignores_invalid_messages);
+    let world = trials::always(world, TIMERS, has_its_timers);
+    let world = trials::always(world, OUTCOMES, tells_outcomes);
+    let world = trials::always(world, CATCH_UP, catches_up);
+    let world = trials::always(world, RECOVERS_KEYS, recovers_before_it_writes);
+    let call_id = u64::MAX;
+    let put = Call::Put {
+        call_id,
+        key: "x".into(),
+        value: "new".into(),
+    };
+    let is_done = move |event: &Event| *event == Event::Done { call_id };
+    let last = NodeId(all.len() as u64 - 1);
+    world
+        .always(OPEN_CALLS, holds_open_calls)
+        // The time limit is too short for a call to return by being given up.
+        .recovers_with(SERVES, Duration::from_secs(2), has_leader, |recovery| {
+            recovery
+                .without_history()
+                .despite(all.len() - all.majority(), all)
+                .then_serves(all, put.clone(), is_done)
+        })
+        .recovers_with(PROMPT, 0, has_leader, |recovery| {
+            recovery
+                .when(is_at_rest)
+                .without_history()
+                .without_messages()
+                .then_serves(last.into(), put, is_done)
+        })
+        .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
+        .never("fire Heartbeat")
+        .never("fire QuorumCheck")
+}
+
+const ELECTION: [&str; 3] = [
+    "n0's timer fires: Election",
+    "n1 receives from n0: RequestVote",
+    "n0 receives from n1: Vote",
+];
+
+/// Steps that follow `ELECTION`: n0 prepares one put with n1 and a second put with n2. Then n1,
+/// which has missed the second put, campaigns.
+const N1_MISSES_A_PUT: [&str; 9] = [
+    "client 0 calls n0",
+    "n1 receives from n0: Inquire",
+    "n0 receives from n1: Report",
+    "n1 receives from n0: Prepare",
+    "n0 receives from n1: Prepared",
+    "client 0 calls n0",
+    "n2 receives from n0: Prepare { term: t1, number: 2",
+    "n0 receives from n2: Prepared",
+    "n1's timer fires: Election",
+];
+
+/// A world of correct members that begins after the election of n0, and gives up no call.
+fn led(cluster: Cluster) -> Model {
+    let world = world(cluster, &Variant::correct)
+        .begins_after(&ELECTION)
+        .never("fire Resend")
+        .never("fire GiveUp");
+    if cluster.terms > 1 {
+        return world;
+    }
+    let elections = ["fire Election", "deliver RequestVote", "deliver Vote"];
+    elections.into_iter().fold(world, World::never)
+}
+
+/// True if all members run and follow one leader, and no call is in progress.
+fn is_at_rest(state: &Seen<'_>) -> bool {
+    let idle_leader = state.running().find(
+        |(_, node)| matches!(&node.volatile.role, Role::Leader(leader) if leader.work.is_empty()),
+    );
+    let Some((id, leader)) = idle_leader else {
+        return false;
+    };
+    let followers = state.running().filter(|(_, node)| {
+        node.durable.term == leader.durable.term
+            && node.volatile.role == Role::Follower { leader: Some(id) }
+    });
+    nobody_waits(state.clients) && followers.count() + 1 == state.nodes().len()
+}
+
+fn holds_open_calls(state: &Seen<'_>) -> bool {
+    state.running().all(|(id, node)| {
+        let volatile = &node.volatile;
+        let mut held = volatile.pending.len();
+        if let Role::Leader(leader) = &volatile.role {
+            let is_forwarded =
+                |call_id| volatile.slots.values().any(|slot| slot.call_id == call_id);
+            let requests = leader.work.values().flat_map(|work| work.requests.iter());
+            held += requests.filter(|it| !is_forwarded(it.call_id)).count();
+        }
+        let clients = state.clients.iter();
+        held == clients.filter(|client| client.waiting == Some(id)).count()
+    })
+}
+
+/// Commands of every kind and with every outcome, followed by a retry of the last command.
+fn every_command() -> Vec<Call> {
+    trials::every_command(|call_id, request_id, operation| Call::Command {
+        call_id,
+        request_id,
+        operation,
+    })
+}
+
+pub(super) fn worlds() -> Vec<Check> {
+    [worlds_of_three(), small_worlds()]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn worlds_of_three() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(|| {
+            led(Cluster { terms: 2, ..THREE })
+                .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
+                .client_at(NodeId(2), script(1, &[Get], &mut (10..)))
+                .sometimes(FINISHED, finishes)
+                .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
+                .sometimes_observed(FENCED_CALLED, |seen| {
+                    seen.ghost.has_called_a_fenced_leader()
+                })
+                .named("served-failover")
+                .describe(
+                    "as served: three members, after the election of n0, which n1 may depose; a \
+                     put at n0 and a get at n2",
+                )
+        }),
+        Check::holds_by_subsumption(|| {
+            led(Cluster { terms: 2, ..THREE })
+                .client_at(NodeId(2), script(0, &[Put("A")], &mut (0..)))
+                .crashes(0..3, 1)
+                .named("served-crash")
+                .describe(
+                    "as served: three members, after the election of n0, which n1 may depose; one \
+                     crash; a put at n2",
+                )
+        }),
+        Check::holds_by_subsumption(|| {
+            led(Cluster { terms: 2, ..THREE })
+                .client_at(NodeId(0), script(0, &[Put("A"), Put("B")], &mut (0..)))
+                .client_at(NodeId(1), script(1, &[Put("C")], &mut (10..)))
+                .begins_after(&[&ELECTION[..], &N1_MISSES_A_PUT].concat())
+                .never("fire Election")
+                .named("served-stale-leader")
+                .describe(
+                    "as served: three members, after two puts; n1 has missed the second, \
+                     campaigns, and gets a third",
+                )
+        }),
+    ]
+}
+
+fn small_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            let cluster = Cluster {
+                terms: 2,
+                gives_up: true,
+                ..TWO
+            };
+            trials::always(world(cluster, &Variant::correct), BUSY, is_busy_when_full)
+                .client_at(NodeId(1), script(0, &[Increment, Retry], &mut (0..)))
+                .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
+                .never("fire Resend")
+                .named("served-retry")
+                .describe(
+                    "as served: two members, which lead in turn; the second may give up an \
+                     increment and its retry",
+                )
+        }),
+        Check::holds(|| {
+            led(TWO)
+                .client_at(NodeId(0), script(0, &[Swap(None, "A")], &mut (0..)))
+                .client_at(NodeId(1), script(1, &[Swap(None, "A")], &mut (10..)))
+                .client_at(NodeId(1), script(2, &[Get], &mut (20..)))
+                .sometimes_observed(MISMATCHED, |seen| seen.ghost.has_mismatch)
+                .named("served-queue")
+                .describe(
+                    "as served: two members, after the election of n0; two swaps and a get of one \
+                     key at once, two of them forwarded",
+                )
+        }),
+        Check::holds(|| {
+            let mut call_ids = 0..;
+            let increments = (0..3).flat_map(|client| script(client, &[Increment], &mut call_ids));
+            let cluster = Cluster {
+                clients_max: Some(1),
+                ..TWO
+            };
+            led(cluster)
+                .client_at(
+                    NodeId(1),
+                    increments.chain(script(0, &[Put("A")], &mut (10..))),
+                )
+                .sometimes_observed(FORGOTTEN, |seen| seen.ghost.clients.forgotten)
+                .named("served-expiry")
+                .describe(
+                    "as served, with the record of one client: two members, after the election of \
+                     n0; n1 forwards the increments of three clients, and a put",
+                )
+        }),
+        Check::holds(|| {
+            let alone = Cluster {
+                members: 1,
+                terms: 2,
+                ..TWO
+            };
+            world(alone, &Variant::correct)
+                .client(every_command())
+                .crashes(0..1, 1)
+                .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
+                .never("fire GiveUp")
+                .named("served-alone")
+                .describe("as served: one member, one crash; a client sends every kind of command")
+        }),
+    ]
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    let with_a_put = |make: Make<'_, Server>| {
+        world(TWO, make).client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
+    };
+    let seeded = move |bug: trials::Bug| bug.label(with_a_put(&with(bug)));
+    let buggy = move |bug: Bug| with_a_put(&with(bug)).named(&name_of(bug));
+    vec![
+        Check::violates(REFUSALS, move || seeded(trials::Bug::SilentRefusals)),
+        Check::violates(BUSY, move || {
+            trials::always(seeded(trials::Bug::SilentlyBusy), BUSY, is_busy_when_full)
+        }),
+        Check::violates(INVALID, move || seeded(trials::Bug::OutsiderAdmitted)),
+        Check::violates(TIMERS, move || seeded(trials::Bug::TimersNotCancelled)),
+        Check::violates(PROMPT, move || seeded(trials::Bug::SentOnlyByTimers)),
+        Check::violates(OUTCOMES, move || {
+            buggy(Bug::RefusedReportedAsUnknown)
+                .describe("a call that never left its member is said to have an unknown outcome")
+        }),
+        Check::violates(OPEN_CALLS, move || {
+            buggy(Bug::AnsweredCallKept)
+                .describe("a member keeps a forwarded call in its slot after the answer")
+        }),
+        Check::violates(CATCH_UP, move || {
+            buggy(Bug::OldCommitsIgnored)
+                .describe("a member ignores a record of an earlier term that its leader sends")
+        }),
+        Check::violates(RECOVERS_KEYS, move || {
+            buggy(Bug::BuildsOnPrepared)
+                .describe("a leader builds on a reported record that is only prepared")
+        }),
+    ]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    BuildsOnPrepared,
+    RefusedReportedAsUnknown,
+    AnsweredCallKept,
+    OldCommitsIgnored,
+}
+
+impl Modification<Server> for Bug {
+    fn modify_input(
+        &self,
+        _: &Server,
+        state: &mut State<Server>,
+        mut input: Input<Server>,
+        _: &mut Outbox<Server>,
+    ) -> Option<Input<Server>> {
+        if *self == Self::OldCommitsIgnored
+            && let Input::Message { message, .. } = &input
+            && matches!(message, Message::Commit { term, .. } if *term < state.durable.term)
+        {
+            return None;
+        }
+        if *self == Self::BuildsOnPrepared
+            && let Input::Message { message, .. } = &mut input
+            && let Message::Report { record, .. } = message
+        {
+            *record = record.take().map(Record::committed);
+        }
+        Some(input)
+    }
+
+    fn modify_output(
+        &self,
+        _: &Server,
+        before: &State<Server>,
+        state: &mut State<Server>,
+        mut outputs: Vec<Output<Server>>,
+    ) -> Vec<Output<Server>> {
+        for output in &mut outputs {
+            match (self, &*output) {
+                (
+                    Self::RefusedReportedAsUnknown,
+                    Output::Event(Event::Refused {
+                        call_id,
+                        refusal: Refusal::NotLeader { .. },
+                    }),
+                ) => *output = Output::Event(Event::Unknown { call_id: *call_id }),
+                (Self::AnsweredCallKept, Output::Event(Event::Done { .. })) => {
+                    state.volatile.pending = before.volatile.pending.clone();
+                }
+                _ => {}
+            }
+        }
+        outputs
+    }
+}

@@ -1,0 +1,547 @@
+//! The model of logical clocks, [`quorate_values::clock`].
+//!
+//! A clock is a data type and not a protocol, so it is checked inside three small machines. In the
+//! first, processes [timestamp](timestamping) their events. In the second, replicas keep concurrent
+//! versions of a key as [siblings]. The third ports the [abstraction](tla_abstraction) of a
+//! published TLA+ specification, so that state counts can be compared with TLC's.
+
+use quorate_checker::ghost::NoGhost;
+use quorate_checker::world::Byzantine;
+use quorate_values::clock::{Hybrid, HybridTime, Stamp};
+
+mod bugs;
+mod history;
+mod siblings;
+mod timestamping;
+mod tla_abstraction;
+
+use bugs::{Bug, Buggy, SiblingsBug};
+use history::History;
+use siblings::{Dotted, Replica, Versioning, nothing_is_kept, nothing_is_lost};
+use timestamping::{
+    Bounds, Durable, EventId, HybridRules, LamportRules, Message, Process, Rules, VectorRules,
+};
+use tla_abstraction::{Abstraction, AreOrdered, ReceiveRule};
+
+use crate::prelude::*;
+
+/// If one event happened before another, it has the smaller timestamp.
+pub const CLOCK_CONDITION: &str = "clock condition";
+/// Two timestamps are ordered if and only if their events are ordered, and equal if and only if
+/// they belong to the same event.
+pub const STRONG_CLOCK_CONDITION: &str = "strong clock condition";
+/// No two events have the same timestamp, so timestamps order all events totally.
+pub const UNIQUE: &str = "no two events share a stamp";
+/// A replica keeps every write that it knows and that no other known write overwrites.
+pub const NOTHING_LOST: &str = "nothing concurrent is lost";
+/// A replica keeps no write that another known write overwrites.
+pub const NOTHING_KEPT: &str = "nothing overwritten is kept";
+/// No hybrid clock is ahead of the fastest physical one.
+pub const BOUNDED: &str = "bounded by the physical clocks";
+/// The counter in an event's hybrid timestamp is at most the number of the event's causes whose
+/// timestamps have the same physical part.
+pub const COUNTED: &str = "the counter is bounded by causes";
+/// No hybrid clock is ahead of its physical one by more than the allowed drift.
+pub const WITHIN_DRIFT: &str = "within the drift";
+
+type Processes<R> = World<Process<R>, History<R>>;
+
+/// Bounds for `nodes` nodes with `events_max` events each, and physical clocks that stop at
+/// `now_max`.
+const fn bounds(nodes: usize, events_max: u64, now_max: u64) -> Bounds {
+    Bounds {
+        nodes,
+        events_max,
+        now_max,
+        is_set_back: false,
+        keeps_clock: true,
+    }
+}
+
+/// Changes the bounds so that the logical clocks do not survive a restart.
+const fn with_volatile_clock(bounds: Bounds) -> Bounds {
+    Bounds {
+        keeps_clock: false,
+        ..bounds
+    }
+}
+
+/// A world with the clock condition, which every kind of clock must satisfy.
+fn processes<R: Rules>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
+    let process = |me| Process {
+        me,
+        bounds,
+        rules: rules.clone(),
+    };
+    let machines = NodeSet::first(bounds.nodes).iter().map(process);
+    let world = World::new(name, machines.collect(), History::new(rules.clone()))
+        .always_observed(CLOCK_CONDITION, |seen| {
+            !seen.ghost.violations.of(CLOCK_CONDITION)
+        })
+        .sometimes_observed("an event has a cause elsewhere", |seen| {
+            seen.ghost.has_chain_through(2)
+        });
+    if bounds.nodes < 3 {
+        return world;
+    }
+    world.sometimes_observed("an event has causes at three nodes", |seen| {
+        seen.ghost.has_chain_through(3)
+    })
+}
+
+fn lamport<R: Rules<Stamp = Stamp>>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
+    processes(name, bounds, &rules)
+        .always_observed(UNIQUE, |seen| !seen.ghost.violations.of(UNIQUE))
+        .sometimes_observed("two events have one time", |seen| {
+            let mut times: Vec<u64> = seen.ghost.stamps().map(|stamp| stamp.time).collect();
+            times.sort_unstable();
+            !times.is_sorted_by(|one, next| one < next)
+        })
+}
+
+fn vector<R: Rules>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
+    processes(name, bounds, &rules)
+        .always_observed(STRONG_CLOCK_CONDITION, |seen| {
+            !seen.ghost.violations.of(STRONG_CLOCK_CONDITION)
+        })
+        .sometimes_observed("two events are concurrent", |seen| {
+            seen.ghost.has_concurrent_events()
+        })
+}
+
+fn hybrid<R: Rules<Clock = Hybrid>>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
+    processes(name, bounds, &rules)
+        .always_of_nodes(BOUNDED, |nodes| {
+            let fastest = durable(nodes).map(|durable| durable.latest).max();
+            durable(nodes).all(|durable| Some(durable.clock.latest().physical) <= fastest)
+        })
+        .always_observed(COUNTED, |seen| !seen.ghost.violations.of(COUNTED))
+        .sometimes("a clock is ahead of its physical one", |snapshot| {
+            let mut disks = snapshot.durable_states();
+            disks.any(|(_, durable)| durable.clock.latest().physical > durable.now)
+        })
+}
+
+fn durable<'a, R: Rules>(
+    nodes: &[&'a NodeState<Process<R>>],
+) -> impl Iterator<Item = &'a Durable<R::Clock>> {
+    nodes.iter().filter_map(|node| node.durable())
+}
+
+/// The maximum amount by which a received timestamp may be ahead of the receiver's physical clock,
+/// in the worlds that have such a limit.
+const DRIFT_MAX: u64 = 1;
+
+const ANY_DRIFT: HybridRules = HybridRules {
+    drift_max: u64::MAX,
+};
+
+/// A node whose physical clock may show any time up to the given value.
+struct FaultyClock(u64);
+
+impl Byzantine<Process<HybridRules>> for FaultyClock {
+    fn forge(
+        &self,
+        node: NodeId,
+        _: &mut dyn Iterator<Item = Envelope<'_, Message<HybridTime>>>,
+    ) -> Vec<(NodeId, Message<HybridTime>)> {
+        let sent = EventId { node, number: 1 };
+        let times = (0..=self.0)
+            .flat_map(|physical| [0, u32::MAX].map(|counter| HybridTime { physical, counter }));
+        let messages = times.flat_map(|stamp| {
+            let correct = NodeSet::first(2).iter();
+            correct.map(move |to| (to, Message { sent, stamp }))
+        });
+        messages.collect()
+    }
+}
+
+/// Two correct nodes, and a third with a faulty clock.
+fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
+    let bounds = bounds(3, 2, 2);
+    let faulty = FaultyClock(bounds.now_max + DRIFT_MAX + 1);
+    processes(name, bounds, &rules)
+        .byzantine([NodeId(2)].into_iter().collect(), faulty)
+        .always_of_nodes(WITHIN_DRIFT, |nodes| {
+            durable(nodes)
+                .all(|durable| durable.clock.latest().physical <= durable.latest + DRIFT_MAX)
+        })
+        .sometimes_observed("a message is refused", |seen| seen.ghost.has_refused)
+        .sometimes("a clock is as far ahead as is allowed", |snapshot| {
+            let mut disks = snapshot.durable_states();
+            disks.any(|(_, durable)| durable.clock.latest().physical == durable.now + DRIFT_MAX)
+        })
+}
+
+/// The constants N, STOP and EPS of the TLA+ specification.
+#[derive(Clone, Copy)]
+struct Constants {
+    processes: u64,
+    stop: u64,
+    skew: u64,
+}
+
+/// The world of the TLA+ specification of hybrid clocks, with the given constants and receive rule.
+fn abstraction(
+    name: &str,
+    Constants {
+        processes,
+        stop,
+        skew,
+    }: Constants,
+    rule: ReceiveRule,
+) -> World<Abstraction, AreOrdered> {
+    let machine = Abstraction {
+        processes,
+        stop,
+        skew,
+        rule,
+    };
+    World::new(name, vec![machine], AreOrdered(true))
+        .describe(&format!(
+            "hybrid clocks as specified for TLC: N = {processes}, STOP = {stop}, EPS = {skew}"
+        ))
+        .always_observed(CLOCK_CONDITION, |seen| seen.ghost.0)
+        // The invariants `TypeOK` and `Boundedl` of the specification.
+        .always_of_nodes(BOUNDED, move |nodes| {
+            let states = nodes.iter().filter_map(|node| node.up());
+            let mut processes = states.flat_map(|state| &state.volatile);
+            processes.all(|process| {
+                let l = process.time.physical;
+                process.now <= l && l < process.now + skew
+            })
+        })
+        // The invariant `Boundedc` of the specification. It limits the length of a causal chain of
+        // events that share one physical time.
+        .always_of_nodes(COUNTED, move |nodes| {
+            let states = nodes.iter().filter_map(|node| node.up());
+            let mut all = states.flat_map(|state| &state.volatile);
+            all.all(|process| u64::from(process.time.counter) < processes * (skew + 1))
+        })
+        .sometimes("a clock is ahead of its physical one", |snapshot| {
+            let mut processes = snapshot.running().flat_map(|(_, state)| &state.volatile);
+            processes.any(|process| process.now < process.time.physical)
+        })
+}
+
+/// A world of `count` replicas of one key, which accept `writes_max` writes each from clients.
+fn replicas<V: Versioning>(
+    name: &str,
+    count: usize,
+    writes_max: u64,
+    versioning: V,
+) -> World<Replica<V>, NoGhost> {
+    let nodes = NodeSet::first(count);
+    let replica = |me| Replica {
+        me,
+        nodes,
+        writes_max,
+        versioning: versioning.clone(),
+    };
+    World::new(name, nodes.iter().map(replica).collect(), NoGhost)
+        .always_of_nodes(NOTHING_LOST, |nodes| {
+            let mut disks = nodes.iter().filter_map(|node| node.durable());
+            disks.all(nothing_is_lost::<V>)
+        })
+        .always_of_nodes(NOTHING_KEPT, |nodes| {
+            let mut disks = nodes.iter().filter_map(|node| node.durable());
+            disks.all(nothing_is_kept::<V>)
+        })
+        .sometimes("siblings coexist", |snapshot| {
+            let mut disks = snapshot.durable_states();
+            disks.any(|(_, durable)| V::values(&durable.versions).len() > 1)
+        })
+        .sometimes("a write overwrites two at once", |snapshot| {
+            let mut disks = snapshot.durable_states();
+            disks.any(|(_, durable)| durable.known.has_write_over_two())
+        })
+}
+
+/// Logical clocks, their worlds and their seeded bugs.
+pub fn protocol() -> Suite {
+    let worlds = [
+        lamport_worlds(),
+        vector_worlds(),
+        hybrid_worlds(),
+        siblings_worlds(),
+    ];
+    let bugs = [
+        lamport_bugs(),
+        vector_bugs(),
+        hybrid_bugs(),
+        siblings_bugs(),
+    ];
+    Suite {
+        name: "clock",
+        summary: "logical clocks: Lamport clocks, vector clocks, hybrid clocks and dotted versions",
+        worlds: worlds.into_iter().flatten().collect(),
+        bugs: bugs.into_iter().flatten().collect(),
+        obligations: Vec::new(),
+    }
+}
+
+fn lamport_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            lamport("lamport", bounds(3, 3, 0), LamportRules)
+                .describe("Lamport clocks: three nodes with three events each")
+        }),
+        Check::holds(|| {
+            lamport("lamport-crash", bounds(3, 2, 0), LamportRules)
+                .describe("Lamport clocks: three nodes with two events each, two crashes of any")
+                .crashes(NodeSet::first(3), 2)
+        }),
+    ]
+}
+
+fn vector_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            vector("vector", bounds(3, 3, 0), VectorRules)
+                .describe("vector clocks: three nodes with three events each")
+        }),
+        Check::holds(|| {
+            vector("vector-four", bounds(4, 2, 0), VectorRules)
+                .describe("vector clocks: four nodes with two events each")
+        }),
+        Check::holds(|| {
+            vector("vector-crash", bounds(3, 2, 0), VectorRules)
+                .describe("vector clocks: three nodes with two events each, two crashes of any")
+                .crashes(NodeSet::first(3), 2)
+        }),
+    ]
+}
+
+fn hybrid_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            hybrid("hybrid", bounds(3, 2, 1), ANY_DRIFT).describe(
+                "hybrid clocks: three nodes with two events each, physical clocks from 0 to 1",
+            )
+        }),
+        Check::holds(|| {
+            hybrid("hybrid-long", bounds(2, 3, 3), ANY_DRIFT).describe(
+                "hybrid clocks: two nodes with three events each, physical clocks from 0 to 3",
+            )
+        }),
+        Check::holds(|| {
+            hybrid("hybrid-crash", bounds(2, 2, 2), ANY_DRIFT)
+                .describe("hybrid clocks: two nodes with two events each, two crashes of any")
+                .crashes(NodeSet::first(2), 2)
+        }),
+        Check::holds(|| {
+            let bounds = Bounds {
+                is_set_back: true,
+                ..bounds(2, 2, 2)
+            };
+            hybrid("hybrid-set-back", bounds, ANY_DRIFT)
+                .describe("hybrid clocks: two nodes whose physical clocks are also set back to 0")
+        }),
+        Check::holds(|| {
+            let rules = HybridRules {
+                drift_max: DRIFT_MAX,
+            };
+            faulty_clock("hybrid-bad-clock", rules)
+                .describe("hybrid clocks: two nodes that allow a drift of 1, and a faulty clock")
+        }),
+        Check::holds(|| {
+            abstraction(
+                "hybrid-paper-2-4-2",
+                Constants {
+                    processes: 2,
+                    stop: 4,
+                    skew: 2,
+                },
+                ReceiveRule::Paper,
+            )
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            abstraction(
+                "hybrid-paper-2-5-3",
+                Constants {
+                    processes: 2,
+                    stop: 5,
+                    skew: 3,
+                },
+                ReceiveRule::Paper,
+            )
+        }),
+        Check::holds(|| {
+            abstraction(
+                "hybrid-paper-3-4-2",
+                Constants {
+                    processes: 3,
+                    stop: 4,
+                    skew: 2,
+                },
+                ReceiveRule::Paper,
+            )
+        }),
+    ]
+}
+
+fn siblings_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            replicas("siblings-one", 1, 5, Dotted).describe("siblings: one replica, five writes")
+        }),
+        Check::holds(|| {
+            replicas("siblings-two", 2, 2, Dotted)
+                .describe("siblings: two replicas, two writes at each")
+        })
+        .cross_checked(),
+        Check::holds(|| {
+            replicas("siblings-three", 3, 1, Dotted)
+                .describe("siblings: three replicas, a write at each")
+        }),
+        Check::holds(|| {
+            replicas("siblings-crash", 2, 2, Dotted)
+                .describe("siblings: two replicas, two writes at each, one crash of any")
+                .crashes(NodeSet::first(2), 1)
+        }),
+    ]
+}
+
+fn lamport_bugs() -> Vec<Check> {
+    let buggy = |name: &str, bug| {
+        let correct = LamportRules;
+        lamport(name, bounds(2, 2, 0), Buggy { correct, bug })
+    };
+    vec![
+        Check::violates(CLOCK_CONDITION, move || {
+            buggy("no-receive-rule", Bug::NoReceiveRule)
+                .describe("Lamport clocks: messages do not advance the clock")
+        }),
+        Check::violates(CLOCK_CONDITION, move || {
+            buggy("receipt-not-later", Bug::ReceiptNotLater)
+                .describe("Lamport clocks: a receipt may have the time of the sending")
+        }),
+        Check::violates(CLOCK_CONDITION, || {
+            lamport(
+                "lamport-not-persisted",
+                with_volatile_clock(bounds(2, 2, 0)),
+                LamportRules,
+            )
+            .describe("Lamport clocks: the clock begins anew after a restart")
+            .crashes(NodeSet::first(2), 1)
+        }),
+        Check::violates(UNIQUE, move || {
+            buggy("no-tie-break", Bug::NoTieBreak)
+                .describe("Lamport clocks: timestamps leave out the node")
+        }),
+        Check::violates(STRONG_CLOCK_CONDITION, || {
+            vector("lamport-for-vector", bounds(2, 2, 0), LamportRules)
+                .describe("Lamport clocks are used to detect concurrent events")
+        }),
+    ]
+}
+
+fn vector_bugs() -> Vec<Check> {
+    let buggy = |name: &str, bug| {
+        let correct = VectorRules;
+        vector(name, bounds(3, 2, 0), Buggy { correct, bug })
+    };
+    vec![
+        Check::violates(STRONG_CLOCK_CONDITION, move || {
+            buggy("equal-is-concurrent", Bug::EqualIsConcurrent)
+                .describe("vector clocks: equal vectors are taken for concurrent")
+        }),
+        Check::violates(STRONG_CLOCK_CONDITION, move || {
+            buggy("later-members-dropped", Bug::LaterMembersDropped)
+                .describe("vector clocks: a receiver drops the counts of n2, which joined later")
+        }),
+        Check::violates(STRONG_CLOCK_CONDITION, move || {
+            buggy("receipt-is-no-event", Bug::ReceiptIsNoEvent)
+                .describe("vector clocks: a receipt merges the vectors and does not count")
+        }),
+        Check::violates(STRONG_CLOCK_CONDITION, move || {
+            buggy("overwrites-on-receipt", Bug::OverwritesOnReceipt).describe(
+                "vector clocks: a receipt takes the counts of the message, smaller or not",
+            )
+        }),
+        Check::violates(STRONG_CLOCK_CONDITION, || {
+            vector(
+                "vector-not-persisted",
+                with_volatile_clock(bounds(3, 2, 0)),
+                VectorRules,
+            )
+            .describe("vector clocks: the clock begins anew after a restart")
+            .crashes(NodeSet::first(3), 1)
+        }),
+    ]
+}
+
+fn hybrid_bugs() -> Vec<Check> {
+    let buggy = |name: &str, bug| {
+        let correct = ANY_DRIFT;
+        hybrid(name, bounds(2, 2, 2), Buggy { correct, bug })
+    };
+    vec![
+        Check::violates(CLOCK_CONDITION, || {
+            abstraction(
+                "greater-for-at-least",
+                Constants {
+                    processes: 2,
+                    stop: 4,
+                    skew: 2,
+                },
+                ReceiveRule::Specification,
+            )
+            .describe(
+                "hybrid clocks: > in place of >=, as in the specification that goes with the paper",
+            )
+        }),
+        Check::violates(BOUNDED, move || {
+            buggy("naive", Bug::Naive).describe(
+                "hybrid clocks: each event adds one to the time, the paper's naive algorithm",
+            )
+        }),
+        Check::violates(CLOCK_CONDITION, move || {
+            buggy("wall-clock", Bug::PhysicalTime).describe("timestamps are physical times")
+        }),
+        Check::violates(COUNTED, move || {
+            buggy("counter-not-reset", Bug::CounterNotReset)
+                .describe("hybrid clocks: the counter is not reset when physical time advances")
+        }),
+        Check::violates(CLOCK_CONDITION, || {
+            hybrid(
+                "hybrid-not-persisted",
+                with_volatile_clock(bounds(2, 2, 2)),
+                ANY_DRIFT,
+            )
+            .describe("hybrid clocks: the clock begins anew after a restart")
+            .crashes(NodeSet::first(2), 1)
+        }),
+        Check::violates(WITHIN_DRIFT, || {
+            faulty_clock("no-drift-bound", ANY_DRIFT)
+                .describe("hybrid clocks: messages are accepted whatever their drift")
+        }),
+    ]
+}
+
+fn siblings_bugs() -> Vec<Check> {
+    let buggy = |name: &str, bug: SiblingsBug| replicas(name, 2, 2, bug);
+    vec![
+        Check::violates(NOTHING_LOST, move || {
+            buggy("no-dots", SiblingsBug::NoDots)
+                .describe("siblings: versions are compared by their vectors alone")
+        }),
+        Check::violates(NOTHING_LOST, move || {
+            buggy("numbered-by-context", SiblingsBug::NumberedByContext)
+                .describe("siblings: a write gets the number after those that its client had read")
+        }),
+        Check::violates(NOTHING_KEPT, move || {
+            buggy("context-without-dots", SiblingsBug::ContextWithoutDots)
+                .describe("siblings: the context of a read leaves out the dots of its versions")
+        }),
+        Check::violates(NOTHING_KEPT, move || {
+            buggy("nothing-dropped", SiblingsBug::NothingDropped)
+                .describe("siblings: a merge keeps the versions of both replicas")
+        }),
+        Check::violates(NOTHING_LOST, move || {
+            buggy("arrival-wins", SiblingsBug::ArrivalWins)
+                .describe("siblings: versions that arrive replace the present ones")
+        }),
+    ]
+}

@@ -1,0 +1,14 @@
+//! Replicated data: linearizable, causal and eventually consistent.
+#![no_std]
+
+extern crate alloc;
+
+pub mod cap;
+pub mod causal;
+pub mod database;
+pub mod gossip;
+pub mod rebalance;
+pub mod register;
+pub mod replace;
+pub mod store;
+pub mod sync;

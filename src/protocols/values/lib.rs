@@ -1,0 +1,18 @@
+//! Values that protocols are made of: clocks, hash trees, hash rings, CRDTs, a key-value state
+//! machine.
+#![no_std]
+
+extern crate alloc;
+
+pub mod bytes;
+pub mod clock;
+pub mod crdt;
+pub mod group;
+pub mod keyspace;
+pub mod kv;
+pub mod merkle;
+pub mod operation_id;
+pub mod ring;
+pub mod timeouts;
+pub mod transaction;
+pub mod wall_clock;
