@@ -1,41 +1,124 @@
 #!/usr/bin/env bash
-# Prints the cost of compiling, in user CPU seconds and by the clock. Run it in a fresh clone: it changes nothing but the target folder.
-# --without-rebuild leaves out the change of one line, which compiles the models twice more.
+# Measures how long users and maintainers wait for the compiler, in a temporary clone of HEAD.
+# Downloads are not counted. Needs Linux, with `flock` from util-linux.
+#
+# Two of these scripts may run at the same time, as they do under `compare.sh --together`. They then
+# take turns for the rows `list` and `rebuild`, and share the machine for the other rows.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
-TIMEFORMAT='%U %R'
-row() { printf '%-62s %8.0f s CPU %8.0f s\n' "$1" "$2" "$3"; }
-measure() { # label, command...
-    local label=$1 spent
-    shift
-    spent=$( { time "$@" >/dev/null 2>&1; } 2>&1 )
-    # shellcheck disable=SC2086
-    row "$label" $spent
-}
-measure "the checker and its example, to the first counterexample" bash -c 'cargo run -q --example mirror | grep violated'
-measure "the rest of what cargo model check needs, to the first verdict" cargo model check register --world two-gets
-if [[ ${1-} != --without-rebuild ]]; then
-    file=src/protocols/consensus/raft/election.rs
-    kept=$(mktemp)
-    cp "$file" "$kept"
-    trap 'cp "$kept" "$file"; rm -f "$kept"' EXIT
-    printf '\n/// Changed by build_cost.sh.\npub(super) const fn changed() -> u32 {\n    7\n}\n' >>"$file"
-    measure "one line changed in one protocol, until its checks run again" cargo model check raft --world two-members-read
-    cp "$kept" "$file"
-    trap 'rm -f "$kept"' EXIT
-    cargo build -q --bin model
-fi
-measure "the tests of cargo test, compiled" cargo test --no-run
-measure "the tests of the server and of the tools, compiled" cargo test-tools --no-run
-measure "the commands, after the tests" cargo build --bin model --bin simulator --bin quorate
+export LC_NUMERIC=C
+script=$(realpath "$0")
+tree=${BENCH_TREE:-$(dirname "$script")/../..}
 
-# A feature or a profile that differs between two commands would make users compile everything
-# twice. The comments in Cargo.toml and tests/Cargo.toml explain the causes that have occurred.
-builds=$(
-    for command in "build --bin tour" "test --no-run" "test-tools --no-run" \
-        "test --workspace --test cluster --no-run"; do
-        # shellcheck disable=SC2086
-        cargo $command -q --message-format json
-    done | grep -oE 'libquorate_models-[0-9a-f]+[.]rlib' | sort -u
-)
-[[ $builds != *$'\n'* ]] || { echo "the models are compiled more than once:" $builds; exit 1; }
+usage="Usage: build_cost.sh [ROW...]
+
+Rows, all by default:
+  list           \`cargo model list\` in a fresh clone; wall time, with two jobs
+  own-protocol   the example \`lock\`, from nothing to its first verdict; CPU time
+  test           \`cargo test\` in a fresh clone, compiling included; CPU time
+  rebuild        \`cargo model\` built again after a change to Raft's elections; CPU time"
+
+rows=("$@")
+(($# > 0)) || rows=(list own-protocol test rebuild)
+for row in "${rows[@]}"; do
+    case $row in
+    list | own-protocol | test | rebuild) ;;
+    -h | --help) echo "$usage"; exit ;;
+    *) printf 'build_cost.sh: unknown row %s\n%s\n' "$row" "$usage" >&2; exit 2 ;;
+    esac
+done
+has_row() { [[ " ${rows[*]} " == *" $1 "* ]]; }
+
+# These would spare the compiler some work, or change the work of the tests.
+unset CARGO_TARGET_DIR CARGO_INCREMENTAL RUSTC_WRAPPER BLESS DEEP
+export PROPTEST_RNG_SEED=1
+
+folder=$(mktemp -d)
+trap 'rm -rf "$folder"' EXIT
+git -c init.defaultBranch=main clone -q --no-checkout "$tree" "$folder/clone"
+commit=$(git -C "$tree" rev-parse --short=8 HEAD)
+cd "$folder/clone"
+git checkout -q --detach "$commit"
+
+# The lock on this file stands for the machine. A process holds the lock on the folder while it
+# waits for the machine, so that the other process cannot keep it waiting for more than one step.
+exec {machine}<"$script" {queue}<"$(dirname "$script")"
+
+# Runs a command, and sets `cpu` and `wall` to its times in seconds. With --exclusive the command
+# has the machine to itself, and with --shared it need not. If the command fails, this function
+# shows the end of the output, keeps all of it in a file, and fails too.
+measure() { # --exclusive or --shared, command...
+    local status=0 user system kept TIMEFORMAT='%U %S %R'
+    flock "$queue"
+    flock "$1" "$machine"
+    flock --unlock "$queue"
+    { time "${@:2}" >"$folder/log" 2>&1 {machine}<&- {queue}<&-; } 2>"$folder/time" || status=$?
+    flock --unlock "$machine"
+    read -r user system wall < <(tail -n 1 "$folder/time")
+    cpu=$(sum "$user" "$system")
+    ((status != 0)) || return 0
+    kept=$(mktemp -t "build-cost-$commit-XXXX.log")
+    cp "$folder/log" "$kept"
+    tail -n 20 "$kept" >&2
+    echo "build_cost.sh: \`${*:2}\` FAILED on $commit; its output is in $kept" >&2
+    return 1
+}
+
+sum() { printf '%s\n' "$@" | awk '{ total += $1 } END { print total }'; }
+figure() { printf '%s: %.1f %s\n' "$@"; }
+
+# A failed row is reported, and the other rows still run.
+result=0
+measure --shared cargo fetch
+if has_row own-protocol; then
+    measure --shared env -C models/examples cargo fetch
+fi
+
+# The rows `test` and `rebuild` continue from this build.
+if has_row list || has_row test || has_row rebuild; then
+    sharing=--shared
+    ! has_row list || sharing=--exclusive
+    measure "$sharing" env CARGO_BUILD_JOBS=2 cargo model list
+    ! has_row list || figure "cargo model list from a fresh clone" "$wall" "s of wall time"
+    first_build=$cpu
+fi
+
+# The examples are outside the workspace, so they reuse nothing of that build.
+if has_row own-protocol; then
+    if measure --shared env -C models/examples cargo run --bin lock -- check; then
+        figure "a protocol of your own, to the first verdict" "$cpu" "CPU s"
+    else
+        result=1
+    fi
+fi
+
+if has_row test; then
+    if measure --shared cargo test --no-run; then
+        compiling=$(sum "$first_build" "$cpu")
+        figure "cargo test, compiling" "$compiling" "CPU s"
+        # A failed test has cost its time too, so the figures are printed all the same.
+        measure --shared cargo test --no-fail-fast || result=1
+        figure "cargo test, running" "$cpu" "CPU s"
+        figure "cargo test from a fresh clone" "$(sum "$compiling" "$cpu")" "CPU s"
+    else
+        result=1
+    fi
+fi
+
+# This row comes last, since it changes the sources.
+if has_row rebuild; then
+    measure --shared cargo build --bin model
+    file=src/protocols/consensus/raft/election.rs
+    # Every world of Raft calls this function, and `black_box` keeps the optimiser from removing
+    # the new lines.
+    sed -i '/fn on_election_timeout(.*{$/a\
+        let is_changed = core::hint::black_box(true);\
+        assert!(is_changed, "build_cost.sh has added this line");' "$file"
+    if git diff --quiet "$file"; then
+        echo "build_cost.sh: $file of $commit has no function on_election_timeout" >&2
+        exit 1
+    fi
+    # A short step is easily distorted by another build, and costs little to run alone.
+    measure --exclusive cargo build --bin model
+    figure "rebuilding after two lines are added to Raft" "$cpu" "CPU s"
+fi
+exit "$result"

@@ -1,10 +1,21 @@
 #!/usr/bin/env bash
-# usage: cluster_cost.sh PROGRAM check PROTOCOL --world WORLD [OPTION...]
+# usage: cluster_cost.sh check PROTOCOL --world WORLD [OPTION...]
 # Prints the CPU time of one process, of two processes with one worker each, and of two threads.
 # The three run at the same time, so that a busy machine slows them alike. The bytes are those of a
 # loopback device of their own. Needs Linux, iproute2, util-linux and GNU time.
 set -euo pipefail
-[[ -n ${COST_INSIDE-} ]] || COST_INSIDE=1 exec unshare --map-root-user --net "$0" "$@"
+export LC_NUMERIC=C
+if [[ ${1-} != check ]]; then
+    echo "usage: cluster_cost.sh check PROTOCOL --world WORLD [OPTION...]" >&2
+    exit 2
+fi
+tree=$(realpath "${BENCH_TREE:-$(dirname "$0")/../..}")
+if [[ -z ${COST_INSIDE-} ]]; then
+    # The build may download crates, which it could not do in the new network namespace.
+    (cd "$tree" && cargo build -q --workspace --bin cluster-model --target-dir target)
+    COST_INSIDE=1 exec unshare --map-root-user --net "$0" "$@"
+fi
+set -- "$tree/target/debug/cluster-model" "$@"
 PATH=$PATH:/usr/sbin:/sbin
 ip link set lo up
 work=$(mktemp -d)
@@ -26,8 +37,12 @@ cd "$work"
 grep -h EXHAUSTED one.log first.log
 awk '{ cpu[FILENAME] = $1 + $2; mb[FILENAME] = $3 / 1024 } END {
     both = cpu["first"] + cpu["second"]
-    printf "one process    %6.1f s CPU        %5.0f MB\n", cpu["one"], mb["one"]
-    printf "two threads    %6.1f s CPU  %.2f  %5.0f MB\n", cpu["threads"], cpu["threads"] / cpu["one"], mb["threads"]
-    printf "two processes  %6.1f s CPU  %.2f  %5.0f and %.0f MB\n", both, both / cpu["one"], mb["first"], mb["second"]
+    printf "one process, time: %.1f CPU s\n", cpu["one"]
+    printf "two threads, time: %.1f CPU s (%.2f times one process)\n", cpu["threads"], cpu["threads"] / cpu["one"]
+    printf "two processes, time: %.1f CPU s (%.2f times one process)\n", both, both / cpu["one"]
+    printf "one process, peak memory: %.0f MB\n", mb["one"]
+    printf "two threads, peak memory: %.0f MB\n", mb["threads"]
+    printf "first of two processes, peak memory: %.0f MB\n", mb["first"]
+    printf "second of two processes, peak memory: %.0f MB\n", mb["second"]
 }' one threads first second
-awk '$1 == "lo:" { printf "traffic        %6.1f MB\n", $2 / 1e6 }' /proc/net/dev
+awk '$1 == "lo:" { printf "two processes, traffic: %.1f MB\n", $2 / 1e6 }' /proc/net/dev

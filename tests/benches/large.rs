@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! cargo bench --bench large -- gossip 200
-//! cargo bench --bench large -- membership 72 OLD_PROGRAM    # beside another build
+//! cargo bench --bench large -- membership 72
 //! ```
 //!
 //! The benchmark needs Linux, root and `ip`: the members run in a network namespace of their own,
@@ -21,12 +21,14 @@ use std::time::{Duration, Instant};
 
 use quorate_server::local_cluster::Process;
 
-#[path = "links/namespace.rs"]
+#[path = "common/namespace.rs"]
 mod namespace;
+#[path = "common/program.rs"]
+mod program;
 
 use namespace::{Namespace, run};
 
-const USAGE: &str = "usage: cargo bench --bench large -- gossip|membership MEMBERS [OTHER_PROGRAM]";
+const USAGE: &str = "usage: cargo bench --bench large -- gossip|membership MEMBERS";
 const SETTLING: Duration = Duration::from_secs(30);
 const MEASURED_SECONDS: u32 = 20;
 
@@ -94,8 +96,9 @@ fn write(value: u32) -> io::Result<()> {
     }
 }
 
-/// Runs a cluster, and prints one row of the table.
-fn measure(program: &str, protocol: &str, count: u32) -> Result<(), Box<dyn Error>> {
+/// Runs a cluster, and prints its figures.
+fn measure(protocol: &str, count: u32) -> Result<(), Box<dyn Error>> {
+    let program = &program::measured(env!("CARGO_BIN_EXE_quorate"))?;
     let directory = tempfile::tempdir()?;
     let cluster = directory.path().join("cluster");
     let mut init = Command::new(program);
@@ -132,14 +135,16 @@ fn measure(program: &str, protocol: &str, count: u32) -> Result<(), Box<dyn Erro
     let member_seconds = seconds * f64::from(count);
     let used = after.processor_seconds - before.processor_seconds;
     let processors = u32::try_from(thread::available_parallelism()?.get())?;
-    println!(
-        "| {program} | {:.2} | {:.1} | {:.0} | {:.0} | {:.0} % |",
-        1e3 * used / member_seconds,
-        kibibytes / 1024.0 / f64::from(count),
-        (after.packets - before.packets) / member_seconds,
-        (after.bytes - before.bytes) / member_seconds,
-        100.0 * used / seconds / f64::from(processors),
-    );
+    let milliseconds = 1e3 * used / member_seconds;
+    let mebibytes = kibibytes / 1024.0 / f64::from(count);
+    let packets = (after.packets - before.packets) / member_seconds;
+    let bytes = (after.bytes - before.bytes) / member_seconds;
+    let percent = 100.0 * used / seconds / f64::from(processors);
+    println!("CPU time of a member: {milliseconds:.2} ms a second");
+    println!("memory of a member: {mebibytes:.1} MiB");
+    println!("packets of a member: {packets:.0} a second");
+    println!("bytes of a member, with headers: {bytes:.0} a second");
+    println!("load of the machine: {percent:.0} %");
     Ok(())
 }
 
@@ -148,19 +153,14 @@ fn main() -> ExitCode {
     let arguments = std::env::args().skip(1).filter(|it| it != "--bench");
     let arguments: Vec<String> = arguments.collect();
     let count = arguments.get(1).and_then(|count| count.parse().ok());
-    let Some(count) = count.filter(|count| *count > 0) else {
+    let Some(count) = count.filter(|count| *count > 0 && arguments.len() == 2) else {
         eprintln!("{USAGE}");
         // A plain `cargo bench` runs every benchmark, and this one has no default arguments.
         return ExitCode::from(u8::from(!arguments.is_empty()));
     };
-    println!("| program | processor ms/s | MiB | packets/s | bytes/s, with headers | load |");
-    println!("|---|--:|--:|--:|--:|--:|");
-    let others = arguments[2..].iter().map(String::as_str);
-    for program in others.chain([env!("CARGO_BIN_EXE_quorate")]) {
-        if let Err(error) = measure(program, &arguments[0], count) {
-            eprintln!("{program}: {error}");
-            return ExitCode::FAILURE;
-        }
+    if let Err(error) = measure(&arguments[0], count) {
+        eprintln!("the benchmark failed: {error}");
+        return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
 }

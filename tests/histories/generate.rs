@@ -1,4 +1,4 @@
-//! Random histories that are linearizable by construction. The tests and the benchmark share them.
+//! Random histories that are linearizable by construction.
 
 use std::collections::{BTreeMap, VecDeque};
 

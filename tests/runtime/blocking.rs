@@ -1,6 +1,6 @@
 //! A node whose event loop, socket and disk run in the calling thread.
 //!
-//! It lets a test or a benchmark step a node itself.
+//! It lets a test step a node itself.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

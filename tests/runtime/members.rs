@@ -1,5 +1,4 @@
-//! Processes of the `quorate` command, for tests and benchmarks: single commands, and the members
-//! of a cluster.
+//! Processes of the `quorate` command: single commands, and the members of a cluster.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

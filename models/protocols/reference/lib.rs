@@ -1,10 +1,10 @@
 //! Reference models: published protocols, modelled in the same abstraction as their authors used,
 //! so that our state counts can be compared with published ones.
 //!
-//! These models serve only to test and to benchmark the checker; quorate does not implement them
-//! for real use. The model in this file is two-phase commit: `TwoPhase` of Gray and Lamport,
-//! *Consensus on Transaction Commit*, ACM TODS 31(1), 2006, appendix, without timeouts, disks and
-//! clients. TLC finds 288, 1,568, 8,832 and 50,816 states for three to six resource managers.
+//! These models serve only to test the checker; quorate does not implement them for real use. The
+//! model in this file is two-phase commit: `TwoPhase` of Gray and Lamport, *Consensus on
+//! Transaction Commit*, ACM TODS 31(1), 2006, appendix, without timeouts, disks and clients. TLC
+//! finds 288, 1,568, 8,832 and 50,816 states for three to six resource managers.
 #![allow(missing_docs, reason = "the items of a model are no API")]
 
 use quorate_checker::ghost::NoGhost;

@@ -19,18 +19,15 @@ use crate::network::{ADDRESSES, MEMBERS, Network};
 /// A column of the table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Another build of quorate, for comparison.
-    Baseline,
     Etcd,
     Quorate,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 3] = [Self::Baseline, Self::Etcd, Self::Quorate];
+    pub(crate) const ALL: [Self; 2] = [Self::Etcd, Self::Quorate];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Baseline => "baseline",
             Self::Etcd => "etcd",
             Self::Quorate => "quorate",
         }
@@ -106,7 +103,7 @@ impl<'a> Cluster<'a> {
             processes: Default::default(),
             directory: TempDir::with_prefix("quorate-links-")?,
         };
-        if system.kind != Kind::Etcd {
+        if system.kind == Kind::Quorate {
             cluster.init()?;
         }
         for id in 0..MEMBERS {

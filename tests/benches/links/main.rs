@@ -3,12 +3,12 @@
 //! ```sh
 //! cargo bench --bench links                          # all rows; a few minutes
 //! cargo bench --bench links -- catch-up quorate      # one row of one system
-//! cargo bench --bench links -- --baseline OLD_PROGRAM
 //! cargo bench --bench links -- --help
 //! ```
 //!
 //! The benchmark needs Linux, root, `ip`, `setpriv`, `strace` and `etcd` (Debian's etcd-server).
-//! It prints a Markdown table, and fails if quorate misses a wanted value or a run breaks.
+//! It prints a Markdown table and then the judged figures, and fails if quorate misses a wanted
+//! value or a run breaks.
 //!
 //! Each member has a network namespace, and a relay in this process carries the packets between
 //! the namespaces. "20 ms away" means a round trip of 20 ms. Each client runs in the namespace of
@@ -22,17 +22,20 @@
 
 mod client;
 mod cluster;
-#[path = "../grpc.rs"]
 mod grpc;
+#[path = "../common/namespace.rs"]
 mod namespace;
 mod network;
 mod options;
+#[path = "../common/program.rs"]
+mod program;
 mod scenarios;
 mod table;
 
+use std::io;
 use std::process::{Command, ExitCode, Stdio};
 
-use cluster::Kind;
+use cluster::{Kind, System};
 use options::Options;
 
 fn main() -> ExitCode {
@@ -48,11 +51,27 @@ fn main() -> ExitCode {
         eprintln!("This benchmark needs {}.", missing.join(", and "));
         return ExitCode::from(2);
     }
-    if table::print(&options.rows, &options.systems, &options.settings) {
+    let systems: io::Result<Vec<_>> = options.kinds.iter().copied().map(system).collect();
+    let systems = match systems {
+        Ok(systems) => systems,
+        Err(error) => {
+            eprintln!("{error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    if table::print(&options.rows, &systems, &options.settings) {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     }
+}
+
+fn system(kind: Kind) -> io::Result<System> {
+    let program = match kind {
+        Kind::Etcd => "etcd".to_owned(),
+        Kind::Quorate => program::measured(env!("CARGO_BIN_EXE_quorate"))?,
+    };
+    Ok(System { kind, program })
 }
 
 /// Lists what the chosen rows and systems need and this machine lacks.
@@ -76,11 +95,8 @@ fn missing(options: &Options) -> Vec<String> {
     if options.rows.iter().any(|row| row.name == table::SLOW_FLUSH) {
         need("strace", "Debian's strace");
     }
-    for system in &options.systems {
-        match system.kind {
-            Kind::Etcd => need(&system.program, "Debian's etcd-server"),
-            Kind::Quorate | Kind::Baseline => need(&system.program, "a build of quorate"),
-        }
+    if options.kinds.contains(&Kind::Etcd) {
+        need("etcd", "Debian's etcd-server");
     }
     missing
 }

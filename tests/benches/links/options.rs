@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::cluster::{Kind, System};
+use crate::cluster::Kind;
 use crate::scenarios::Settings;
 use crate::table::{ROWS, Row};
 
@@ -12,18 +12,16 @@ Usage: cargo bench --bench links -- [ROW...] [SYSTEM...] [OPTION...]
 
 Rows, all by default:
   lag  catch-up  slow-flush  long-trip  fairness  loopback-64  loopback-1
-Systems, by default all that have a program:
-  baseline  etcd  quorate
+Systems, both by default:
+  etcd  quorate
 Options:
-  --program PATH    the quorate to judge [default: the build of this tree]
-  --baseline PATH   another quorate to compare with, such as a build of commit 19c1b0e
   --limit SECONDS   the longest wait for a leader, a write or a member [default: 25]
   --queue MS        the queue before the link of 10 Mbit/s [default: 40, two round trips]
   --tcp NAME        the congestion control of all TCP on that link [default: cubic]";
 
 pub(crate) struct Options {
     pub(crate) rows: Vec<&'static Row>,
-    pub(crate) systems: Vec<System>,
+    pub(crate) kinds: Vec<Kind>,
     pub(crate) settings: Settings,
 }
 
@@ -32,7 +30,6 @@ pub(crate) enum UsageError {
     Help,
     Unknown { argument: String },
     BadValue { option: String },
-    NoProgram { kind: Kind },
 }
 
 impl fmt::Display for UsageError {
@@ -41,7 +38,6 @@ impl fmt::Display for UsageError {
             Self::Help => {}
             Self::Unknown { argument } => writeln!(out, "Unknown argument: {argument}")?,
             Self::BadValue { option } => writeln!(out, "{option} needs a valid value.")?,
-            Self::NoProgram { kind } => writeln!(out, "Name the program of {}.", kind.name())?,
         }
         out.write_str(USAGE)
     }
@@ -49,8 +45,6 @@ impl fmt::Display for UsageError {
 
 impl Options {
     pub(crate) fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Self, UsageError> {
-        let mut program = option_env!("CARGO_BIN_EXE_quorate").map(String::from);
-        let mut baseline = None;
         let mut rows = Vec::new();
         let mut kinds = Vec::new();
         let mut settings = Settings {
@@ -69,8 +63,6 @@ impl Options {
                 // Cargo adds this argument.
                 "--bench" => {}
                 "--help" => return Err(UsageError::Help),
-                "--program" => program = Some(value()?),
-                "--baseline" => baseline = Some(value()?),
                 "--tcp" => settings.congestion_control = value()?,
                 "--queue" => {
                     let milliseconds = value()?.parse().map_err(|_| bad_value())?;
@@ -95,22 +87,11 @@ impl Options {
             rows.extend(&ROWS);
         }
         if kinds.is_empty() {
-            kinds.extend(baseline.is_some().then_some(Kind::Baseline));
-            kinds.extend([Kind::Etcd, Kind::Quorate]);
+            kinds.extend(Kind::ALL);
         }
-        let system = |kind| {
-            let program = match kind {
-                Kind::Baseline => baseline.clone(),
-                Kind::Etcd => Some("etcd".to_owned()),
-                Kind::Quorate => program.clone(),
-            };
-            let program = program.ok_or(UsageError::NoProgram { kind })?;
-            Ok(System { kind, program })
-        };
-        let systems = kinds.into_iter().map(system).collect::<Result<_, _>>()?;
         Ok(Self {
             rows,
-            systems,
+            kinds,
             settings,
         })
     }

@@ -357,13 +357,16 @@ pub(crate) fn loopback_throughput(
     Ok(rates.into_iter().map(outcome).collect())
 }
 
-/// The figure is the median latency, in seconds.
+/// The figure is the median latency, in milliseconds.
 pub(crate) fn loopback_latency(
     systems: &[System],
     settings: &Settings,
 ) -> io::Result<Vec<Outcome>> {
     let latencies = loopback(systems, 1, median, settings)?;
-    let outcome = |seconds: f64| Outcome::new(seconds, format!("{:.3} ms", seconds * 1e3));
+    let outcome = |seconds: f64| {
+        let milliseconds = seconds * 1e3;
+        Outcome::new(milliseconds, format!("{milliseconds:.3} ms"))
+    };
     Ok(latencies.into_iter().map(outcome).collect())
 }
 
@@ -399,8 +402,8 @@ fn loopback(
     Ok(figures.into_iter().map(median).collect())
 }
 
-/// Lets each client write 16 bytes to a key of its own at the leader, again and again, as the
-/// benchmark `etcd` does. Returns the latencies, in seconds.
+/// Lets each client write 16 bytes to a key of its own at the leader, again and again. Returns
+/// the latencies, in seconds.
 fn turn(cluster: &mut Cluster<'_>, clients: usize) -> io::Result<Vec<f64>> {
     let leader = cluster
         .settle()?

@@ -12,6 +12,8 @@ pub(crate) struct Row {
     /// The argument that selects the row.
     pub(crate) name: &'static str,
     description: &'static str,
+    /// The unit of [`Outcome::figure`].
+    unit: &'static str,
     wanted: &'static str,
     method: Method,
     goal: Goal,
@@ -27,11 +29,8 @@ enum Method {
 /// A condition on the [`Outcome`] of quorate.
 enum Goal {
     Absolute(fn(&Outcome) -> bool),
-    /// A condition on the ratio of quorate's figure to a rival's.
-    Relative {
-        rival: Kind,
-        is_met: fn(f64) -> bool,
-    },
+    /// A condition on the ratio of quorate's figure to etcd's.
+    Relative(fn(f64) -> bool),
 }
 
 pub(crate) static ROWS: [Row; 7] = [
@@ -39,6 +38,7 @@ pub(crate) static ROWS: [Row; 7] = [
         name: "lag",
         description: "one member 20 ms away; 10 kB SETs, 100 a second, for 15 s; \
                       then the near follower is killed",
+        unit: "s",
         wanted: "under 1 s",
         method: Method::Alone(scenarios::lag),
         goal: Goal::Absolute(|it| it.figure < 1.0),
@@ -46,16 +46,15 @@ pub(crate) static ROWS: [Row; 7] = [
     Row {
         name: "catch-up",
         description: "a member 20 ms away catches up on 100 MB in values of 10 kB",
+        unit: "s",
         wanted: "no longer than etcd",
         method: Method::Alone(scenarios::catch_up),
-        goal: Goal::Relative {
-            rival: Kind::Etcd,
-            is_met: |ratio| ratio <= 1.0,
-        },
+        goal: Goal::Relative(|ratio| ratio <= 1.0),
     },
     Row {
         name: SLOW_FLUSH,
         description: "the leader is killed; each flush takes 200 ms",
+        unit: "s",
         wanted: "a leader within 10 s",
         method: Method::Alone(scenarios::slow_flush),
         goal: Goal::Absolute(|it| it.figure <= 10.0),
@@ -63,6 +62,7 @@ pub(crate) static ROWS: [Row; 7] = [
     Row {
         name: "long-trip",
         description: "the leader is killed; each round trip takes 320 ms",
+        unit: "s",
         wanted: "a leader within 10 s",
         method: Method::Alone(scenarios::long_trip),
         goal: Goal::Absolute(|it| it.figure <= 10.0),
@@ -70,6 +70,7 @@ pub(crate) static ROWS: [Row; 7] = [
     Row {
         name: "fairness",
         description: "10 Mbit/s, 20 ms, large writes, one TCP connection on the same link",
+        unit: "Mbit/s of TCP",
         wanted: "TCP gets at least 3.5 Mbit/s; under 5 % dropped",
         method: Method::Alone(scenarios::fairness),
         goal: Goal::Absolute(|it| {
@@ -79,22 +80,18 @@ pub(crate) static ROWS: [Row; 7] = [
     Row {
         name: "loopback-64",
         description: "loopback, 64 clients that SET",
+        unit: "SETs a second",
         wanted: "at least 2.5 times etcd",
         method: Method::SideBySide(scenarios::loopback_throughput),
-        goal: Goal::Relative {
-            rival: Kind::Etcd,
-            is_met: |ratio| ratio >= 2.5,
-        },
+        goal: Goal::Relative(|ratio| ratio >= 2.5),
     },
     Row {
         name: "loopback-1",
         description: "loopback, the median latency of one client that SETs",
-        wanted: "at most 1.2 times the baseline",
+        unit: "ms",
+        wanted: "no longer than etcd",
         method: Method::SideBySide(scenarios::loopback_latency),
-        goal: Goal::Relative {
-            rival: Kind::Baseline,
-            is_met: |ratio| ratio <= 1.2,
-        },
+        goal: Goal::Relative(|ratio| ratio <= 1.0),
     },
 ];
 
@@ -134,8 +131,8 @@ impl Row {
         };
         match self.goal {
             Goal::Absolute(is_met) => verdict(is_met(ours), ""),
-            Goal::Relative { .. } if ours.figure.is_infinite() => verdict(false, ""),
-            Goal::Relative { rival, is_met } => outcome(rival).map_or(lacking(rival), |theirs| {
+            Goal::Relative(_) if ours.figure.is_infinite() => verdict(false, ""),
+            Goal::Relative(is_met) => outcome(Kind::Etcd).map_or(lacking(Kind::Etcd), |theirs| {
                 let ratio = ours.figure / theirs.figure;
                 verdict(is_met(ratio), &format!(" (ratio {ratio:.2})"))
             }),
@@ -143,12 +140,14 @@ impl Row {
     }
 }
 
-/// Measures and prints the rows. Returns false if a goal is missed or a run broke.
+/// Measures and prints the rows, and then their figures in the form that `compare.sh` reads.
+/// Returns false if a goal is missed or a run broke.
 pub(crate) fn print(rows: &[&Row], systems: &[System], settings: &Settings) -> bool {
     let names: Vec<&str> = systems.iter().map(|it| it.kind.name()).collect();
     println!("| | {} | wanted | |", names.join(" | "));
     println!("|{}", "---|".repeat(systems.len() + 3));
     let mut is_good = true;
+    let mut figures = String::new();
     for row in rows {
         let outcomes = row.measure(systems, settings);
         let verdict = row.judge(systems, &outcomes);
@@ -159,6 +158,12 @@ pub(crate) fn print(rows: &[&Row], systems: &[System], settings: &Settings) -> b
         }
         cells.extend([row.wanted, &verdict.text]);
         println!("| {} |", cells.join(" | "));
+        for (system, outcome) in names.iter().zip(&outcomes) {
+            if let Some(Outcome { figure, .. }) = outcome {
+                figures += &format!("{}, {system}: {figure:.3} {}\n", row.name, row.unit);
+            }
+        }
     }
+    print!("\n{figures}");
     is_good
 }

@@ -1,210 +1,144 @@
-//! The resident memory of a member of `raft`, beside another build and `redis-server`.
+//! The resident memory of a member of `raft`, beside that of `redis-server`.
 //!
 //! ```sh
-//! cargo bench --bench memory -- --baseline OLD_PROGRAM    # a build of commit 19c1b0e
-//! cargo bench --bench memory -- keys --program PROGRAM
+//! cargo bench --bench memory
+//! cargo bench --bench memory -- keys    # one workload
 //! ```
 //!
-//! The benchmark needs Linux, `redis-server` and 5 GB of disk. It prints a table with the limits,
-//! and fails if one is exceeded. [`scenarios`] says what each row measures.
+//! The benchmark needs Linux, `redis-server` and 5 GB of disk. It prints each figure with its
+//! limit, and fails if one is exceeded. [`scenarios`] says what each figure measures.
 
 use std::process::ExitCode;
 
+#[path = "../common/program.rs"]
+mod program;
 mod scenarios;
 mod servers;
 
-use scenarios::{DATA_BYTES, KEYS, Large};
+use scenarios::{DATA_BYTES, KEYS};
 use servers::{Cluster, Outcome, Server};
 
 const USAGE: &str = "\
-Usage: cargo bench --bench memory -- [WORKLOAD...] [OPTION...]
+Usage: cargo bench --bench memory -- [WORKLOAD...]
 
 Workloads, all by default:
   values     200 values of 1 MiB, overwritten five times
   keys       a million keys of 16 + 16 bytes
   expiring   the same keys with a time to live
-  log        2.5 million increments of one key
-Options:
-  --program PATH    the quorate to judge [default: the build of this tree]
-  --baseline PATH   another quorate to compare with, such as a build of commit 19c1b0e";
+  log        2.5 million increments of one key";
 
 const WORKLOADS: [&str; 4] = ["values", "keys", "expiring", "log"];
 
-struct Options {
-    workloads: Vec<String>,
-    program: String,
-    baseline: Option<String>,
-}
+/// The limit of each peak with large values, as a multiple of the data.
+const PEAK_MAX: f64 = 2.0;
+/// The limit of the memory for small keys, as a multiple of that of `redis-server`.
+const KEYS_MAX: f64 = 2.5;
 
-impl Options {
-    /// Returns `None` for arguments that are invalid.
-    fn parse(mut arguments: impl Iterator<Item = String>) -> Option<Self> {
-        let mut options = Self {
-            workloads: Vec::new(),
-            program: env!("CARGO_BIN_EXE_quorate").into(),
-            baseline: None,
-        };
-        while let Some(argument) = arguments.next() {
-            match argument.as_str() {
-                // Cargo adds this argument.
-                "--bench" => {}
-                "--program" => options.program = arguments.next()?,
-                "--baseline" => options.baseline = Some(arguments.next()?),
-                name if WORKLOADS.contains(&name) => options.workloads.push(argument),
-                _ => return None,
-            }
-        }
-        Some(options)
-    }
-
-    fn has(&self, workload: &str) -> bool {
-        self.workloads.is_empty() || self.workloads.iter().any(|it| it == workload)
-    }
-}
-
-/// A row of the table. Its figures are in bytes, and are also shown as multiples of `unit`.
-struct Row {
+/// A size with which figures are compared.
+struct Reference {
     name: &'static str,
-    redis: Option<f64>,
-    baseline: Option<f64>,
-    program: f64,
-    unit: Option<f64>,
-    multiple_max: Option<f64>,
+    bytes: f64,
 }
 
-impl Row {
-    /// Prints the row. Returns false if the program exceeds the limit.
-    fn print(&self) -> bool {
-        let cell = |bytes: Option<f64>| match (bytes, self.unit) {
-            (Some(bytes), Some(unit)) => format!("{:.0} MB, {:.2}", bytes / 1e6, bytes / unit),
-            (Some(bytes), None) => format!("{:.0} MB", bytes / 1e6),
-            (None, _) => String::new(),
-        };
-        let limit = self.multiple_max.zip(self.unit);
-        let is_met = limit.is_none_or(|(multiple, unit)| self.program <= multiple * unit);
-        let verdict = if is_met { "met" } else { "**missed**" };
+impl Reference {
+    /// Prints a figure, also as a multiple of this size. Returns false if it exceeds the limit.
+    fn print(&self, name: &str, bytes: f64, multiple_max: Option<f64>) -> bool {
+        let multiple = bytes / self.bytes;
+        let is_met = multiple_max.is_none_or(|max| multiple <= max);
+        let verdict = if is_met { "met" } else { "MISSED" };
+        let limit =
+            multiple_max.map_or(String::new(), |max| format!("; limit {max:.1}, {verdict}"));
+        let megabytes = bytes / 1e6;
         println!(
-            "| {} | {} | {} | {} | {} |",
-            self.name,
-            cell(self.redis),
-            cell(self.baseline),
-            cell(Some(self.program)),
-            limit.map_or(String::new(), |(it, _)| format!("{it:.1}, {verdict}")),
+            "{name}: {megabytes:.0} MB ({multiple:.2} times {}{limit})",
+            self.name
         );
         is_met
     }
 }
 
-fn large_values(options: &Options) -> Outcome<Vec<Row>> {
-    let baseline = options.baseline.as_deref().map(scenarios::large_values);
-    let baseline = baseline.transpose()?;
-    let program = scenarios::large_values(&options.program)?;
-    let row = |name, multiple_max, figure: fn(&Large) -> f64| Row {
-        name,
-        redis: None,
-        baseline: baseline.as_ref().map(figure),
-        program: figure(&program),
-        unit: Some(DATA_BYTES.into()),
-        multiple_max,
+/// Prints the figures with large values. Returns false if a limit is exceeded.
+fn large_values(program: &str) -> Outcome<bool> {
+    let data = Reference {
+        name: "the data",
+        bytes: DATA_BYTES.into(),
     };
-    let twice = Some(2.0);
-    Ok(vec![
-        Row {
-            redis: Some(scenarios::large_values_in_redis()?),
-            ..row(
-                "210 MB of values, as a multiple of them: idle",
-                None,
-                |it| it.idle,
-            )
-        },
-        row("peak at a start", twice, |it| it.start),
-        row("peak during writes and snapshots", twice, |it| it.snapshot),
-        row("peak while sending a snapshot", twice, |it| it.sending),
-        row("peak while receiving one, without data", twice, |it| {
-            it.receiving
-        }),
-        row("the same, with half of its values outdated", twice, |it| {
-            it.receiving_half_outdated
-        }),
-        row("the same, with all of its values outdated", twice, |it| {
-            it.receiving_all_outdated
-        }),
-        row("peak on disk", None, |it| it.disk),
-    ])
-}
-
-/// A row for a single member that holds [`KEYS`] keys, without a unit and a limit.
-fn small_keys(name: &'static str, options: &Options, words: &[&[u8]]) -> Outcome<Row> {
-    let measure = |program: &str| {
-        let cluster = Cluster::create(program, "raft", 1)?;
-        let mut member = cluster.start(0)?;
-        let resident = scenarios::small_keys(&mut member, words)?;
-        let peak = member.peak()?;
-        drop(member);
-        let mut member = cluster.start(0)?;
-        member.ask(&[b"DBSIZE"])?;
-        eprintln!(
-            "{program}: {:.0} bytes a key; peaks of {:.0} MB while writing, {:.0} MB at a start",
-            resident / f64::from(KEYS),
-            peak / 1e6,
-            member.peak()? / 1e6,
-        );
-        Outcome::Ok(resident)
-    };
-    Ok(Row {
-        name,
-        redis: Some(scenarios::small_keys(&mut Server::redis()?, words)?),
-        baseline: options.baseline.as_deref().map(measure).transpose()?,
-        program: measure(&options.program)?,
-        unit: None,
-        multiple_max: None,
-    })
-}
-
-/// Prints the table. Returns false if a limit is exceeded.
-fn run(options: &Options) -> Outcome<bool> {
-    println!("| | redis-server | baseline | quorate | at most |\n|---|--:|--:|--:|--:|");
+    let large = scenarios::large_values(program)?;
+    let in_redis = scenarios::large_values_in_redis()?;
+    data.print("values, idle", large.idle, None);
+    data.print("values, idle, in redis-server", in_redis, None);
+    let peaks = [
+        ("at a start", large.start),
+        ("during writes and snapshots", large.snapshot),
+        ("while sending a snapshot", large.sending),
+        ("while receiving, without data", large.receiving),
+        (
+            "while receiving, half outdated",
+            large.receiving_half_outdated,
+        ),
+        (
+            "while receiving, all outdated",
+            large.receiving_all_outdated,
+        ),
+    ];
     let mut is_met = true;
-    if options.has("values") {
-        for row in large_values(options)? {
-            is_met &= row.print();
-        }
+    for (moment, bytes) in peaks {
+        is_met &= data.print(&format!("values, peak {moment}"), bytes, Some(PEAK_MAX));
     }
-    if options.has("keys") {
-        let name = "a million keys of 16 + 16 bytes, as a multiple of redis-server";
-        let mut row = small_keys(name, options, &[])?;
-        row.unit = row.redis;
-        row.multiple_max = Some(2.5);
-        is_met &= row.print();
+    data.print("values, peak on disk", large.disk, None);
+    Ok(is_met)
+}
+
+/// Prints the figures of a single member that holds [`KEYS`] keys, which are written with these
+/// further words of `SET`. Returns false if the limit is exceeded.
+fn small_keys(program: &str, name: &str, words: &[&[u8]]) -> Outcome<bool> {
+    let redis = Reference {
+        name: "redis-server",
+        bytes: scenarios::small_keys(&mut Server::redis()?, words)?,
+    };
+    println!("{name}, idle, in redis-server: {:.0} MB", redis.bytes / 1e6);
+    let cluster = Cluster::create(program, "raft", 1)?;
+    let mut member = cluster.start(0)?;
+    let resident = scenarios::small_keys(&mut member, words)?;
+    let is_met = redis.print(&format!("{name}, idle"), resident, Some(KEYS_MAX));
+    println!("{name}, each: {:.0} bytes", resident / f64::from(KEYS));
+    redis.print(&format!("{name}, peak during writes"), member.peak()?, None);
+    drop(member);
+    let mut member = cluster.start(0)?;
+    member.ask(&[b"DBSIZE"])?;
+    redis.print(&format!("{name}, peak at a start"), member.peak()?, None);
+    Ok(is_met)
+}
+
+/// Runs these workloads, or all if none is named. Returns false if a limit is exceeded.
+fn run(workloads: &[String]) -> Outcome<bool> {
+    let has = |workload: &str| workloads.is_empty() || workloads.iter().any(|it| it == workload);
+    let program = &program::measured(env!("CARGO_BIN_EXE_quorate"))?;
+    let mut is_met = true;
+    if has("values") {
+        is_met &= large_values(program)?;
     }
-    if options.has("expiring") {
-        let name = "the same keys with a time to live, as a multiple of the baseline";
-        let mut row = small_keys(name, options, &[b"EX", b"1000000"])?;
-        row.unit = row.baseline;
-        row.multiple_max = Some(0.5);
-        is_met &= row.print();
+    if has("keys") {
+        is_met &= small_keys(program, "keys", &[])?;
     }
-    if options.has("log") {
-        let baseline = options.baseline.as_deref().map(scenarios::increments);
-        let row = Row {
-            name: "peak during 2.5 million increments of one key",
-            redis: None,
-            baseline: baseline.transpose()?,
-            program: scenarios::increments(&options.program)?,
-            unit: None,
-            multiple_max: None,
-        };
-        is_met &= row.print();
+    if has("expiring") {
+        is_met &= small_keys(program, "expiring keys", &[b"EX", b"1000000"])?;
+    }
+    if has("log") {
+        println!("log, peak: {:.0} MB", scenarios::increments(program)? / 1e6);
     }
     Ok(is_met)
 }
 
 fn main() -> ExitCode {
-    let Some(options) = Options::parse(std::env::args().skip(1)) else {
+    // Cargo adds `--bench`.
+    let arguments = std::env::args().skip(1).filter(|it| it != "--bench");
+    let workloads: Vec<String> = arguments.collect();
+    if !workloads.iter().all(|it| WORKLOADS.contains(&it.as_str())) {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
-    };
-    match run(&options) {
+    }
+    match run(&workloads) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
