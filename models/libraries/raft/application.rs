@@ -14,7 +14,7 @@ use raft::storage::MemStorage;
 use raft::{Config, GetEntriesContext, RawNode, SnapshotStatus, Storage as _};
 
 /// A node, its disk and its state machine. The library's ids count from 1.
-pub struct Host {
+pub(crate) struct Host {
     pub(crate) node: RawNode<MemStorage>,
     /// The state machine, which is the list of all applied entries. It is kept on disk.
     pub(crate) applied: Vec<Entry>,
