@@ -5,8 +5,8 @@
 # may be newer than COMMIT. A benchmark has to keep two conventions:
 #
 # - It builds and measures the checkout that the variable BENCH_TREE names.
-# - It prints each figure to standard output as a line `NAME: NUMBER UNIT`. The name has no colon,
-#   and a remark in parentheses may follow the unit.
+# - It prints each figure to standard output as a line `NAME: NUMBER UNIT`. The name has no colon
+#   or bar, and a remark in parentheses may follow the unit.
 set -euo pipefail
 export LC_NUMERIC=C
 root=$(cd "$(dirname "$0")/../.." && pwd)
@@ -94,7 +94,7 @@ wait
 running=()
 
 awk -v old="${commits[old]}" -v new="${commits[new]}" '
-    /^[^:]+: ([0-9]+([.][0-9]+)?|inf)( |$)/ {
+    /^[^:|]+: ([0-9]+([.][0-9]+)?|inf)( |$)/ {
         name = substr($0, 1, index($0, ":") - 1)
         figure = substr($0, length(name) + 3)
         sub(/ [(].*/, "", figure)
