@@ -6,8 +6,9 @@
 //! - [`regular`]: each read, taken alone with all writes, is linearizable. Shao, Welch, Pierce &
 //!   Lee, *Multiwriter consistency conditions for shared memory registers*, SIAM J. Comput. 40(1),
 //!   2011.
-//! - [`transactions`]: thirteen isolation levels.
-//! - [`workloads`]: the invariants of Jepsen's bank, long-fork and set-full tests.
+//!
+//! The crate `quorate-check-history` adds isolation levels, the invariants of Jepsen's workloads,
+//! and specifications of stores, collections, counters and locks.
 //!
 //! An operation of unknown outcome never returns. It may have taken effect at any time since its
 //! call, or not at all. The object under test is described by a [`Specification`], or by one
@@ -47,38 +48,18 @@ mod linearizability;
 mod object;
 mod portfolio;
 mod problem;
+mod register;
 mod search;
 mod specification;
-mod specifications {
-    pub(crate) mod collections;
-    pub(crate) mod counter;
-    pub(crate) mod drained;
-    pub(crate) mod lock;
-    pub(crate) mod register;
-    pub(crate) mod store;
-    pub(crate) mod treap;
-}
-pub mod transactions;
-/// The checks of Jepsen's workloads that have an invariant of their own, and need no search.
-pub mod workloads {
-    pub mod bank;
-    pub mod long_fork;
-    pub mod set_full;
-}
 
 pub use explanation::{Refutation, Violation};
 pub use function::check_function;
 pub use history::{Event, History, Misuse, Operation, OperationId};
-pub use limits::{Limit, Limits, Verdict};
+pub use limits::{Budget, Limit, Limits, Verdict};
 pub use linearizability::{
     Report, Undecided, check, check_parts, decide, linearizable, regular, verdicts_by_strategy,
 };
-pub use specification::{Effect, OperationOf, Specification};
-pub use specifications::collections::{Log, LogCall, LogReply, Queue, QueueCall, Set, SetCall};
-pub use specifications::counter::{Counter, CounterCall};
-pub use specifications::drained::{DrainStep, DrainedCall, DrainedQueue};
-pub use specifications::lock::{Lock, LockCall, LockReply};
-pub use specifications::register::{
+pub use register::{
     CasCall, CasRegister, CasReply, KeyValue, KeyValueCall, Register, RegisterCall, RegisterReply,
 };
-pub use specifications::store::{Store, StoreCall, StoreReply};
+pub use specification::{Effect, OperationOf, Specification};

@@ -65,10 +65,11 @@ impl Default for Limits {
 }
 
 /// The limits of a check that has begun.
-#[derive(Clone, Copy)]
-pub(crate) struct Budget {
+#[derive(Clone, Copy, Debug)]
+pub struct Budget {
     end: Option<Instant>,
-    pub(crate) memory_bytes: usize,
+    /// The memory that the check may still use.
+    pub memory_bytes: usize,
 }
 
 impl Budget {
@@ -77,18 +78,25 @@ impl Budget {
         memory_bytes: usize::MAX,
     };
 
-    pub(crate) fn start(Limits { time, memory_bytes }: Limits) -> Self {
+    /// Starts the clock.
+    pub fn start(Limits { time, memory_bytes }: Limits) -> Self {
         let end = time.and_then(|time| Instant::now().checked_add(time));
         Self { end, memory_bytes }
     }
 
-    pub(crate) fn check_time(self) -> Result<(), Limit> {
+    /// Looks at the clock.
+    ///
+    /// # Errors
+    ///
+    /// The time is over.
+    pub fn check_time(self) -> Result<(), Limit> {
         let is_over = self.end.is_some_and(|end| Instant::now() >= end);
         if is_over { Err(Limit::Time) } else { Ok(()) }
     }
 
     /// The budget that remains while other searches hold this much memory.
-    pub(crate) fn without(mut self, bytes: usize) -> Self {
+    #[must_use]
+    pub fn without(mut self, bytes: usize) -> Self {
         self.memory_bytes = self.memory_bytes.saturating_sub(bytes);
         self
     }

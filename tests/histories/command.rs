@@ -6,8 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use fastrand::Rng;
+use quorate_check_history::specifications::Store;
 use quorate_check_history::{Options, check, parse};
-use quorate_histories::Store;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -1,8 +1,8 @@
 //! The isolation levels by their definitions: an oracle that tries every order of commits, and
 //! every snapshot or source of a read. It knows nothing of dependency graphs.
 
-use quorate_histories::transactions::Isolation::{self, *};
-use quorate_histories::transactions::{Access, Outcome, Transaction};
+use quorate_check_history::isolation::Isolation::{self, *};
+use quorate_check_history::isolation::{Access, Outcome, Transaction};
 
 use crate::generate::{Database, execute, written};
 

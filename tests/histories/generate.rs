@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use fastrand::Rng;
-use quorate_histories::transactions::{Access, Isolation, Outcome, Transaction};
-use quorate_histories::{CasCall, Operation, OperationId, Specification, StoreCall, StoreReply};
+use quorate_check_history::isolation::{Access, Isolation, Outcome, Transaction};
+use quorate_check_history::specifications::{StoreCall, StoreReply};
+use quorate_histories::{CasCall, Operation, OperationId, Specification};
 
 /// An operation that owns its call and its reply.
 #[derive(Clone, Debug)]

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use fastrand::Rng;
+use quorate_check_history::specifications::*;
 use quorate_histories::*;
 
 use crate::generate::{

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 
 use fastrand::Rng;
+use quorate_check_history::specifications::*;
 use quorate_histories::*;
 
 use crate::generate::{Owned, Size, borrowed, generate};

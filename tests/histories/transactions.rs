@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use fastrand::Rng;
-use quorate_histories::transactions::Isolation::*;
-use quorate_histories::transactions::*;
+use quorate_check_history::isolation::Isolation::*;
+use quorate_check_history::isolation::*;
 use quorate_histories::{Limit, Limits, Verdict};
 
 use crate::executions::Oracle;

@@ -4,14 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use fastrand::Rng;
+use quorate_check_history::invariants::bank::{self, Balance, Bank, Fault};
+use quorate_check_history::invariants::long_fork;
+use quorate_check_history::invariants::set_full::{self, Add, Fate, Read};
+use quorate_check_history::specifications::{DrainStep, DrainedCall, DrainedQueue, QueueCall};
 use quorate_check_history::{Model, Options, check, parse};
-use quorate_histories::workloads::bank::{self, Balance, Bank, Fault};
-use quorate_histories::workloads::long_fork;
-use quorate_histories::workloads::set_full::{self, Add, Fate, Read};
-use quorate_histories::{
-    DrainStep, DrainedCall, DrainedQueue, Limit, Operation, OperationId, QueueCall, Verdict,
-    verdicts_by_strategy,
-};
+use quorate_histories::{Limit, Operation, OperationId, Verdict, verdicts_by_strategy};
 
 use crate::command::{expect, log};
 use crate::generate::{Size, generate};

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use quorate_checker::histories::transactions::{self, Access, Isolation, Transaction};
+use quorate_check_history::isolation::{self, Access, Isolation, Transaction};
 use quorate_checker::histories::{
     CasCall, CasReply, Event, History, KeyValue, KeyValueCall, OperationId, linearizable,
 };
@@ -201,9 +201,9 @@ fn lin_kv_is_linearizable_with_other_protocols() {
 
 fn transaction(operation: &Operation) -> Transaction {
     let (body, outcome) = match &operation.outcome {
-        Outcome::Done(body) => (body, transactions::Outcome::Committed(operation.returned)),
-        Outcome::Failed(_) => (&operation.request, transactions::Outcome::Aborted),
-        Outcome::Unknown => (&operation.request, transactions::Outcome::Unknown),
+        Outcome::Done(body) => (body, isolation::Outcome::Committed(operation.returned)),
+        Outcome::Failed(_) => (&operation.request, isolation::Outcome::Aborted),
+        Outcome::Unknown => (&operation.request, isolation::Outcome::Unknown),
     };
     let number = |value: &Value| usize::try_from(value.as_u64().unwrap()).unwrap();
     let access = |step: &Value| match (step[0].as_str().unwrap(), number(&step[1]), &step[2]) {
@@ -238,7 +238,7 @@ fn transactions_are_strictly_serializable() {
         });
         let all: Vec<_> = operations.iter().map(transaction).collect();
         let report =
-            transactions::check(&all, Isolation::StrictSerializable, Limits::default()).unwrap();
+            isolation::check(&all, Isolation::StrictSerializable, Limits::default()).unwrap();
         assert_eq!(report.verdict, Verdict::Valid, "{workload}: {report:?}");
     }
 }

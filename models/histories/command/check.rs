@@ -7,16 +7,16 @@ mod remarks;
 
 use std::time::Instant;
 
-use quorate_histories::transactions::Isolation;
 use quorate_histories::{
-    self as histories, CasRegister, Counter, Limits, Lock, Log, Operation, OperationId, Queue, Set,
-    Specification, Store, Verdict,
+    self as histories, CasRegister, Limits, Operation, OperationId, Specification, Verdict,
 };
 
 use crate::error::{Error, ModelError};
 use crate::history::{History, Outcome, Record};
+use crate::isolation::Isolation;
 use crate::models::{self, Meaning};
 use crate::report::{Finding, Report};
+use crate::specifications::{Counter, Lock, Log, Queue, Set, Store};
 use crate::transactions;
 use crate::value::{Numbers, Value};
 use crate::workloads::{bank, long_fork, set_full};

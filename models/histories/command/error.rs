@@ -264,9 +264,9 @@ pub enum ModelError {
     /// The model `lock` needs to know the process of each operation.
     #[error("expected a field process to tell the holder; or try --model mutex")]
     NoProcess,
-    /// A transaction breaks a rule of [`quorate_histories::transactions::History::push`].
+    /// A transaction breaks a rule of [`crate::isolation::History::push`].
     #[error("expected {}", .0.expected)]
-    Transaction(quorate_histories::transactions::Malformed),
+    Transaction(crate::isolation::Malformed),
     /// In the model `long-fork`, a transaction has a write and further steps.
     #[error(
         "expected a transaction that only reads, or that writes one key; --model rw-register takes \

@@ -18,6 +18,10 @@
 //! assert_eq!(check(&history, &Options::default())?.verdict, Verdict::Invalid);
 //! # Ok::<(), quorate_check_history::Error>(())
 //! ```
+//!
+//! The checks behind the command can also be called without a file: [`isolation`] has thirteen
+//! isolation levels, [`invariants`] has Jepsen's bank, long-fork and set-full tests, and
+//! [`specifications`] has objects whose linearizability [`quorate_histories::check`] decides.
 
 mod check;
 mod edn;
@@ -26,11 +30,14 @@ mod events;
 mod fields;
 mod folder;
 mod history;
+pub mod invariants;
+pub mod isolation;
 mod json;
 mod models;
 mod place;
 mod recording;
 mod report;
+pub mod specifications;
 mod text;
 mod transactions;
 mod value;

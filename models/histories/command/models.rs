@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use quorate_histories::{
-    CasCall, CasReply, CounterCall, LockCall, LockReply, LogCall, LogReply, QueueCall, SetCall,
-    StoreCall, StoreReply,
-};
+use quorate_histories::{CasCall, CasReply};
 
 use crate::error::ModelError;
 use crate::history::Record;
+use crate::specifications::{
+    CounterCall, LockCall, LockReply, LogCall, LogReply, QueueCall, SetCall, StoreCall, StoreReply,
+};
 use crate::value::{Numbers, UnexpectedValue, Value};
 
 /// A call and its reply, or the reason why the model cannot interpret the record. The reply counts

@@ -2,11 +2,11 @@
 
 mod wording;
 
-use quorate_histories::transactions::{self, Access, Isolation, Transaction};
 use quorate_histories::{Limit, Limits, Verdict};
 
 use crate::error::ModelError;
 use crate::history::{History, Outcome, Record};
+use crate::isolation::{self, Access, Isolation, Transaction};
 use crate::report::{Finding, Level, Report};
 use crate::value::{Numbers, UnexpectedValue, Value};
 use wording::Wording;
@@ -68,7 +68,7 @@ pub(crate) fn steps(record: &Record) -> Result<&[Value], UnexpectedValue> {
         .items("a list of steps")
 }
 
-/// Translates between the values in records and the plain numbers that `quorate_histories` uses for
+/// Translates between the values in records and the plain numbers that [`isolation`] uses for
 /// keys, values and clients.
 struct Codec<'a> {
     has_lists: bool,
@@ -165,9 +165,9 @@ impl<'a> Codec<'a> {
             client: record.client.present().map(|client| self.number(client)),
             called_at: record.called,
             outcome: match record.outcome {
-                Outcome::Ok(_) | Outcome::Echo => transactions::Outcome::Committed(record.returned),
-                Outcome::Failed => transactions::Outcome::Aborted,
-                Outcome::Unknown => transactions::Outcome::Unknown,
+                Outcome::Ok(_) | Outcome::Echo => isolation::Outcome::Committed(record.returned),
+                Outcome::Failed => isolation::Outcome::Aborted,
+                Outcome::Unknown => isolation::Outcome::Unknown,
             },
         })
     }
@@ -178,9 +178,9 @@ impl<'a> Codec<'a> {
         &mut self,
         records: &'a [Record],
         settings: &Settings<'a>,
-    ) -> Result<Option<transactions::History>, ModelError> {
+    ) -> Result<Option<isolation::History>, ModelError> {
         let initial = self.content(settings.initial, "a list for --initial")?;
-        let mut history = transactions::History::starting_with(initial);
+        let mut history = isolation::History::starting_with(initial);
         for record in records {
             let transaction = self
                 .transaction(record)
@@ -209,8 +209,8 @@ pub(crate) fn check<'a>(
         others: Numbers::default(),
     };
     let found = match codec.history(records, settings)? {
-        Some(all) => transactions::check_history(&all, settings.isolation, settings.limits),
-        None => transactions::Report::unknown(Limit::Memory),
+        Some(all) => isolation::check_history(&all, settings.isolation, settings.limits),
+        None => isolation::Report::unknown(Limit::Memory),
     };
     let mut report = Report::new(history, settings.model, name_of(settings.isolation));
     let wording = Wording {

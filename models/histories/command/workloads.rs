@@ -1,5 +1,5 @@
 //! Jepsen's workloads that have an invariant of their own. Each submodule translates records for
-//! the check in `quorate_histories`, and puts the results into words.
+//! the check in [`crate::invariants`], and puts the results into words.
 
 pub(crate) mod bank;
 pub(crate) mod long_fork;

@@ -6,16 +6,14 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use quorate_histories::{
-    self as histories, DrainStep, DrainedCall, DrainedQueue, Limits, Operation, OperationId,
-    QueueCall,
-};
+use quorate_histories::{self as histories, Limits, Operation, OperationId};
 
 use super::{conclude, index_of};
 use crate::error::ModelError;
 use crate::history::{Outcome, Record};
 use crate::models;
 use crate::report::{Report, listed};
+use crate::specifications::{DrainStep, DrainedCall, DrainedQueue, QueueCall};
 use crate::value::{Numbers, Value};
 
 /// An enqueue or a dequeue, and the record that it is part of.

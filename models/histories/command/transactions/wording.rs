@@ -2,12 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_histories::transactions::{
-    Anomaly, AnomalyKind, CycleClass, Dependency, DependencyKind, Evidence,
-};
-
 use super::{Codec, name_of, steps};
 use crate::history::Record;
+use crate::isolation::{Anomaly, AnomalyKind, CycleClass, Dependency, DependencyKind, Evidence};
 use crate::report::{Case, Finding};
 use crate::value::{Value, brief, shortened};
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_histories::Verdict;
-use quorate_histories::workloads::bank::{self, Balance, Bank, Fault};
 
 use super::{by_key, refute};
 use crate::error::ModelError;
 use crate::history::{History, Record};
+use crate::invariants::bank::{self, Balance, Bank, Fault};
 use crate::models::unknown;
 use crate::report::{Finding, Report, counted, listed};
 use crate::value::{UnexpectedValue, Value};

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 
 use quorate_histories::Verdict;
-use quorate_histories::workloads::long_fork::{self, Read};
 
 use super::refute;
 use crate::error::ModelError;
 use crate::history::{History, Outcome, Record};
+use crate::invariants::long_fork::{self, Read};
 use crate::report::{Finding, Report};
 use crate::transactions::steps;
 use crate::value::{Numbers, Value};

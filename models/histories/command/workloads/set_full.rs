@@ -1,11 +1,11 @@
 //! The model `set-full`.
 
 use quorate_histories::Verdict;
-use quorate_histories::workloads::set_full::{self, Add, Fate, Read, Timeline, Witness};
 
 use super::{by_key, refute};
 use crate::error::ModelError;
 use crate::history::{History, Outcome, Record};
+use crate::invariants::set_full::{self, Add, Fate, Read, Timeline, Witness};
 use crate::models::{numbered, unknown};
 use crate::report::{Finding, Report, counted, listed};
 use crate::value::{Numbers, Value};

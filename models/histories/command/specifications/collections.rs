@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
 use std::marker::PhantomData;
 
+use quorate_histories::{Effect, OperationOf, Specification};
+
 use super::treap::Treap;
-use crate::specification::{Effect, OperationOf, Specification};
 
 /// The indices at which each element occurs.
 pub(super) fn places<'a, V: Ord>(

@@ -5,13 +5,14 @@
 //! versions. A dependency is *excused* once it has been blamed for an anomaly, and is then left out
 //! of the graph.
 
+use quorate_histories::Limit;
+
 use super::anomaly::{Anomaly, AnomalyKind, Dependency, DependencyKind, Evidence, Shape};
 use super::effort::Effort;
 use super::graph::{Edge, Graph, Label, Layout};
 use super::history::{NONE, narrow};
 use super::level::{ClientOrder, Isolation, Reads};
 use super::observations::Observations;
-use crate::limits::Limit;
 
 /// The dependencies that must not form a cycle at one isolation level.
 #[derive(Clone, Copy)]

@@ -1,6 +1,6 @@
 //! The work that one search may do.
 
-use crate::limits::{Budget, Limit};
+use quorate_histories::{Budget, Limit};
 
 /// The units of work between two checks of the clock.
 const CLOCK_INTERVAL: usize = 1 << 14;

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_histories::{Budget, Limit, Limits, Verdict};
+
 use super::anomaly::{Anomaly, AnomalyKind, CycleClass, Shape, Tally};
 use super::decision::{self, Order};
 use super::effort::{Effort, modest_work};
@@ -10,7 +12,6 @@ use super::level::{ClientOrder, Isolation};
 use super::observations::{Answers, Observations, Timeline};
 use super::resolution::observe;
 use super::writers;
-use crate::limits::{Budget, Limit, Limits, Verdict};
 
 /// The result of a check of isolation. Transactions are named by their index.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -19,6 +19,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
 use foldhash::fast::FixedState;
+use quorate_histories::Limit;
 
 use super::anomaly::{Anomaly, AnomalyKind, CycleClass, Dependency, Evidence, Shape};
 use super::dependencies::{Chosen, describe, shortened};
@@ -27,7 +28,6 @@ use super::graph::{Edge, Graph, Label};
 use super::history::{Map, NONE};
 use super::level::Isolation;
 use super::observations::Observations;
-use crate::limits::Limit;
 
 /// A sequence of unplaced versions of a key, in which the writer of each version read the previous
 /// version.

@@ -12,6 +12,8 @@
 
 use std::cmp::Reverse;
 
+use quorate_histories::Limit;
+
 use super::anomaly::{Anomaly, AnomalyKind};
 use super::decision::{Order, decide};
 use super::effort::Effort;
@@ -19,7 +21,6 @@ use super::history::{Header, History, NONE};
 use super::level::{ClientOrder, Isolation};
 use super::observations::{Answers, Observations, Place, Question};
 use super::resolution::observe;
-use crate::limits::Limit;
 
 /// A read with several possible writers, and how many of them have been tried without success.
 struct Attempt {

@@ -3,6 +3,8 @@
 
 use std::ops::ControlFlow;
 
+use quorate_histories::Limit;
+
 use super::anomaly::Anomaly;
 use super::dependencies::Dependencies;
 use super::effort::Effort;
@@ -12,7 +14,6 @@ use super::level::{Isolation, Reads};
 use super::observations::Observations;
 use super::version_order::Solver;
 use super::visibility::Visibility;
-use crate::limits::Limit;
 
 /// The transactions that took effect, in an order of commits that explains all reads.
 pub(super) type Order = Vec<u32>;

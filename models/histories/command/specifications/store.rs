@@ -6,12 +6,11 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
+use quorate_histories::{Effect, Operation, OperationOf, Specification};
 
 use super::counter::{
     Counter, CounterCall, DOWN, UP, direction, exclude_impossible_sums, may_reach,
 };
-use crate::history::Operation;
-use crate::specification::{Effect, OperationOf, Specification};
 
 /// The kind of an update that appends.
 const APPEND: u8 = 4;

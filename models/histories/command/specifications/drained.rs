@@ -3,9 +3,10 @@
 use std::hash::Hash;
 use std::marker::PhantomData;
 
+use quorate_histories::{Effect, OperationOf, Specification};
+
 use super::collections::{Queue, QueueCall, places, places_of};
 use super::treap::Treap;
-use crate::specification::{Effect, OperationOf, Specification};
 
 /// A [`Queue`] in which some dequeues are the steps of a *drain*: a loop that dequeues until it
 /// finds the queue empty. A drain is not atomic, and the history has only the times of the whole

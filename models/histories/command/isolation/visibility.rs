@@ -8,6 +8,8 @@
 //!
 //! A read that has been blamed for an anomaly is *excused*, and is left out from then on.
 
+use quorate_histories::Limit;
+
 use super::anomaly::{Anomaly, AnomalyKind, Dependency, DependencyKind, Evidence};
 use super::dependencies::{Dependencies, describe, shortened};
 use super::effort::Effort;
@@ -15,7 +17,6 @@ use super::graph::{Edge, Graph, Label, Layout};
 use super::history::{Map, NONE, narrow};
 use super::level::{ClientOrder, Isolation, Reads};
 use super::observations::Observations;
-use crate::limits::Limit;
 
 /// Items grouped by transaction.
 struct Groups<T> {

@@ -17,7 +17,7 @@
 //! kind of anomaly does not hide the others.
 //!
 //! ```
-//! use quorate_histories::transactions::{Access, Isolation, Outcome, Transaction, check};
+//! use quorate_check_history::isolation::{Access, Isolation, Outcome, Transaction, check};
 //! use quorate_histories::{Limits, Verdict};
 //!
 //! // Two clients find key 7 without a value, and both write it.
@@ -31,7 +31,7 @@
 //! assert_eq!(report.verdict, Verdict::Invalid);
 //! assert_eq!(report.anomalies[0].name(), "lost-update");
 //! assert_eq!(report.strongest_levels(), [Isolation::Causal]);
-//! # Ok::<(), quorate_histories::transactions::Malformed>(())
+//! # Ok::<(), quorate_check_history::isolation::Malformed>(())
 //! ```
 
 mod anomaly;
@@ -48,12 +48,12 @@ mod version_order;
 mod visibility;
 mod writers;
 
+use quorate_histories::Limits;
+
 pub use anomaly::{Anomaly, AnomalyKind, CycleClass, Dependency, DependencyKind, Evidence, Shape};
 pub use history::{Access, History, Malformed, Outcome, Transaction};
 pub use level::{ClientOrder, Isolation};
 pub use survey::{Report, check_history};
-
-use crate::limits::Limits;
 
 /// Checks transactions against an isolation level. For a long history, build a [`History`] one
 /// transaction at a time and call [`check_history`], which takes far less memory.
