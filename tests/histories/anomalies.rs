@@ -146,8 +146,9 @@ fn a_fractured_read_that_only_a_session_shows_is_no_stale_session_read() {
 
 #[test]
 fn a_cycle_leaves_out_the_appends_in_between_and_names_the_read_that_orders_them() {
+    // The read of key 3 shows that lists begin empty. Otherwise they might all begin as [1].
     let history = "0: [:append 1 1] [:r 2 [1]]; 1: [:append 1 2]; \
-                   2: [:append 1 3] [:append 2 1]; 3: [:r 1 [1 2 3]]";
+                   2: [:append 1 3] [:append 2 1]; 3: [:r 1 [1 2 3]] [:r 3 []]";
     let output = at("read-committed", history);
     assert_eq!(output.names(), ["G1c"]);
     output.says(&[

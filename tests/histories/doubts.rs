@@ -2,7 +2,7 @@
 //! have shown a violation, or a violation may be due to a wrong guess of the model or initial
 //! value.
 
-use quorate_check_history::MODELS;
+use quorate_check_history::{ISOLATION_LEVELS, MODELS};
 use serde_json::{Value, json};
 
 use crate::command::{expect, log, run};
@@ -31,6 +31,8 @@ fn a_pass_needs_a_reply_that_constrains_in_every_model() {
         ("set", "add false", "read nil", "[false]"),
         ("set", "remove 1", "read nil", "[]"),
         ("set-full", "add 1", "read nil", "[1]"),
+        ("set", "broadcast 1", "read nil", "[1]"),
+        ("set-full", "broadcast 1", "read nil", "[1]"),
         ("counter", "add 1", "read nil", "1"),
         ("counter", "increment nil", "increment nil", "2"),
         ("queue", "enqueue 1", "dequeue nil", "1"),
@@ -178,6 +180,83 @@ fn transactions_that_start_from_a_value_raise_a_question() {
         );
         expect(history, &format!("--initial {value}"), 0, "");
         expect(history, "--initial nil", 1, "garbage-read");
+    }
+}
+
+#[test]
+fn a_value_that_is_written_only_after_it_was_read_raises_a_question() {
+    for (history, value) in [
+        ("0 txn [[:r 1 0]]; 0 txn [[:w 1 0]]", "0"),
+        ("0 txn [[:r 1 :a]]; 1 txn [[:w 1 :a]]", ":a"),
+        ("0 txn [[:r 1 7] [:w 1 7]]", "7"),
+        ("0 txn [[:r 1 0]]; 1 txn [[:w 1 0]]>fail", "0"),
+        ("0 txn [[:r 1 0]]; 1 txn [[:w 1 0]]>info", "0"),
+        ("0 txn [[:r 1 0]]; 1 txn [[:w 1 0] [:w 1 1]]", "0"),
+        ("0 txn [[:r 1 0]]; 1 txn [[:w 1 0]]; 2 txn [[:w 1 0]]", "0"),
+        (
+            "0 txn [[:r 1 0] [:w 1 nil]]; 0 txn [[:r 1 nil] [:w 1 0]]",
+            "0",
+        ),
+        ("0 txn [[:r 1 [0]]]; 0 txn [[:append 1 0]]", "[0]"),
+    ] {
+        let history = &log(history);
+        expect(history, "", 3, "the history is strict-serializable; with");
+        expect(history, "", 3, value);
+        expect(history, &format!("--initial {value}"), 0, "");
+        expect(history, "--initial nil", 1, "");
+    }
+}
+
+#[test]
+fn each_level_that_forbids_reading_a_later_write_asks_for_the_initial_value() {
+    let events = log("0 txn [[:r 1 0]]; 0 txn [[:w 1 0]]");
+    let completions = "{:process 0 :type :ok :f :txn :value [[:r 1 0]]}
+                       {:process 0 :type :ok :f :txn :value [[:w 1 0]]}";
+    for history in [&events, completions] {
+        for (level, _) in ISOLATION_LEVELS {
+            let options = &format!("--isolation {level}");
+            if level.starts_with("str") || *level == "causal" {
+                let question = format!("with --initial 0 the history is {level}");
+                expect(history, options, 3, &question);
+            } else {
+                expect(history, options, 0, "");
+            }
+        }
+        expect(history, "--initial nil", 1, "G1c-process");
+        expect(history, "--model rw-register", 1, "note: with --initial 0");
+    }
+}
+
+#[test]
+fn no_initial_value_is_suggested_for_a_real_anomaly_of_transactions() {
+    // With `--initial 1`, the first two histories would be valid. But in both, the write of 1 had
+    // begun before the read returned.
+    let circle = "0 :invoke :txn [[:w :x 1] [:r :y nil]]\n1 :invoke :txn [[:w :y 1] [:r :x nil]]
+                  0 :ok :txn [[:w :x 1] [:r :y 1]]\n1 :ok :txn [[:w :y 1] [:r :x 1]]";
+    expect(circle, "", 1, "G1c");
+    for (history, part) in [
+        ("0 txn [[:w 1 1]]>fail; 1 txn [[:r 1 1]]", "G1a"),
+        // Another key had no value at first.
+        (
+            "0 txn [[:r 1 0] [:r 2 nil]]; 0 txn [[:w 1 0]]",
+            "G1c-process",
+        ),
+        (
+            "0 txn [[:r 1 [0]]]; 0 txn [[:append 1 0]]; 0 txn [[:r 2 []]]",
+            "G1c-process",
+        ),
+        // The initial value would have been overwritten.
+        (
+            "0 txn [[:w 1 1]]; 0 txn [[:r 1 0]]; 0 txn [[:w 1 0]]",
+            "G1c-process",
+        ),
+        // The initial value explains one anomaly, but not the other.
+        (
+            "0 txn [[:r 1 0]]; 0 txn [[:w 1 0]]; 1 txn [[:w 2 1]]>fail; 1 txn [[:r 2 1]]",
+            "--initial 0 explains lines 1 and 2",
+        ),
+    ] {
+        expect(&log(history), "", 1, part);
     }
 }
 

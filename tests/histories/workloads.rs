@@ -590,3 +590,46 @@ fn set_full_tells_lost_from_stale() {
     let history = log(&format!("0 add 1; 0 add 2; {stale}"));
     expect(&history, "", 1, "lacks 2\nnote: --model set-full");
 }
+
+/// A run of Maelstrom's workload `broadcast` as its `history.txt` has it. A partition delays the
+/// message 0, and makes two calls time out. Tests replace `?` by the result of the final read.
+const BROADCAST: &str = "\
+0\t:invoke\t:read\tnil
+0\t:ok\t:read\t[]
+:nemesis\t:info\t:start-partition\t:majority
+0\t:invoke\t:broadcast\t0
+0\t:ok\t:broadcast\t0
+1\t:invoke\t:read\tnil
+1\t:ok\t:read\t[]
+1\t:invoke\t:broadcast\t1
+0\t:invoke\t:read\tnil
+1\t:info\t:broadcast\t1\t:net-timeout
+0\t:fail\t:read\tnil\t:net-timeout
+:nemesis\t:info\t:stop-partition\t:network-healed
+0\t:invoke\t:read\tnil
+3\t:invoke\t:read\tnil
+0\t:ok\t:read\t[1 0]
+3\t:ok\t:read\t?
+";
+
+#[test]
+fn a_broadcast_of_maelstrom_is_an_addition_to_a_set() {
+    for (last, options, status, part) in [
+        ("[0 1]", "", 0, "model set-full (guessed)"),
+        ("[0 1]", "", 0, "2 elements stable (1 of them stale)"),
+        ("[0 1]", "--linearizable", 1, "the last read that lacks 0"),
+        ("[0 1]", "--model set", 1, "lacks 0"),
+        ("[1]", "", 1, "gone by the last read: 0"),
+        ("[1]", "", 1, "process 0: broadcast 0\n"),
+        ("[0 1 2]", "", 1, "unexpected-element"),
+    ] {
+        expect(&BROADCAST.replace('?', last), options, status, part);
+    }
+    let edn = "{:type :invoke, :f :broadcast, :value 0, :time 10, :process 0, :index 0}
+        {:type :ok, :f :broadcast, :value 0, :time 20, :process 0, :index 1}
+        {:type :invoke, :f :read, :final? true, :time 30, :process 1, :index 2}
+        {:type :ok, :f :read, :final? true, :time 40, :process 1, :value [0], :index 3}";
+    expect(edn, "", 0, "model set-full (guessed)");
+    expect(edn, "--model set", 0, "linearizable");
+    expect(edn, "--model counter", 2, "found :broadcast");
+}

@@ -134,7 +134,7 @@ pub(crate) fn set<'a>(
 ) -> Meaning<SetCall<usize>, BTreeSet<usize>> {
     let mut read = BTreeSet::new();
     let call = match record.function.name() {
-        "add" => SetCall::Add(numbers.of(&record.argument)),
+        "add" | "broadcast" => SetCall::Add(numbers.of(&record.argument)),
         "remove" => SetCall::Remove(numbers.of(&record.argument)),
         "read" | "get" => {
             for element in numbered(result(record), numbers)? {

@@ -85,6 +85,12 @@ impl Value {
         matches!(self.name(), "read" | "get" | "dequeue" | "drain")
     }
 
+    /// True for the name of a function that adds an element to a set. Maelstrom's workload
+    /// `broadcast` calls that function `broadcast`.
+    pub(crate) fn names_addition(&self) -> bool {
+        matches!(self.name(), "add" | "broadcast")
+    }
+
     /// True for the function of a step of a transaction that reads a key.
     #[inline]
     pub(crate) fn names_read_step(&self) -> bool {

@@ -68,7 +68,7 @@ fn constrains(record: &Record, has_offsets: bool) -> bool {
     match record.function.name() {
         "write" | "put" | "delete" | "remove" | "enqueue" | "transfer" => false,
         // A result of `false` is no refusal if it only repeats the element that was added to a set.
-        "add" => is_refused && record.outcome != Outcome::Echo,
+        "add" | "broadcast" => is_refused && record.outcome != Outcome::Echo,
         "increment" => !matches!(result, Value::Nil | Value::Bool(true)),
         "append" => has_offsets && *result != Value::Nil,
         _ => true,

@@ -4,6 +4,7 @@
 //! values are taken as `[key value]`. If the guessed reading refutes the history and another
 //! reading does not, the verdict is unknown, and the report asks which one is meant.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;
 
@@ -45,7 +46,8 @@ pub(super) fn model(records: &[Record], options: &Options) -> Model {
         Model::Queue
     } else if has(&["acquire", "release"]) {
         Model::Lock
-    } else if options.is_linearizable {
+    } else if options.is_linearizable || has(&["broadcast"]) {
+        // Maelstrom judges a broadcast by `set-full` too: a message may take time to spread.
         Model::SetFull
     } else if !has(&["append", "add", "remove", "increment", "delete", "get"]) {
         Model::Register
@@ -174,83 +176,135 @@ fn early_values(report: &Report<'_>) -> Vec<Initial> {
     initials
 }
 
-/// A candidate for the initial value: a value that a transaction in a finding read, although no
-/// transaction wrote it to that key. For a list, the candidate is the longest prefix of the read
-/// that consists of such values.
-fn unwritten_value(report: &Report<'_>, has_lists: bool) -> Option<Initial> {
-    let records = &report.history.records;
-    let accesses = |at: usize| {
-        let steps = steps(&records[at]).unwrap_or_default().iter();
-        steps.filter_map(|step| step.tuple::<3>("").ok())
-    };
-    let refuted = report.findings.iter().flat_map(|one| &one.operations);
-    struct ReadStep<'a> {
-        record: usize,
-        key: &'a Value,
-        value: &'a Value,
-    }
-    let mut reads = Vec::new();
-    for &read in refuted.filter(|&&read| records[read].result().is_some()) {
-        let found = accesses(read).filter(|[function, ..]| function.names_read_step());
-        reads.extend(found.map(|[_, key, value]| ReadStep {
-            record: read,
-            key,
-            value,
-        }));
-    }
-    let keys: HashSet<&Value> = reads.iter().map(|step| step.key).collect();
-    let written: HashSet<[&Value; 2]> = (0..records.len())
-        .flat_map(accesses)
-        .filter(|[function, key, _]| !function.names_read_step() && keys.contains(key))
-        .map(|[_, key, value]| [key, value])
-        .collect();
-    reads.into_iter().find_map(|step| {
-        let is_unwritten = |value: &&Value| !written.contains(&[step.key, value]);
-        let value = if has_lists {
-            let prefix = step.value.items("").ok()?.iter().take_while(is_unwritten);
-            let prefix: Vec<Value> = prefix.cloned().collect();
-            (!prefix.is_empty()).then(|| Value::List(prefix.into_iter().collect()))?
-        } else {
-            step.value.present().filter(is_unwritten)?.clone()
-        };
-        Some(Initial {
-            value,
-            read: step.record,
+/// The steps `[function key value]` of a transaction.
+fn accesses(record: &Record) -> impl Iterator<Item = &[Value; 3]> {
+    let steps = steps(record).unwrap_or_default().iter();
+    steps.filter_map(|step| step.tuple("").ok())
+}
+
+/// The position of a step in a history. Positions are ordered by the calls of their transactions,
+/// which for one client is the order in which the steps ran.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    called: usize,
+    record: usize,
+    step: usize,
+}
+
+/// The steps of the transactions that `is_wanted` selects, each with its position.
+fn positioned(
+    records: &[Record],
+    is_wanted: fn(&Record) -> bool,
+) -> impl Iterator<Item = (Position, &[Value; 3])> {
+    let wanted = records
+        .iter()
+        .enumerate()
+        .filter(move |(_, one)| is_wanted(one));
+    wanted.flat_map(|(record, one)| {
+        accesses(one).enumerate().map(move |(step, access)| {
+            let position = Position {
+                called: one.called,
+                record,
+                step,
+            };
+            (position, access)
         })
     })
 }
 
-/// True if some read returned nil. Unless an operation writes nil, this shows that the object had
-/// no initial value.
-fn has_empty_read(records: &[Record], model: Model) -> bool {
-    let is_empty_read = |step: &Value| {
-        step.tuple("")
-            .is_ok_and(|[function, _, value]| function.names_read_step() && *value == Value::Nil)
+/// True if one of `writes`, which are sorted, may have run before the step `read`. A write counts
+/// even if it failed or is concurrent, so that an aborted read or a circular flow of information is
+/// not blamed on the initial value.
+fn may_precede(writes: &[Position], read: Position, records: &[Record]) -> bool {
+    let reader = &records[read.record];
+    let is_of_reader = |write: &Position| {
+        write.record == read.record
+            || reader.client.present() == Some(&records[write.record].client)
     };
-    records.iter().any(|record| match record.result() {
-        Some(result) if model.has_transactions() => {
-            (result.items("").unwrap_or_default().iter()).any(is_empty_read)
+    writes
+        .iter()
+        .take_while(|write| write.called <= reader.returned)
+        .any(|write| *write < read || !is_of_reader(write))
+}
+
+/// Candidates for the initial value: the values that transactions read from a key before anybody
+/// had begun to write them there, the most often read first. For a list, the candidate is the
+/// longest prefix of the read that consists of such values.
+fn values_read_before_written(records: &[Record], has_lists: bool) -> Vec<Initial> {
+    let mut writes: HashMap<[&Value; 2], Vec<Position>> = HashMap::new();
+    for (position, [function, key, value]) in positioned(records, |_| true) {
+        if !function.names_read_step() {
+            writes.entry([key, value]).or_default().push(position);
         }
-        result => record.function.names_read() && result == Some(&Value::Nil),
-    })
+    }
+    writes.values_mut().for_each(|all| all.sort_unstable());
+
+    let mut readers: HashMap<Value, Vec<usize>> = HashMap::new();
+    for (read, [function, key, value]) in positioned(records, |one| one.result().is_some()) {
+        if !function.names_read_step() {
+            continue;
+        }
+        let is_unwritten = |value: &&Value| {
+            let writes = writes.get(&[key, value]);
+            writes.is_none_or(|writes| !may_precede(writes, read, records))
+        };
+        let unwritten = if has_lists {
+            let items = value.items("").unwrap_or_default().iter();
+            let prefix: Vec<Value> = items.take_while(is_unwritten).cloned().collect();
+            (!prefix.is_empty()).then(|| Value::List(prefix.into_iter().collect()))
+        } else {
+            value.present().filter(is_unwritten).cloned()
+        };
+        if let Some(value) = unwritten {
+            readers.entry(value).or_default().push(read.record);
+        }
+    }
+    let mut ranked = Vec::from_iter(readers);
+    ranked.sort_by_cached_key(|(value, reads)| (Reverse(reads.len()), reads[0], value.clone()));
+    ranked.truncate(INITIALS_MAX);
+    let initial = |(value, reads): (Value, Vec<usize>)| Initial {
+        value,
+        read: reads[0],
+    };
+    ranked.into_iter().map(initial).collect()
+}
+
+/// True if some read found nothing, and no operation writes nil. This shows that the object had no
+/// initial value.
+fn starts_empty(records: &[Record], model: Model) -> bool {
+    if !model.has_transactions() {
+        let reads_nil =
+            |one: &Record| one.function.names_read() && one.result() == Some(&Value::Nil);
+        let writes_nil = |one: &Record| {
+            matches!(one.function.name(), "write" | "put") && one.argument == Value::Nil
+        };
+        return records.iter().any(reads_nil) && !records.iter().any(writes_nil);
+    }
+    let mut committed = records.iter().filter(|one| one.result().is_some());
+    let is_empty = |value: &Value| {
+        *value == Value::Nil || (model == Model::ListAppend && matches!(value.items(""), Ok([])))
+    };
+    let reads_nothing =
+        |[function, _, value]: &[Value; 3]| function.names_read_step() && is_empty(value);
+    let writes_nil = |[function, _, value]: &[Value; 3]| {
+        matches!(function.name(), "w" | "write") && *value == Value::Nil
+    };
+    committed.any(|one| accesses(one).any(reads_nothing))
+        && !records.iter().flat_map(accesses).any(writes_nil)
 }
 
 fn initials(report: &Report<'_>, model: Model) -> Vec<Initial> {
     let records = &report.history.records;
-    let mut initials = if model.has_transactions() {
-        Vec::from_iter(unwritten_value(report, model == Model::ListAppend))
+    let mut initials = if starts_empty(records, model) {
+        Vec::new()
+    } else if model.has_transactions() {
+        values_read_before_written(records, model == Model::ListAppend)
     } else if matches!(model, Model::Register | Model::Counter | Model::KeyValue) {
         early_values(report)
     } else {
         Vec::new()
     };
     initials.retain(|initial| initial.value != Value::Nil);
-    let writes_nil = |record: &Record| {
-        matches!(record.function.name(), "write" | "put") && record.argument == Value::Nil
-    };
-    if !initials.is_empty() && has_empty_read(records, model) && !records.iter().any(writes_nil) {
-        initials.clear();
-    }
     initials
 }
 

@@ -25,8 +25,8 @@ struct Operations<'a> {
 impl<'a> Operations<'a> {
     fn add(&mut self, index: usize, record: &'a Record) -> Result<(), ModelError> {
         match (record.function.name(), record.result()) {
-            ("add", _) if record.outcome == Outcome::Failed => {}
-            ("add", result) => {
+            ("add" | "broadcast", _) if record.outcome == Outcome::Failed => {}
+            ("add" | "broadcast", result) => {
                 self.adds.push(Add {
                     element: self.elements.of(&record.argument),
                     called_at: record.called,
@@ -83,7 +83,7 @@ impl<'a> Operations<'a> {
             Fault::Unexpected => {
                 let key = &records[witness?].key;
                 let is_add = |one: &Record| {
-                    one.function.name() == "add" && one.argument == *element && one.key == *key
+                    one.function.names_addition() && one.argument == *element && one.key == *key
                 };
                 let add = records.iter().position(is_add);
                 (
@@ -96,7 +96,7 @@ impl<'a> Operations<'a> {
         let mut operations: Vec<usize> = shown.into_iter().flatten().collect();
         operations.dedup();
         let remark = |&at: &usize| match fault {
-            _ if records[at].function.name() == "add" => String::new(),
+            _ if records[at].function.names_addition() => String::new(),
             Fault::Duplicated => format!("has {element} more than once"),
             Fault::Lost if Some(at) == missed => format!("lacks {element}"),
             Fault::Lost if Some(at) == seen => format!("the last read that has {element}"),
