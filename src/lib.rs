@@ -2,8 +2,8 @@
 //! deployed.
 //!
 //! This crate re-exports the parts that you deploy: [`machine`], the framework; [`protocols`], in
-//! which each protocol is a [`machine::Machine`]; and, with the feature `runtime`, [`runtime`],
-//! which runs them over UDP.
+//! which each protocol is a [`machine::Machine`]; and [`runtime`], which runs them over UDP. The
+//! last two need the features of the same names, which are on by default.
 //!
 //! The protocols' properties, and the small finite models in which they are checked exhaustively,
 //! are in the crate `quorate-models`. With the feature `checker`, `prelude` has what you need to
@@ -24,12 +24,13 @@
 
 #[cfg(feature = "checker")]
 pub mod program;
-#[cfg(feature = "checker")]
+#[cfg(all(feature = "checker", feature = "protocols"))]
 pub mod replicated;
 
 #[cfg(feature = "checker")]
 pub use quorate_checker as checker;
 pub use quorate_machine as machine;
+#[cfg(feature = "protocols")]
 pub use quorate_protocols as protocols;
 #[cfg(feature = "runtime")]
 pub use quorate_runtime as runtime;
@@ -38,13 +39,16 @@ pub use quorate_server as server;
 #[cfg(feature = "deploy")]
 pub use quorate_simulator as simulator;
 
-/// The names that a protocol of your own needs, to be checked and served.
+/// The names that a protocol of your own needs, to be checked and served. The names for a state
+/// machine on Raft also need the feature `protocols`.
 #[cfg(feature = "checker")]
 pub mod prelude {
     pub use quorate_checker::prelude::*;
     pub use quorate_machine::{Map, Seq};
+    #[cfg(feature = "protocols")]
     pub use quorate_protocols::consensus::raft::{Replicated, StateMachine};
 
     pub use crate::program::Main;
+    #[cfg(feature = "protocols")]
     pub use crate::replicated::replicated;
 }

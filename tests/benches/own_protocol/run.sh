@@ -45,7 +45,7 @@ build() {
     mkdir ../without-deploy
     cp target/debug/{chain,lock} ../without-deploy
     needless=$(cargo tree -q -e normal,build --prefix none |
-        grep -E '^(quorate-(runtime|server|simulator|check-history)|quinn|rustls|tokio) ' || true)
+        grep -E '^(quorate-(protocols|runtime|server|simulator|check-history)|quinn|rustls|tokio) ' || true)
     [[ -z $needless ]] || { echo "checking alone compiles: $needless"; exit 1; }
 
     sed -i.old 's/\["checker"\]/["checker", "deploy"]/' Cargo.toml
