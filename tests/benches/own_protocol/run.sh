@@ -52,6 +52,7 @@ build() {
     measure "quorate: adding the feature deploy" cargo build -q --bin lock
     checkers=(target/debug/deps/libquorate_checker-*.rlib)
     ((${#checkers[@]} == 1)) || { echo "the checker is compiled twice: see quorate's Cargo.toml"; exit 1; }
+    cp Cargo.toml.old Cargo.toml
 }
 
 run_tests() {
