@@ -1,6 +1,8 @@
 //! Builds a *world*, a finite model for the model checker, of a state machine that Raft replicates.
 
 use quorate_checker::calls::WorldOf;
+use quorate_checker::prefix::{N0, N1, PrefixStep, deliver, fire, pattern};
+use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
@@ -19,13 +21,15 @@ pub const RESTORES: &str = "a snapshot restores the state";
 pub const TRANSFERS: &str = "a member catches up by a snapshot";
 
 /// The steps after which the world begins: node 0 is elected, and commits its no-op.
-const ELECTED: [&str; 5] = [
-    "n0's timer fires: Election",
-    "n1 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
-    "n1 receives from n0: AppendEntries",
-    "n0 receives from n1: Appended",
-];
+fn first_election<S: StateMachine>() -> [PrefixStep<Message<Whole<S>>, Timer>; 5] {
+    [
+        fire(N0, pattern!(Timer::Election)),
+        deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+        deliver(N1, N0, pattern!(Message::Vote { .. })),
+        deliver(N0, N1, pattern!(Message::AppendEntries { .. })),
+        deliver(N1, N0, pattern!(Message::Appended { .. })),
+    ]
+}
 
 /// A world of three members with the settings of [`Replicated::small`]. The cluster must be
 /// linearizable with respect to [`StateMachine::apply`], and must tolerate the loss of any one
@@ -46,7 +50,7 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> WorldOf<Replicated
         .describe(&format!(
             "Raft on three members, from the first election up to term {terms}"
         ))
-        .begins_after(&ELECTED)
+        .begins_after(&first_election())
         .timers_fire_if(move |state, timer| {
             *timer != Timer::Election || state.durable.term.0 < terms
         })
@@ -57,7 +61,7 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> WorldOf<Replicated
         )
         .linearizable(S::apply)
         .tolerates(members, 1)
-        .always_of_nodes(RESTORES, |nodes| {
+        .always(of_nodes(RESTORES), |nodes| {
             let mut stores = nodes.iter().filter_map(|node| Some(&view(node).1?.store));
             stores.all(|store| Whole::join(&Whole::split(store)).as_ref() == Some(store))
         })

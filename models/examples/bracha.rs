@@ -180,9 +180,7 @@ fn main() -> ExitCode {
     let receivers = NodeSet::from(1..4);
     byzantine_sender("bracha", 4, BRACHA).main_with([
         Check::holds(|| correct_sender(BRACHA)),
-        Check::violates(AGREEMENT, || {
-            byzantine_sender("three-nodes", 3, BRACHA)
-        }),
+        Check::violates(AGREEMENT, || byzantine_sender("three-nodes", 3, BRACHA)),
         // The first world again, in the other sizes that the book compares.
         Check::holds(|| byzantine_sender("keeps-votes", 4, Bracha { forgets: false })).deep(),
         Check::holds(move || byzantine_sender("symmetric", 4, BRACHA).symmetric(receivers)),

@@ -1,26 +1,18 @@
 //! The limits on timers that make a world finite.
 
+use quorate_checker::prefix::Pattern;
 use quorate_machine::NodeId;
 
 use crate::{Library, Opaque};
 
-/// A limit on how often the timers whose `Debug` output begins with `prefix` fire in a run.
-pub(crate) struct Budget {
-    pub(crate) prefix: &'static str,
+/// A limit on how often the timers that match a pattern fire in a run.
+pub(crate) struct Budget<T> {
+    pub(crate) timers: Pattern<T>,
     pub(crate) times: u32,
 }
 
-impl Budget {
-    /// True if the timer begins with the prefix, and the prefix does not end inside a word.
-    fn covers(&self, timer: Opaque) -> bool {
-        let in_word = |letter: char| letter.is_alphanumeric() || letter == '_';
-        let rest = timer.text().strip_prefix(self.prefix);
-        rest.is_some_and(|rest| !(self.prefix.ends_with(in_word) && rest.starts_with(in_word)))
-    }
-}
-
 pub(crate) struct Bounds<L: Library> {
-    pub(crate) budgets: Vec<Budget>,
+    pub(crate) budgets: Vec<Budget<L::Timer>>,
     pub(crate) conditions: Vec<Box<dyn Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync>>,
 }
 
@@ -39,6 +31,6 @@ impl<L: Library> Bounds<L> {
 
     /// The indices of the budgets against which the timer counts.
     pub(crate) fn budgets_of(&self, timer: Opaque) -> impl Iterator<Item = usize> {
-        (0..self.budgets.len()).filter(move |at| self.budgets[*at].covers(timer))
+        (0..self.budgets.len()).filter(move |at| self.budgets[*at].timers.matches(timer.get()))
     }
 }

@@ -12,12 +12,14 @@ use quorate_checker::check::{Check, Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::error::CheckError;
 use quorate_checker::ghost::{Ghost, NoGhost};
-use quorate_checker::state::WithoutMessages;
+use quorate_checker::prefix::{Pattern, PrefixStep};
+use quorate_checker::scope::observed;
+use quorate_checker::state::Snapshot;
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget};
-use crate::hosted::Event;
+use crate::hosted::{Event, Timer};
 use crate::replay::{Cause, Outcome, Replay, Seeded, Step};
 use crate::states::{DRAWS_MAX, States};
 use crate::{Hosted, Input, Library, Opaque};
@@ -87,6 +89,7 @@ pub struct Cluster<L: Library> {
     seeded: Seeded<L>,
     bounds: Bounds<L>,
     clients: Vec<(NodeSet, Vec<Opaque>)>,
+    prefix: Vec<PrefixStep<L::Message, L::Timer>>,
 }
 
 impl<L: Library> Cluster<L> {
@@ -104,6 +107,7 @@ impl<L: Library> Cluster<L> {
                 conditions: Vec::new(),
             },
             clients: Vec::new(),
+            prefix: Vec::new(),
         }
     }
 
@@ -125,20 +129,29 @@ impl<L: Library> Cluster<L> {
         self
     }
 
-    /// Lets the timers whose `Debug` output begins with `prefix` fire at most `times` times in a
-    /// run, over all nodes together. Only whole words match: `Ping` covers `Ping(3)`, but not
-    /// `PingTimeout`. The limit does not apply while a `recovers` property is checked, but does
-    /// apply to `eventually` properties. A budget that no run uses up fails the check, since its
-    /// prefix is probably misspelt.
+    /// Lets the timers that match the pattern fire at most `times` times in a run, over all nodes
+    /// together. The limit does not apply while a `recovers` property is checked, but does apply to
+    /// `eventually` properties. A budget that no run uses up fails the check, since it probably
+    /// names the wrong timers.
     ///
     /// ```
     /// # use quorate_foreign::prelude::*;
-    /// # fn bound<L: Library>(cluster: Cluster<L>) -> Cluster<L> {
-    /// cluster.timer_budget("Election", 2).timer_budget("Heartbeat", 0)
+    /// # #[derive(Clone, Debug, PartialEq)]
+    /// # enum Timer { Election, Ping(NodeId) }
+    /// # fn bound<L: Library<Timer = Timer>>(cluster: Cluster<L>) -> Cluster<L> {
+    /// cluster
+    ///     .timer_budget(pattern!(Timer::Election), 2)
+    ///     .timer_budget(pattern!(Timer::Ping(_)), 0)
     /// # }
     /// ```
-    pub fn timer_budget(mut self, prefix: &'static str, times: u32) -> Self {
-        self.bounds.budgets.push(Budget { prefix, times });
+    pub fn timer_budget(mut self, timers: Pattern<L::Timer>, times: u32) -> Self {
+        self.bounds.budgets.push(Budget { timers, times });
+        self
+    }
+
+    /// As [`World::begins_after`], with patterns of the library's own messages and timers.
+    pub fn begins_after(mut self, steps: &[PrefixStep<L::Message, L::Timer>]) -> Self {
+        self.prefix = steps.to_vec();
         self
     }
 
@@ -214,16 +227,24 @@ impl<L: Library> Cluster<L> {
                 std::any::type_name::<L>()
             ))
             .recovery_machines(unbounded)
+            .begins_after_wrapped(
+                &self.prefix,
+                |message| Some(message.get()),
+                Timer::of_library,
+            )
             .assuming("steps are atomic", |observer| !observer.is_excluded)
-            .always_observed("`assuming` is not called again", |it| !it.ghost.is_excluded);
+            .always(observed("`assuming` is not called again"), |it| {
+                !it.ghost.is_excluded
+            });
         for (contacts, calls) in self.clients {
             world = world.client_at(contacts, calls);
         }
-        for (index, Budget { prefix, times }) in bounds.budgets.iter().enumerate() {
-            let name = format!("the budget of `{prefix}` timers is used up").leak();
+        for (index, Budget { timers, times }) in bounds.budgets.iter().enumerate() {
+            let timers = timers.text();
+            let name = format!("the budget of `{timers}` timers is used up").leak();
             world = world
-                .rests_on(&format!("a budget of {times} for `{prefix}` timers"))
-                .sometimes_observed(name, move |state| state.ghost.budgets[index] == 0);
+                .rests_on(&format!("a budget of {times} for `{timers}` timers"))
+                .sometimes(observed(name), move |state| state.ghost.budgets[index] == 0);
         }
         if !bounds.conditions.is_empty() {
             world = world.rests_on("the bound of `timers_fire_if`");
@@ -254,7 +275,7 @@ fn has_digest(library: &dyn Replay) -> bool {
 
 /// The views of the nodes that run in a state, in the order of their ids.
 pub fn views<'a, L: Library, H: History<L>>(
-    state: &WithoutMessages<'a, Hosted<L>, Observer<H>>,
+    state: &Snapshot<'a, Hosted<L>, Observer<H>>,
 ) -> impl Iterator<Item = (NodeId, &'a L::View)> + use<'a, L, H> {
     state
         .running()

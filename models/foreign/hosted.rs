@@ -32,6 +32,16 @@ pub enum Timer {
     Library(Opaque, Duration),
 }
 
+impl Timer {
+    /// The library's own timer, which has the type `T`. Returns `None` for a draw.
+    pub(crate) fn of_library<T: crate::Plain>(&self) -> Option<&T> {
+        match self {
+            Self::Draw(_) => None,
+            Self::Library(timer, _) => Some(timer.get()),
+        }
+    }
+}
+
 impl fmt::Debug for Timer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

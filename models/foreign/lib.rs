@@ -76,7 +76,8 @@ pub mod prelude {
     pub use std::time::Duration;
 
     pub use quorate_checker::error::CheckError;
-    pub use quorate_checker::prelude::{Check, Cut, Main, Network};
+    pub use quorate_checker::prefix::pattern;
+    pub use quorate_checker::prelude::{Check, Cut, Main, Network, observed, of_clients, of_nodes};
     pub use quorate_machine::{NodeId, NodeSet};
 
     pub use crate::{ByDebug, Cluster, Fallible, History, Input, Io, Library, LibraryWorld};

@@ -7,13 +7,19 @@
 //! use quorate_foreign::log::{Call, LogWorld, View};
 //! use quorate_foreign::prelude::*;
 //!
-//! fn world<L: Library<Call = Call, View = View>>(glue: L) -> LogWorld<L> {
+//! #[derive(Clone, Debug, PartialEq)]
+//! enum Timer {
+//!     Election,
+//!     Heartbeat,
+//! }
+//!
+//! fn world<L: Library<Call = Call, View = View, Timer = Timer>>(glue: L) -> LogWorld<L> {
 //!     Cluster::new(3, glue)
 //!         .client([Call::Write(1)])
-//!         .timer_budget("Election", 2)
+//!         .timer_budget(pattern!(Timer::Election), 2)
 //!         .log_world("two-elections", Duration::from_secs(1))
 //!         .crashes(0..3, 1)
-//!         .sometimes_observed("the leader changes", |it| it.ghost.history.leaders().len() > 1)
+//!         .sometimes(observed("the leader changes"), |it| it.ghost.history.leaders().len() > 1)
 //! }
 //! ```
 
@@ -21,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_checker::ghost::Violations;
+use quorate_checker::scope::observed;
 use quorate_checker::state::NodeState;
 use quorate_machine::{NodeId, NodeSet};
 
@@ -199,7 +206,7 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
     pub fn log_world(self, name: &str, election_timeout: Duration) -> LogWorld<L> {
         let mut world = self.world_with(name, LogHistory::default());
         for property in [ONE_LEADER, AGREEMENT, LINEARIZABLE_READS] {
-            world = world.always_observed(property, move |it| {
+            world = world.always(observed(property), move |it| {
                 !it.ghost.history.violations.of(property)
             });
         }
@@ -210,11 +217,11 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
             .map(|(_, calls)| calls.iter().map(|call| *call.get()).collect())
             .collect();
         if scripts.iter().any(|it| only_retries_follow_a_write(it)) {
-            world = world.sometimes_observed(FRESH_READS, |_| false);
+            world = world.sometimes(observed(FRESH_READS), |_| false);
         }
         let mut calls: BTreeSet<Call> = scripts.into_iter().flatten().collect();
         let requested = calls.clone();
-        world = world.always_observed(VALIDITY, move |it| {
+        world = world.always(observed(VALIDITY), move |it| {
             it.ghost.history.committed.iter().all(|entry| match entry {
                 Entry::Write(value) => requested.contains(&Call::Write(*value)),
                 Entry::Membership | Entry::Internal(_) => true,
@@ -223,7 +230,7 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
         calls.remove(&Call::Compact);
         for call in calls {
             let name = format!("{call:?} succeeds").leak();
-            world = world.sometimes_observed(name, move |it| it.ghost.history.has_served(call));
+            world = world.sometimes(observed(name), move |it| it.ghost.history.has_served(call));
         }
         let nodes = NodeSet::first(world.len());
         let patience = election_timeout * 20;

@@ -2,13 +2,10 @@
 //! model for the checker: nodes, clients, faults and properties.
 
 use quorate_foreign::checker::check::Suite;
+pub use quorate_foreign::checker::prefix::{N0, N1, N2};
 use quorate_foreign::checker::world::AnyWorld;
 use quorate_foreign::log::{Call, Entry, LogWorld, View};
 use quorate_foreign::prelude::*;
-
-pub const N0: NodeId = NodeId(0);
-pub const N1: NodeId = NodeId(1);
-pub const N2: NodeId = NodeId(2);
 
 /// The longest election timeout of every replicated log here.
 pub const TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,7 +55,7 @@ pub fn protocol(
 
 /// Three Raft nodes, whose election timers may fire `count` times in total.
 pub fn elections<L: Library<Timer = Timer>>(glue: L, count: u32) -> Cluster<L> {
-    Cluster::new(3, glue).timer_budget("Election", count)
+    Cluster::new(3, glue).timer_budget(pattern!(Timer::Election), count)
 }
 
 /// Three Raft nodes, of which n0 campaigns once and gets these calls.
@@ -88,7 +85,7 @@ impl<L: Library<Call = Call, View = View>> Scenario for LogWorld<L> {
 
     fn with_crash(self) -> Self {
         self.crashes(0..3, 1)
-            .sometimes_without_messages("all commit despite a crash", |state| {
+            .sometimes("all commit despite a crash", |state| {
                 let informed =
                     views(state).filter(|(_, it)| it.committed.contains(&Entry::Write(1)));
                 state.adversary.crashes == 0 && informed.count() == 3
@@ -96,7 +93,7 @@ impl<L: Library<Call = Call, View = View>> Scenario for LogWorld<L> {
     }
 
     fn with_two_leaders(self) -> Self {
-        self.sometimes_without_messages("a deposed leader has not noticed", |state| {
+        self.sometimes("a deposed leader has not noticed", |state| {
             views(state)
                 .filter(|(_, view)| view.leads.is_some())
                 .count()
@@ -105,7 +102,7 @@ impl<L: Library<Call = Call, View = View>> Scenario for LogWorld<L> {
     }
 
     fn with_changes(self, count: usize) -> Self {
-        self.sometimes_without_messages("n2 commits every change", move |state| {
+        self.sometimes("n2 commits every change", move |state| {
             views(state).any(|(id, view)| {
                 let changes = view.committed.iter().filter(|it| **it == Entry::Membership);
                 id == N2 && changes.count() == count
@@ -119,7 +116,7 @@ pub fn with_snapshot_at_n2<L: Library<Call = Call, View = View>>(
     world: LogWorld<L>,
     has_snapshot: fn(&L::Durable) -> bool,
 ) -> LogWorld<L> {
-    world.sometimes_without_messages("n2 installs a snapshot", move |state| {
+    world.sometimes("n2 installs a snapshot", move |state| {
         state
             .durable_states()
             .any(|(id, durable)| id == N2 && durable.is_some_and(|it| has_snapshot(it.get())))

@@ -10,6 +10,7 @@ use quorate_checker::action::{Action, Cut};
 use quorate_checker::counterexample::Counterexample;
 use quorate_checker::engine::{Options, Outcome, Verdict, example, ignore_progress, search};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::scope::of_clients;
 use quorate_checker::state::{WorldState, nobody_waits};
 use quorate_checker::trace::{self, Source, replay};
 use quorate_checker::value::fingerprint;
@@ -105,7 +106,7 @@ fn random_world(seed: u64, crashes: u32, cuts: u32) -> RandomWorld {
             let mut running = state.running();
             running.any(|(_, state)| state.volatile == 3)
         })
-        .eventually_for_clients("nobody waits", nobody_waits)
+        .eventually(of_clients("nobody waits"), nobody_waits)
         .eventually("nothing", |_| false)
 }
 

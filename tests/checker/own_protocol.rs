@@ -4,6 +4,7 @@ use quorate_checker::calls::{RETURNS_ONCE, TOLERATES};
 use quorate_checker::check::{Counts, Engine, Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::growth::growing_fields;
+use quorate_checker::prefix::crash;
 use quorate_checker::prelude::*;
 use quorate_checker::world::{AnyWorld, DiskModel};
 
@@ -252,7 +253,10 @@ fn a_mistake_in_a_world_gets_one_sentence() {
             "no property is called \"liveness\"",
         ),
         (of(2).recovery_machines(Vec::new()), "one for each node"),
-        (of(2).begins_after(&["n7 crashes"]), "0 actions begin with"),
+        (
+            of(2).begins_after(&[crash(NodeId(7))]),
+            "`crash(n7)`, matches no possible action",
+        ),
         (
             of(2).assuming("pigs fly", |_| false),
             "false from the start",

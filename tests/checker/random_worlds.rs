@@ -6,6 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use quorate_checker::action::Cut;
 use quorate_checker::ghost::Ghost;
+use quorate_checker::scope::{observed, of_clients, of_nodes};
 use quorate_checker::state::{Envelope, Snapshot, nobody_waits};
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::{Byzantine, DiskModel, World};
@@ -284,8 +285,8 @@ impl Plan {
             ..self.clone()
         };
         (plan.bare(true))
-            .always_observed("digest is not 2", |seen| seen.ghost.0 != 2)
-            .sometimes_observed("digest is 1", |seen| seen.ghost.0 == 1)
+            .always(observed("digest is not 2"), |seen| seen.ghost.0 != 2)
+            .sometimes(observed("digest is 1"), |seen| seen.ghost.0 == 1)
     }
 
     /// The world with a boundary and properties of every kind but `eventually`.
@@ -318,9 +319,9 @@ impl Plan {
 
     fn with_invariants(world: World<RandomMachine, Digest>) -> World<RandomMachine, Digest> {
         world
-            .always_observed("digest is not 2", |seen| seen.ghost.0 != 2)
-            .sometimes_observed("digest is 1", |seen| seen.ghost.0 == 1)
-            .always_of_nodes("some value is not 2", |nodes| {
+            .always(observed("digest is not 2"), |seen| seen.ghost.0 != 2)
+            .sometimes(observed("digest is 1"), |seen| seen.ghost.0 == 1)
+            .always(of_nodes("some value is not 2"), |nodes| {
                 let running = nodes.iter().filter_map(|node| node.up());
                 let are_2 = running.filter(|state| state.volatile.value == 2);
                 are_2.count() < nodes.len()
@@ -365,7 +366,7 @@ impl Plan {
     ) -> World<RandomMachine, Digest> {
         let all = NodeSet::first(world.len());
         Self::with_lasting_cuts(world)
-            .recovers_for_clients(RETURNS, 2, nobody_waits)
+            .recovers(of_clients(RETURNS), 2, nobody_waits)
             .recovers(RETURNS_BY_SNAPSHOT, 2, |state| nobody_waits(state.clients))
             .recovers_with(
                 "despite a failure",

@@ -13,6 +13,7 @@ use quorate_checker::engine::{
     Options, Outcome, Verdict, check_dropped, example, ignore_progress, search,
 };
 use quorate_checker::ghost::NoGhost;
+use quorate_checker::prefix::{N0, N2, deliver, pattern};
 use quorate_checker::state::{AnyEnvelope, Envelope, WorldState};
 use quorate_checker::trace::replay;
 use quorate_checker::value::{Shared, fingerprint};
@@ -250,7 +251,7 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
         let is_promise =
             |sent: &Envelope<'_, Message>, _: &_| matches!(sent.message, Message::Promise(_));
         let world = paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, is_promise);
-        world.begins_after(&["n2 receives from n0"])
+        world.begins_after(&[deliver(N0, N2, pattern!(_))])
     };
     assert!(audit(1, in_prefix).unwrap_err().contains("has an effect"));
     // The first states have no such message: only a walk finds one.

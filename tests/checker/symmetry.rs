@@ -9,6 +9,7 @@ use quorate_checker::brute_force::{Counts, count};
 use quorate_checker::engine::{Options, example, ignore_progress, search};
 use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::property::Kind;
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::NodeState;
 use quorate_checker::symmetry::{Permutation, obligations};
 use quorate_checker::trace::replay;
@@ -200,13 +201,13 @@ impl Plan {
             .crashes(NodeSet::first(self.nodes), self.crashes)
             .cuts(Cut::all(self.nodes as u64), self.cuts)
             .within(move |state| state.messages().count() <= most)
-            .always_observed("no node emits itself", |seen| {
+            .always(observed("no node emits itself"), |seen| {
                 seen.ghost.node.is_none() || seen.ghost.node != seen.ghost.favourite
             })
-            .sometimes_observed("a node emits a favourite", |seen| {
+            .sometimes(observed("a node emits a favourite"), |seen| {
                 seen.ghost.favourite.is_some()
             })
-            .always_of_nodes("some node has no favourite", |nodes| {
+            .always(of_nodes("some node has no favourite"), |nodes| {
                 let favourites = nodes.iter().filter_map(|node| favourite(node));
                 favourites.count() < nodes.len()
             })

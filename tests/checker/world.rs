@@ -9,12 +9,14 @@ use quorate_checker::action::{Action, Cut};
 use quorate_checker::brute_force::count;
 use quorate_checker::engine::{Options, Outcome, Stop, Verdict, ignore_progress, search};
 use quorate_checker::ghost::NoGhost;
+use quorate_checker::prefix::{N1, PrefixStep, fire, pattern};
 use quorate_checker::reference::Reference;
 use quorate_checker::state::{Envelope, FailureKind, WorldState};
 use quorate_checker::trace::{Source, page, replay};
 use quorate_checker::value::{AnyValue, fingerprint};
 use quorate_checker::world::{AnyWorld, Byzantine, DiskModel, NO_PANIC, World};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
+use quorate_models::reference_models::{Message, Timer};
 use quorate_reference_models::{Stage, TwoPhase, two_phase};
 use serde::{Deserialize, Serialize};
 use stateright::{Checker as _, Model as _};
@@ -329,22 +331,31 @@ fn a_trace_is_a_shortest_one_and_the_same_in_every_run() {
 
 #[test]
 fn a_world_with_a_prefix_has_the_states_after_it() {
-    fn after(prefix: &[&'static str]) -> World<TwoPhase, NoGhost> {
+    fn after(prefix: &[PrefixStep<Message, Timer>]) -> World<TwoPhase, NoGhost> {
         two_phase(2).begins_after(prefix)
     }
     let all = states(&two_phase(2)).0;
     assert_eq!(after(&[]).initial(), two_phase(2).initial());
     // Once one has aborted, the others can only prepare or abort.
-    let aborted = after(&["n1's timer fires: Abort"]);
+    let aborted = after(&[fire(N1, pattern!(Timer::Abort))]);
     assert_ne!(aborted.initial(), two_phase(2).initial());
     let (some, _) = states(&aborted);
     assert!(1 < some && some < all, "{some} of {all}");
     let theirs = Reference::new(aborted).checker().spawn_bfs().join();
     assert_eq!(theirs.unique_state_count(), some);
     // A prefix must name exactly one possible action at each step.
-    for (sentence, reason) in [("n9 does", "0 actions"), ("n1's timer fires", "2 actions")] {
-        let panicked = std::panic::catch_unwind(|| after(&[sentence]).initial()).unwrap_err();
+    let none = fire(N1, pattern!(Timer::Commit));
+    let several = fire(N1, pattern!(_));
+    for (step, reason) in [
+        (
+            none,
+            "`fire(n1, Timer::Commit)`, matches no possible action",
+        ),
+        (several, "`fire(n1, _)`, matches 2 actions"),
+    ] {
+        let panicked = std::panic::catch_unwind(|| after(&[step]).initial()).unwrap_err();
         let message = panicked.downcast_ref::<String>().unwrap();
         assert!(message.contains(reason), "{message}");
+        assert!(message.contains("- n1's timer fires: Abort"), "{message}");
     }
 }

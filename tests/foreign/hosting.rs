@@ -207,7 +207,7 @@ fn a_recovery_lifts_the_budget_and_varies_its_draws() {
         Ok(())
     });
     let world = shows_exactly(
-        cluster.client([0]).timer_budget("0", 1),
+        cluster.client([0]).timer_budget(pattern!(0), 1),
         &[0, 1, 2, 3, 4, 5, 6],
     )
     .recovers("all are drawn", 50, |state| {
@@ -289,7 +289,10 @@ fn a_periodic_timer_without_a_delay_ends_the_check() {
         io.set_timer(0, Duration::ZERO);
         Ok(())
     });
-    let world = cluster.client([0]).timer_budget("0", 0).world("test");
+    let world = cluster
+        .client([0])
+        .timer_budget(pattern!(0), 0)
+        .world("test");
     assert_refused(
         world.recovers("never", SECOND, |_| false),
         "over 2000 inputs",
@@ -297,7 +300,7 @@ fn a_periodic_timer_without_a_delay_ends_the_check() {
 }
 
 #[test]
-fn a_budget_matches_whole_words() {
+fn a_budget_limits_only_the_timers_that_match() {
     let cluster = one_node(COMPLETE, |core, input, io| {
         if let Input::Timer(timer) = input {
             core.shown = timer.into();
@@ -307,7 +310,7 @@ fn a_budget_matches_whole_words() {
         }
         Ok(())
     });
-    let world = shows_exactly(cluster.client([0]).timer_budget("1", 0), &[0, 12]);
+    let world = shows_exactly(cluster.client([0]).timer_budget(pattern!(1), 0), &[0, 12]);
     assert_eq!(check(world).unwrap().mismatch, None);
 }
 
@@ -320,7 +323,7 @@ fn the_panic_of_a_timer_counts_only_within_its_budget() {
             io.set_timer(0, SECOND);
             Ok(())
         });
-        let world = shows_exactly(cluster.client([0]).timer_budget("0", budget), &[0]);
+        let world = shows_exactly(cluster.client([0]).timer_budget(pattern!(0), budget), &[0]);
         assert_eq!(check(world).unwrap().refuted, refuted);
     }
 }

@@ -29,7 +29,7 @@ fn main() -> ExitCode {
     World::of("counter", 2, Counter)
         .network(Network::AtMostOnce)
         .client_at(0..1, [(), ()])
-        .always_of_nodes("the copy is never ahead", |nodes| {
+        .always(of_nodes("the copy is never ahead"), |nodes| {
             nodes[1].durable() <= nodes[0].durable()
         })
         .main()

@@ -267,8 +267,8 @@ fn head(
     }
     if !world.prefix.is_empty() {
         page.line("", "It begins after:");
-        for sentence in &world.prefix {
-            page.line("  - ", sentence);
+        for action in world.begin().1 {
+            page.line("  - ", &action.sentence(world.listed_cuts()));
         }
         page.blank();
     }

@@ -16,6 +16,7 @@ use crate::world::World;
 use crate::world::action::Cut;
 use crate::world::ghost::Ghost;
 use crate::world::property::Within;
+use crate::world::scope::{observed, of_clients};
 use crate::world::state::nobody_waits;
 use crate::world::value::AnyValue;
 use crate::world::variant::Variant;
@@ -196,7 +197,9 @@ impl<P: Protocol> WorldOf<P> {
         // larger `count`, however large it is.
         Self::new(name, (0..=64).take(count).map(member).collect(), calls)
             .describe(&format!("{count} nodes of {protocol:?}"))
-            .always_observed(RETURNS_ONCE, |world| !world.ghost.has_stray_answer)
+            .always(observed(RETURNS_ONCE), |world| {
+                !world.ghost.has_stray_answer
+            })
             .returns_within(PATIENCE)
     }
 
@@ -213,7 +216,7 @@ impl<P: Protocol> WorldOf<P> {
     #[must_use]
     pub fn returns_within(self, bound: impl Into<Within>) -> Self {
         self.except(RETURNS)
-            .recovers_for_clients(RETURNS, bound, nobody_waits)
+            .recovers(of_clients(RETURNS), bound, nobody_waits)
     }
 
     /// Requires that calls return within a minute even while any `count` of `nodes` are permanently
@@ -323,11 +326,11 @@ impl<P: Protocol> WorldOf<P> {
         });
         self.with(|world| world.specification = Some(Arc::new(Arc::clone(&check))))
             .except(REPLIES)
-            .sometimes_observed(REPLIES, |world| {
+            .sometimes(observed(REPLIES), |world| {
                 let operations = world.ghost.operations();
                 operations.iter().any(|one| one.reply.is_some())
             })
-            .always_observed(LINEARIZABLE, move |world| {
+            .always(observed(LINEARIZABLE), move |world| {
                 let operations = world.ghost.operations();
                 let replies: Vec<_> = operations
                     .iter()

@@ -711,3 +711,15 @@ fn attempt<M: Machine>(
         (state, out.drain().collect())
     })
 }
+
+/// The machines that have the type `M`.
+pub(super) fn downcast_machines<M: Machine>(
+    machines: &[Arc<dyn AnyMachine>],
+) -> impl Iterator<Item = &M> {
+    (machines.iter()).filter_map(|machine| (&**machine as &dyn Any).downcast_ref())
+}
+
+pub(super) fn erase_machines<M: Machine>(machines: Vec<M>) -> Vec<Arc<dyn AnyMachine>> {
+    let machines = machines.into_iter();
+    machines.map(|machine| Arc::new(machine) as _).collect()
+}

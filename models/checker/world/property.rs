@@ -20,7 +20,7 @@ use crate::world::action::Cut;
 use crate::world::ghost::Ghost;
 use crate::world::input::AnyEnvelope;
 use crate::world::node::{AnyNode, NodeState};
-use crate::world::state::{Client, Observed, Parts, Snapshot, WithoutMessages};
+use crate::world::state::{Client, Observed, Parts, Snapshot};
 use crate::world::value::{AnyValue, fingerprint};
 
 /// The kind of a property.
@@ -185,13 +185,6 @@ impl Condition {
         Self::Of(Scope::Nodes, Arc::new(erased))
     }
 
-    pub(crate) fn without_messages<M: Machine, G: Ghost<M>>(
-        condition: impl Fn(&WithoutMessages<'_, M, G>) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        let erased = move |parts: &Parts<'_>| condition(&WithoutMessages::new(parts));
-        Self::Of(Scope::WithoutMessages, Arc::new(erased))
-    }
-
     pub(crate) fn whole<M: Machine, G: Ghost<M>>(
         condition: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
     ) -> Self {
@@ -292,6 +285,12 @@ impl fmt::Debug for Property {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} {:?}", self.kind, self.name)
     }
+}
+
+/// Given the name of a progress property, returns the name of the `sometimes` property which checks
+/// that its [condition](Recovery::when) is true in some state.
+pub(super) fn precondition_of(recovery: &str) -> String {
+    format!("some state asks that {recovery}")
 }
 
 /// The options of a [`Recovery`], without types.

@@ -1,8 +1,8 @@
 //! The state of a world, and the parts of it that properties look at.
 //!
 //! The search holds a [`WorldState`], whose types are erased. Properties are written over
-//! [`Snapshot`], [`WithoutMessages`] and [`Observed`], which are typed views of it. The smaller the
-//! part of a state that a property reads, the less often the property is evaluated.
+//! [`Snapshot`] and [`Observed`], which are typed views of it. The smaller the [part of a
+//! state](crate::scope) that a property reads, the less often the property is evaluated.
 
 use std::cell::Cell;
 use std::fmt;
@@ -263,15 +263,16 @@ impl<'a, G> Observed<'a, G> {
     }
 }
 
-/// A typed view of a state without its messages. A property over this view is evaluated once for
-/// each distinct combination of nodes and environment.
-pub struct WithoutMessages<'a, M, G> {
+/// A typed view of a whole state. A property over this view is evaluated once for each distinct
+/// combination of nodes and environment, until it first reads the [messages](Snapshot::messages).
+/// From then on it is evaluated in every state.
+pub struct Snapshot<'a, M, G> {
     parts: &'a Parts<'a>,
     observed: Observed<'a, G>,
     machine: PhantomData<fn(M)>,
 }
 
-impl<'a, M, G> Deref for WithoutMessages<'a, M, G> {
+impl<'a, M, G> Deref for Snapshot<'a, M, G> {
     type Target = Observed<'a, G>;
 
     fn deref(&self) -> &Observed<'a, G> {
@@ -279,7 +280,7 @@ impl<'a, M, G> Deref for WithoutMessages<'a, M, G> {
     }
 }
 
-impl<'a, M: Machine, G: Ghost<M>> WithoutMessages<'a, M, G> {
+impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
     pub(crate) fn new(parts: &'a Parts<'a>) -> Self {
         Self {
             parts,
@@ -312,24 +313,6 @@ impl<'a, M: Machine, G: Ghost<M>> WithoutMessages<'a, M, G> {
     pub fn durable_states(&self) -> impl Iterator<Item = (NodeId, &'a M::Durable)> + use<'a, M, G> {
         let nodes = (0..).map(NodeId).zip(self.nodes());
         nodes.filter_map(|(id, node)| Some((id, node.durable()?)))
-    }
-}
-
-/// A typed view of a whole state. A property that reads the messages is evaluated once for each
-/// state.
-pub struct Snapshot<'a, M, G>(WithoutMessages<'a, M, G>);
-
-impl<'a, M, G> Deref for Snapshot<'a, M, G> {
-    type Target = WithoutMessages<'a, M, G>;
-
-    fn deref(&self) -> &WithoutMessages<'a, M, G> {
-        &self.0
-    }
-}
-
-impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
-    pub(crate) fn new(parts: &'a Parts<'a>) -> Self {
-        Self(WithoutMessages::new(parts))
     }
 
     /// The messages that were sent, sorted by receiver and then by sender. On a

@@ -24,7 +24,7 @@ impl AnyWorld {
     ///
     /// # Panics
     ///
-    /// If an entry of the world's prefix does not match exactly one possible action, or changes
+    /// If a step of the world's prefix does not match exactly one possible action, or changes
     /// nothing, or if the world's assumption is false from the start.
     pub fn initial(&self) -> WorldState {
         self.begin().0
@@ -43,23 +43,32 @@ impl AnyWorld {
         if !self.is_assumed(&state.environment.ghost) {
             refuse("the condition of `.assuming(..)` is false from the start: correct it".into());
         }
-        for begins in &self.prefix {
-            let sentence = |action: &Action| action.sentence(&self.faults.cuts);
-            let mut found = self.actions(&state);
-            found.retain(|action| sentence(action).starts_with(begins));
-            let [action] = found.as_slice() else {
-                let possible: Vec<String> = self.actions(&state).iter().map(sentence).collect();
+        for (number, step) in (1..).zip(&self.prefix) {
+            let refuse_step = |mistake: &str| -> ! {
                 refuse(format!(
-                    "{} actions begin with {begins:?}: give `.begins_after(..)` the start of \
-                     exactly one of {possible:?}",
-                    found.len()
-                ));
-            };
-            state = self.apply(&state, action).unwrap_or_else(|| {
-                refuse(format!(
-                    "{begins:?} changes nothing: remove it from `.begins_after(..)`"
+                    "step {number} of `.begins_after(..)`, `{step}`, {mistake}"
                 ))
-            });
+            };
+            let list = |actions: &[Action]| -> String {
+                let sentences = actions.iter().map(|it| it.sentence(&self.faults.cuts));
+                sentences.map(|it| format!("\n  - {it}")).collect()
+            };
+            let mut found = self.actions(&state);
+            found.retain(|action| step.selects(action));
+            state = match found.as_slice() {
+                [] => refuse_step(&format!(
+                    "matches no possible action. Choose one of these:{}",
+                    list(&self.actions(&state))
+                )),
+                [action] => self
+                    .apply(&state, action)
+                    .unwrap_or_else(|| refuse_step("changes nothing: remove it")),
+                several => refuse_step(&format!(
+                    "matches {} actions. Narrow its pattern to one of them:{}",
+                    several.len(),
+                    list(several)
+                )),
+            };
             prefix.append(&mut found);
         }
         (state, prefix)

@@ -61,8 +61,8 @@ type World = LibraryWorld<Glue, Departures>;
 fn cluster(nodes: usize, founders: usize, config: Config, probes: u32) -> Cluster<Glue> {
     let founders = NodeSet::first(founders);
     Cluster::new(nodes, Glue { config, founders })
-        .timer_budget("ProbeRandomMember", probes)
-        .timer_budget("RemoveDown", 0)
+        .timer_budget(pattern!(Submitted(Timer::ProbeRandomMember(_), _)), probes)
+        .timer_budget(pattern!(Submitted(Timer::RemoveDown(_), _)), 0)
 }
 
 fn world(name: &str, cluster: Cluster<Glue>) -> World {
@@ -70,15 +70,15 @@ fn world(name: &str, cluster: Cluster<Glue>) -> World {
     let nodes = NodeSet::first(world.len());
     world
         .network(Network::AtMostOnce)
-        .always_without_messages(NOTIFIED, |state| {
+        .always(NOTIFIED, |state| {
             views(state).all(|(_, view)| view.notified_up == view.active())
         })
-        .always_without_messages(JUSTIFIED, |state| {
+        .always(JUSTIFIED, |state| {
             let Departures { left, declared } = state.ghost.history;
             let gone = declared.into_iter().fold(left, NodeSet::union);
             views(state).all(|(id, view)| !view.is_defunct || gone.contains(id))
         })
-        .always_without_messages(MONOTONIC, |state| {
+        .always(MONOTONIC, |state| {
             let declared = state.ghost.history.declared;
             views(state).all(|(id, view)| view.active().is_disjoint(declared[id.0 as usize]))
         })
@@ -100,7 +100,7 @@ fn world(name: &str, cluster: Cluster<Glue>) -> World {
 }
 
 fn some_node(world: World, name: &'static str, condition: fn(&View) -> bool) -> World {
-    world.sometimes_without_messages(name, move |state| views(state).any(|(_, it)| condition(it)))
+    world.sometimes(name, move |state| views(state).any(|(_, it)| condition(it)))
 }
 
 /// A world in which some run must declare a suspect down, and some run must have a suspect refute
@@ -121,7 +121,7 @@ pub fn checks() -> Suite {
     let worlds = vec![
         holds(|| {
             let cluster = cluster(3, 3, Config::simple(), 2)
-                .timer_budget("SendIndirectProbe", 1)
+                .timer_budget(pattern!(Submitted(Timer::SendIndirectProbe { .. }, _)), 1)
                 .timers_fire_if(|id, _, _| id == NodeId(0));
             suspecting("suspicion", cluster)
                 .describe("Three members; n0 probes twice, and once indirectly.")

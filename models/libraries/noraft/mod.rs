@@ -19,7 +19,7 @@ fn receive(node: &mut library::Node, message: library::Message) -> Result<(), li
 }
 
 fn two_elections() -> Cluster<Glue> {
-    elections(THREE, 2).timer_budget("Heartbeat", 0)
+    elections(THREE, 2).timer_budget(pattern!(Timer::Heartbeat), 0)
 }
 
 fn compaction() -> Cluster<Glue> {

@@ -11,31 +11,39 @@ use omnipaxos::messages::Message;
 use omnipaxos::messages::sequence_paxos::PaxosMsg;
 use omnipaxos::storage::Storage as _;
 use quorate_foreign::checker::check::Suite;
+use quorate_foreign::checker::prefix::{PrefixStep, deliver, fire};
 use quorate_foreign::log::Call::{Compact, Remove, Write};
 use quorate_foreign::log::{AGREEMENT, Call, LogWorld, PROGRESS, SURVIVAL};
 use quorate_foreign::prelude::*;
 
 use crate::common::*;
-use glue::Glue;
+use glue::{Glue, Timer};
 use storage::{Durable, Value, Values};
 
+/// Builds the pattern of the messages of one variant of `PaxosMsg`.
+macro_rules! paxos {
+    ($variant:ident) => {
+        pattern!(ByDebug(Message::SequencePaxos(it)) if matches!(it.msg, PaxosMsg::$variant(_)))
+    };
+}
+
 /// The steps by which n0 becomes leader without faults, after which no message is in flight.
-const SETTLED_LEADER: &[&str] = &[
-    "n0's timer fires: Takeover",
-    "n1 receives from n0: Prepare",
-    "n2 receives from n0: Prepare",
-    "n0 receives from n1: Promise",
-    "n0 receives from n2: Promise",
-    "n1 receives from n0: AcceptSync",
-    "n2 receives from n0: AcceptSync",
-    "n0 receives from n1: Accepted",
-    "n0 receives from n2: Accepted",
+const SETTLED_LEADER: &[PrefixStep<ByDebug<Message<Value>>, Timer>] = &[
+    fire(N0, pattern!(Timer::Takeover)),
+    deliver(N0, N1, paxos!(Prepare)),
+    deliver(N0, N2, paxos!(Prepare)),
+    deliver(N1, N0, paxos!(Promise)),
+    deliver(N2, N0, paxos!(Promise)),
+    deliver(N0, N1, paxos!(AcceptSync)),
+    deliver(N0, N2, paxos!(AcceptSync)),
+    deliver(N1, N0, paxos!(Accepted)),
+    deliver(N2, N0, paxos!(Accepted)),
 ];
 
 fn ballots(count: u32) -> Cluster<Glue> {
     Cluster::new(3, Glue)
-        .timer_budget("Takeover", count)
-        .timer_budget("Tick", 0)
+        .timer_budget(pattern!(Timer::Takeover), count)
+        .timer_budget(pattern!(Timer::Tick), 0)
 }
 
 fn calls_at_n0(calls: &[Call]) -> Cluster<Glue> {
@@ -70,10 +78,13 @@ pub fn checks() -> Suite {
                 .describe("n0 leads and writes. Any node crashes.")
         }),
         holds(|| {
-            safety("two-ballots", ballots(2).client([Write(1)]), 0)
-                .begins_after(SETTLED_LEADER)
-                .with_two_leaders()
-                .describe("A second ballot and a write, each at any node.")
+            safety(
+                "two-ballots",
+                ballots(2).client([Write(1)]).begins_after(SETTLED_LEADER),
+                0,
+            )
+            .with_two_leaders()
+            .describe("A second ballot and a write, each at any node.")
         }),
         holds(|| {
             let world = safety("snapshot", calls_at_n0(&[Write(1), Compact]), 1);
@@ -121,9 +132,12 @@ pub fn checks() -> Suite {
                 .describe("Seeded into `write`: a follower catches up with blank entries.")
         }),
         violates(AGREEMENT, || {
-            safety("two-writes", calls_at_n0(&[Write(1), Write(2)]), 1)
-                .begins_after(SETTLED_LEADER)
-                .describe("Found: n0 leads and writes twice.")
+            safety(
+                "two-writes",
+                calls_at_n0(&[Write(1), Write(2)]).begins_after(SETTLED_LEADER),
+                1,
+            )
+            .describe("Found: n0 leads and writes twice.")
         }),
     ];
     protocol(

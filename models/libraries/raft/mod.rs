@@ -4,32 +4,44 @@ mod application;
 mod glue;
 
 use quorate_foreign::checker::check::Suite;
+use quorate_foreign::checker::prefix::{PrefixStep, deliver, fire};
 use quorate_foreign::log::Call::{Add, Compact, Read, Remove, Write};
 use quorate_foreign::log::{
     AGREEMENT, Call, LINEARIZABLE_READS, LogWorld, ONE_LEADER, PROGRESS, SURVIVAL,
 };
 use quorate_foreign::prelude::*;
+use raft::prelude::{Message, MessageType};
 
 use crate::common::*;
 use glue::Raft;
 
 const THREE: Raft = Raft { voters: 3 };
 
+/// Builds the pattern of the messages of one `MessageType`.
+macro_rules! of_type {
+    ($type:ident) => {
+        pattern!(Message {
+            msg_type: MessageType::$type,
+            ..
+        })
+    };
+}
+
 /// An election without faults, after which no message is in flight.
-const SETTLED_LEADER: &[&str] = &[
-    "n0's timer fires: Election",
-    "n1 receives from n0: RequestVote",
-    "n2 receives from n0: RequestVote",
-    "n0 receives from n1: RequestVoteResponse",
-    "n0 receives from n2: RequestVoteResponse",
-    "n1 receives from n0: Append",
-    "n2 receives from n0: Append",
-    "n0 receives from n1: AppendResponse",
-    "n0 receives from n2: AppendResponse",
-    "n1 receives from n0: Append",
-    "n2 receives from n0: Append",
-    "n0 receives from n1: AppendResponse",
-    "n0 receives from n2: AppendResponse",
+const SETTLED_LEADER: &[PrefixStep<Message, Timer>] = &[
+    fire(N0, pattern!(Timer::Election)),
+    deliver(N0, N1, of_type!(MsgRequestVote)),
+    deliver(N0, N2, of_type!(MsgRequestVote)),
+    deliver(N1, N0, of_type!(MsgRequestVoteResponse)),
+    deliver(N2, N0, of_type!(MsgRequestVoteResponse)),
+    deliver(N0, N1, of_type!(MsgAppend)),
+    deliver(N0, N2, of_type!(MsgAppend)),
+    deliver(N1, N0, of_type!(MsgAppendResponse)),
+    deliver(N2, N0, of_type!(MsgAppendResponse)),
+    deliver(N0, N1, of_type!(MsgAppend)),
+    deliver(N0, N2, of_type!(MsgAppend)),
+    deliver(N1, N0, of_type!(MsgAppendResponse)),
+    deliver(N2, N0, of_type!(MsgAppendResponse)),
 ];
 
 fn one_write() -> Cluster<Raft> {
@@ -37,27 +49,30 @@ fn one_write() -> Cluster<Raft> {
 }
 
 fn two_elections() -> Cluster<Raft> {
-    elections(THREE, 2).timer_budget("Heartbeat", 0)
+    elections(THREE, 2).timer_budget(pattern!(Timer::Heartbeat), 0)
 }
 
 fn write_and_read() -> Cluster<Raft> {
     led_by_n0(THREE, &[Write(1)]).client([Read(1)])
 }
 
-/// A world that begins with n0 as leader, in which any follower may campaign while clients call any
-/// members.
+/// A world that begins after `prefix`, such as the election of n0. Any follower may campaign while
+/// clients call any members.
 ///
 /// Only the smaller worlds check progress. That check runs the cluster without faults from every
 /// reachable state, which is slow on ordered links.
-fn reads_across_terms(name: &str, scripts: &[&[Call]]) -> LogWorld<Raft> {
-    let mut cluster = two_elections();
+fn reads_across_terms(
+    name: &str,
+    prefix: &[PrefixStep<Message, Timer>],
+    scripts: &[&[Call]],
+) -> LogWorld<Raft> {
+    let mut cluster = two_elections().begins_after(prefix);
     for calls in scripts {
         cluster = cluster.client(calls.iter().copied());
     }
     cluster
         .log_world(name, TIMEOUT)
         .ordered(0)
-        .begins_after(SETTLED_LEADER)
         .with_two_leaders()
         .except(PROGRESS)
         .except(SURVIVAL)
@@ -105,8 +120,12 @@ fn worlds() -> Vec<Check> {
         })
         .deep(),
         holds(|| {
-            reads_across_terms("reads-across-terms", &[&[Read(1), Write(1), Read(2)]])
-                .describe("As `retried-read`, without the retry.")
+            reads_across_terms(
+                "reads-across-terms",
+                SETTLED_LEADER,
+                &[&[Read(1), Write(1), Read(2)]],
+            )
+            .describe("As `retried-read`, without the retry.")
         })
         .deep(),
     ]
@@ -140,22 +159,26 @@ fn violations() -> Vec<Check> {
                 .describe("Seeded into `read`: a node reads at its own commit index.")
         }),
         violates(LINEARIZABLE_READS, || {
-            reads_across_terms("retried-read", &[&[Read(1), Write(1), Read(2), Read(1)]])
-                .describe("Found: a second election, a write, two reads and a retry, at any nodes.")
+            reads_across_terms(
+                "retried-read",
+                SETTLED_LEADER,
+                &[&[Read(1), Write(1), Read(2), Read(1)]],
+            )
+            .describe("Found: a second election, a write, two reads and a retry, at any nodes.")
         }),
         violates(LINEARIZABLE_READS, || {
             // The nodes differ only in their ids, so n0 may as well be the first to time out.
             reads_across_terms(
                 "retried-read-from-start",
+                &SETTLED_LEADER[..1],
                 &[&[Read(1), Write(1), Read(2), Read(1)]],
             )
-            .begins_after(&SETTLED_LEADER[..1])
             .describe("Found: as `retried-read`, from the first election timeout on.")
         })
         .deep(),
         violates(LINEARIZABLE_READS, || {
             let scripts: [&[Call]; 3] = [&[Write(1)], &[Read(1), Read(1)], &[Read(2), Read(2)]];
-            reads_across_terms("retried-read-any-order", &scripts)
+            reads_across_terms("retried-read-any-order", SETTLED_LEADER, &scripts)
                 .describe("Found: a second election, a writer, and two readers that may retry.")
         })
         .deep(),

@@ -32,7 +32,7 @@ fn receive(node: &mut library::Node, message: library::Message) -> Fallible {
 
 fn world(name: &str, cluster: Cluster<Glue>, heartbeats: u32, resets: u8) -> log::LogWorld<Glue> {
     cluster
-        .timer_budget("Heartbeat", heartbeats)
+        .timer_budget(pattern!(Timer::Heartbeat), heartbeats)
         .log_world(name, TIMEOUT)
         .ordered(resets)
 }

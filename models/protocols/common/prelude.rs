@@ -8,6 +8,7 @@ pub use std::time::Duration;
 pub use quorate_checker::action::Cut;
 pub use quorate_checker::check::{Check, Obligation, Suite};
 pub use quorate_checker::ghost::{Ghost, Violations};
+pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 pub use quorate_checker::variant::{Make, Modification, Variant};
 pub use quorate_checker::world::{DiskModel, World};

@@ -266,7 +266,7 @@ pub fn always<M: Machine, G: Ghost<Variant<M>>>(
     let condition = of_each_node(world.len(), move |index, state, timers| {
         passes(&Trial::new(&machines[index], state.clone(), timers))
     });
-    world.always_of_nodes(name, condition)
+    world.always(of_nodes(name), condition)
 }
 
 /// A key and a value whose lengths are at or just over their limits. No scripted client uses such a

@@ -164,7 +164,7 @@ fn world(nodes: usize, broadcasts: usize, fates: &[Fate]) -> World<Broadcaster, 
     });
     World::new("causal-broadcast", machines.collect(), NoGhost)
         .client((0..broadcasts).map(|number| number.to_string()))
-        .always_of_nodes(CAUSAL, |nodes| {
+        .always(of_nodes(CAUSAL), |nodes| {
             let mut running = nodes.iter().filter_map(|node| node.up());
             running.all(|state| state.volatile.is_causal())
         })

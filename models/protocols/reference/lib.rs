@@ -152,7 +152,7 @@ pub fn two_phase(resources: usize) -> World<TwoPhase, NoGhost> {
     machines.push(TwoPhase::Manager {
         resources: NodeSet::first(resources),
     });
-    World::new("two-phase", machines, NoGhost).always_of_nodes(CONSISTENT, |nodes| {
+    World::new("two-phase", machines, NoGhost).always(of_nodes(CONSISTENT), |nodes| {
         let mut aborted = false;
         let mut committed = false;
         for node in &nodes[..nodes.len() - 1] {

@@ -162,8 +162,8 @@ pub fn paxos(count: usize, acceptors: usize, proposers: Proposers) -> World<Paxo
     };
     World::new("paxos", all.iter().map(node).collect(), Chosen::default())
         .describe("single-decree Paxos, one round for each proposer")
-        .always_observed(AGREEMENT, |seen| seen.ghost.0.len() <= 1)
-        .sometimes_observed(CHOSEN, |seen| !seen.ghost.0.is_empty())
+        .always(observed(AGREEMENT), |seen| seen.ghost.0.len() <= 1)
+        .sometimes(observed(CHOSEN), |seen| !seen.ghost.0.is_empty())
 }
 
 /// True if the message can never again change the state of its receiver.

@@ -387,7 +387,7 @@ pub fn paxos_commit(
     });
     World::new("paxos-commit", machines.collect(), NoGhost)
         .byzantine(NodeSet::from_iter([leader]), Leader(cluster))
-        .always_of_nodes(CONSISTENT, move |nodes| {
+        .always(of_nodes(CONSISTENT), move |nodes| {
             let is_at = |wanted: &Stage| {
                 let stages = nodes.iter().filter_map(|node| node.up());
                 let mut stages = stages.map(|state| &state.volatile);

@@ -114,7 +114,9 @@ fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
         world = world.client([Call { call_id }]);
     }
     for property in [ALONE, DONE_ONCE, BOUNDED] {
-        world = world.always_observed(property, move |seen| !seen.ghost.violated.of(property));
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violated.of(property)
+        });
     }
     world
         .recovers_with(
@@ -130,10 +132,10 @@ fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
 
 fn correct(name: &str, clients: usize) -> Model {
     world(name, clients, &Variant::correct)
-        .sometimes_observed("one is served after two overlapped", |seen| {
+        .sometimes(observed("one is served after two overlapped"), |seen| {
             seen.ghost.served_after
         })
-        .sometimes_observed("everything is done", move |seen| {
+        .sometimes(observed("everything is done"), move |seen| {
             seen.ghost.done.len() == clients
         })
 }
@@ -185,8 +187,10 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             world("one-client", 1, &Variant::correct)
                 .describe("a server and one client")
-                .eventually_for_clients(SERVED_IF_FAIR, nobody_waits)
-                .sometimes_observed("everything is done", |seen| seen.ghost.done.len() == 1)
+                .eventually(of_clients(SERVED_IF_FAIR), nobody_waits)
+                .sometimes(observed("everything is done"), |seen| {
+                    seen.ghost.done.len() == 1
+                })
         }),
         Check::holds(|| under_cuts(correct("two-clients", 2)).describe("a server and two clients"))
             .cross_checked(),
@@ -245,7 +249,7 @@ fn weakened() -> Vec<Check> {
         Check::violates(SERVED_IF_FAIR, || {
             world("fair-but-not-random", 2, &Variant::correct)
                 .describe("a schedule that is fair but not random lets two clients collide forever")
-                .eventually_for_clients(SERVED_IF_FAIR, nobody_waits)
+                .eventually(of_clients(SERVED_IF_FAIR), nobody_waits)
         }),
         Check::violates(DONE_ONCE, || {
             world("lying-disk", 2, &Variant::correct)

@@ -3,7 +3,7 @@
 //! A *batcher* collects the items that clients append, and sends them in batches to a *server*,
 //! which appends them to its log. A read returns a *page* of that log.
 
-use quorate_checker::state::WithoutMessages;
+use quorate_checker::state::Snapshot;
 use quorate_clients::batch::{Batch, Call, Event, Message, Timer};
 
 mod bugs;
@@ -108,13 +108,15 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
         FULL_PAGES,
         REFUSALS,
     ] {
-        world = world.always_observed(property, move |seen| !seen.ghost.violated.of(property));
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violated.of(property)
+        });
     }
     if has_capacity {
-        world = world.always_without_messages(PROMPT, no_full_batch_lingers);
+        world = world.always(PROMPT, no_full_batch_lingers);
     }
     world
-        .always_without_messages(TIDY, nothing_is_left_over)
+        .always(TIDY, nothing_is_left_over)
         .recovers_with(
             CALLS_RETURN,
             ROUNDS,
@@ -130,12 +132,12 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
                     })
             },
         )
-        .sometimes_observed("all calls return", move |seen| {
+        .sometimes(observed("all calls return"), move |seen| {
             seen.ghost.returned.len() == fitting
         })
 }
 
-fn no_full_batch_lingers(world: &WithoutMessages<'_, Variant<Batch>, History>) -> bool {
+fn no_full_batch_lingers(world: &Snapshot<'_, Variant<Batch>, History>) -> bool {
     let settings = &world.ghost.settings;
     world.running().all(|(_, state)| {
         let queue = &state.volatile.queue;
@@ -145,7 +147,7 @@ fn no_full_batch_lingers(world: &WithoutMessages<'_, Variant<Batch>, History>) -
     })
 }
 
-fn nothing_is_left_over(world: &WithoutMessages<'_, Variant<Batch>, History>) -> bool {
+fn nothing_is_left_over(world: &Snapshot<'_, Variant<Batch>, History>) -> bool {
     let settings = &world.ghost.settings;
     let items_max = settings.items_max as usize;
     world.nodes().all(|node| {
@@ -180,7 +182,9 @@ fn with_reads(world: Model, places: &[u64]) -> Model {
 }
 
 fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
-    world.sometimes_observed(name, move |seen| seen.ghost.reached.contains(&what))
+    world.sometimes(observed(name), move |seen| {
+        seen.ghost.reached.contains(&what)
+    })
 }
 
 /// True if the message can no longer affect its receiver, because it belongs to a batch that was

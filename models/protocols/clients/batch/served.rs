@@ -51,7 +51,7 @@ fn bytes() -> Model {
         "no batch fits an item",
         Reached::Refused(Refusal::TooLong),
     );
-    reaches(world, "the queue is full", Reached::Refused(Refusal::Full)).sometimes_without_messages(
+    reaches(world, "the queue is full", Reached::Refused(Refusal::Full)).sometimes(
         "the first batch has waited for a second item",
         |world| {
             let mut nodes = world.running();
@@ -81,7 +81,7 @@ fn crash() -> Model {
     let world = served("served-crash", 2, 1, TWO)
         .client_at(SERVER, [append])
         .crashes(NodeSet::first(3), 1)
-        .sometimes_without_messages("the server is at its capacity", |world| {
+        .sometimes("the server is at its capacity", |world| {
             world.running().any(|(_, it)| it.volatile.taken == 1)
         });
     reaches(

@@ -4,7 +4,7 @@
 //! age of a value in *ticks* of a timer. If the store does not answer, a get may *fall back* to an
 //! older cached value.
 
-use quorate_checker::state::WithoutMessages;
+use quorate_checker::state::Snapshot;
 use quorate_clients::cache::{
     Cache, Call, Event, Fallback, Message, Need, RequestId, Timer, Waiting,
 };
@@ -149,14 +149,14 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
         ANSWERS_FIT,
     ];
     for property in properties {
-        world = world.always_observed(property, move |seen| !seen.ghost.violated.of(property));
-    }
-    let world = world
-        .always_without_messages(HITS, no_hit_waits)
-        .always_without_messages(TIMERS, |it| {
-            it.nodes()
-                .all(|node| timers_match(node, &it.ghost.settings))
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violated.of(property)
         });
+    }
+    let world = world.always(HITS, no_hit_waits).always(TIMERS, |it| {
+        it.nodes()
+            .all(|node| timers_match(node, &it.ghost.settings))
+    });
     world.recovers_with(
         CALLS_RETURN,
         ROUNDS,
@@ -181,7 +181,7 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
     )
 }
 
-fn no_hit_waits(world: &WithoutMessages<'_, Variant<Cache>, History>) -> bool {
+fn no_hit_waits(world: &Snapshot<'_, Variant<Cache>, History>) -> bool {
     let lifetime = world.ghost.settings.lifetime_ticks;
     world.running().all(|(_, state)| {
         let is_hit = |(call_id, waiting): (&CallId, &Waiting)| {
@@ -220,7 +220,9 @@ fn timers_match(node: &NodeState<Variant<Cache>>, settings: &Cache) -> bool {
 }
 
 fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
-    world.sometimes_observed(name, move |seen| seen.ghost.reached.contains(&what))
+    world.sometimes(observed(name), move |seen| {
+        seen.ghost.reached.contains(&what)
+    })
 }
 
 /// True if the cache runs and waits for the answer to this request.

@@ -59,7 +59,7 @@ fn ages() -> Model {
 fn fallback() -> Model {
     let world = served("served-fallback", 1, GET_AND_FRESH)
         .timers_fire_if(|state, timer| *timer != Timer::Tick || state.volatile.fetches.is_empty())
-        .sometimes_without_messages("a value is kept as long as allowed", |world| {
+        .sometimes("a value is kept as long as allowed", |world| {
             let mut entries = world
                 .running()
                 .flat_map(|(_, it)| it.volatile.entries.values());

@@ -225,10 +225,12 @@ fn world(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
         PAID,
     ];
     for property in properties {
-        world = world.always_observed(property, move |seen| !seen.ghost.violated.of(property));
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violated.of(property)
+        });
     }
     world
-        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
         .recovers_with(NOTHING_LEFT, ROUNDS, nothing_is_left, |recovery| {
             let new = Call {
                 call_id: 99,
@@ -247,7 +249,7 @@ fn world(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
                     )
                 })
         })
-        .sometimes_observed("all that was asked is done", |seen| {
+        .sometimes(observed("all that was asked is done"), |seen| {
             let mut calls = seen.ghost.calls.values();
             !seen.ghost.calls.is_empty()
                 && calls.all(|(_, request)| seen.ghost.executed.contains_key(&request.request_id))
@@ -311,12 +313,14 @@ fn fills(world: Model) -> Model {
 fn declines(world: Model) -> Model {
     let world = world
         .with_ghost(|ghost| ghost.declined = Some(BTreeSet::new()))
-        .always_observed(DECLINED, |seen| !seen.ghost.violated.of(DECLINED));
+        .always(observed(DECLINED), |seen| !seen.ghost.violated.of(DECLINED));
     reaches(world, "a request is declined", Reached::Declined)
 }
 
 fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
-    world.sometimes_observed(name, move |seen| seen.ghost.reached.contains(&what))
+    world.sometimes(observed(name), move |seen| {
+        seen.ghost.reached.contains(&what)
+    })
 }
 
 fn is_pending(node: &NodeState<Variant<Service>>, call_id: CallId) -> bool {
@@ -422,7 +426,7 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             correct("budget", BUDGET, THREE)
                 .describe("one caller; initial savings pay for one retry, and calls for another")
-                .sometimes_observed("a retry is paid for by calls", |seen| {
+                .sometimes(observed("a retry is paid for by calls"), |seen| {
                     (seen.ghost.callers.values()).any(|caller| caller.retries == 2)
                 })
         })
@@ -430,9 +434,10 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             let world = fills(correct("called-again", GRANTED, CALLED_AGAIN))
                 .describe("one caller; a client repeats its call twice; grants pay for retries")
-                .sometimes_observed("a retry is paid for by what was granted", |seen| {
-                    (seen.ghost.callers.values()).any(|caller| caller.retries == 2)
-                });
+                .sometimes(
+                    observed("a retry is paid for by what was granted"),
+                    |seen| (seen.ghost.callers.values()).any(|caller| caller.retries == 2),
+                );
             let unpaid = "a call is not tried again, for nothing could pay for it";
             reaches(world, unpaid, Reached::Unpaid)
         }),
@@ -444,7 +449,7 @@ fn worlds() -> Vec<Check> {
             let world = correct("composed", COMPOSED, THREE)
                 .describe("two callers with all limits; three clients, one crash of any node")
                 .crashes(NodeSet::first(3), 1)
-                .sometimes_observed("a breaker opens", |seen| {
+                .sometimes(observed("a breaker opens"), |seen| {
                     (seen.ghost.callers.values()).any(|caller| caller.breaker != Breaker::Closed)
                 });
             reaches(world, "a call is shed", Reached::Shed)

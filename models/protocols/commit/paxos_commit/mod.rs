@@ -5,7 +5,8 @@
 //! bound: from each of these states, the machine continues in a fair, fault-free run with as many
 //! rounds as it needs.
 
-use quorate_commit::paxos_commit::{Message, PaxosCommit};
+use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, pattern};
+use quorate_commit::paxos_commit::{Message, PaxosCommit, Timer};
 
 use crate::prelude::*;
 use crate::two_phase_commit::specification::{Stage, refines};
@@ -156,11 +157,11 @@ fn worlds() -> Vec<Check> {
 
 /// A fixed run from which worlds begin. At its end both participants have voted yes, and they are
 /// the only acceptors that have accepted the votes.
-const VOTED: [&str; 4] = [
-    "client 0 calls n0",
-    "n1 receives from n0: Prepare",
-    "n1 receives from n0: Phase2a",
-    "n0 receives from n1: Phase2a",
+const VOTED: [PrefixStep<Message, Timer>; 4] = [
+    client_calls(0, N0),
+    deliver(N0, N1, pattern!(Message::Prepare { .. })),
+    deliver(N0, N1, pattern!(Message::Phase2a { .. })),
+    deliver(N1, N0, pattern!(Message::Phase2a { .. })),
 ];
 
 fn lasting_cuts() -> Vec<Check> {

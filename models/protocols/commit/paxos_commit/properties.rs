@@ -25,7 +25,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosC
     let world = cluster.world(name, clients, make);
     let world = with_properties(world, clients, |durable| &durable.branches)
         // A crash alone causes no abort, unlike in two-phase commit.
-        .always_observed(AC3, |seen| seen.ghost.aborts_have_causes())
+        .always(observed(AC3), |seen| seen.ghost.aborts_have_causes())
         .sometimes(
             "a later ballot finds every participant prepared",
             |snapshot| {
@@ -43,9 +43,10 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosC
     if clients.concat().len() < 2 {
         return world;
     }
-    world.sometimes_observed("a participant whose key is locked votes no", |seen| {
-        seen.ghost.has_no_vote()
-    })
+    world.sometimes(
+        observed("a participant whose key is locked votes no"),
+        |seen| seen.ghost.has_no_vote(),
+    )
 }
 
 /// A world in which nodes that crash restart.
@@ -64,7 +65,7 @@ pub(super) fn restarting(
                 .despite(cluster.tolerated(), cluster.acceptors())
                 .despite(1, others)
         })
-        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }
 
 /// Adds [`UNDER_CUTS`] to a world in which every node is an acceptor.

@@ -147,23 +147,25 @@ pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
     branches: fn(&M::Durable) -> &Branches,
 ) -> World<M, History> {
     let world = world
-        .always_observed(AC1, |seen| seen.ghost.agrees())
-        .always_observed(AC2, |seen| seen.ghost.is_unanimous())
-        .always_observed(AC4, |seen| seen.ghost.is_stable())
-        .always_of_nodes(ONE_LOCK, move |nodes| {
+        .always(observed(AC1), |seen| seen.ghost.agrees())
+        .always(observed(AC2), |seen| seen.ghost.is_unanimous())
+        .always(observed(AC4), |seen| seen.ghost.is_stable())
+        .always(of_nodes(ONE_LOCK), move |nodes| {
             let mut disks = nodes.iter().filter_map(|node| node.durable());
             disks.all(|durable| branches(durable).locks_are_exclusive())
         })
-        .sometimes_observed("everybody commits", |seen| seen.ghost.has_commit())
-        .sometimes_observed("everybody votes yes, and yet it aborts", |seen| {
+        .sometimes(observed("everybody commits"), |seen| {
+            seen.ghost.has_commit()
+        })
+        .sometimes(observed("everybody votes yes, and yet it aborts"), |seen| {
             seen.ghost.has_needless_abort()
         });
     if clients.concat().len() < 2 {
         return world;
     }
     world
-        .always_observed(ONE_ORDER, |seen| seen.ghost.has_one_order())
-        .sometimes_observed("two transactions that meet take effect", |seen| {
+        .always(observed(ONE_ORDER), |seen| seen.ghost.has_one_order())
+        .sometimes(observed("two transactions that meet take effect"), |seen| {
             seen.ghost.has_conflicting_commits()
         })
 }
@@ -188,16 +190,17 @@ fn world(
         .crashes(members, crashes);
     let world = with_clients(world, cluster.participants, clients);
     with_properties(world, clients, |durable| &durable.branches)
-        .always_observed(AC3, move |seen| {
+        .always(observed(AC3), move |seen| {
             // The adversary counts the crashes that are left. A lower count means that a node has
             // crashed, which is a cause for an abort.
             seen.adversary.crashes < crashes || seen.ghost.aborts_have_causes()
         })
         .recovers(RECOVERY, ROUNDS, everything_is_settled)
-        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
-        .sometimes_observed("a participant that was asked by another votes no", |seen| {
-            seen.ghost.has_no_vote()
-        })
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
+        .sometimes(
+            observed("a participant that was asked by another votes no"),
+            |seen| seen.ghost.has_no_vote(),
+        )
 }
 
 /// The goal of the property *recovery*: no node counts votes, is in doubt or has a commit record.

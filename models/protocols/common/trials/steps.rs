@@ -148,7 +148,9 @@ pub fn with_rules<M: Machine, G: Ghost<Variant<M>>>(
         world = if judge.inputs.has_messages {
             world.always(rule.name, move |state| is_kept(judge.broken_in(state)))
         } else {
-            world.always_of_nodes(rule.name, move |nodes| is_kept(judge.broken_by(nodes)))
+            world.always(of_nodes(rule.name), move |nodes| {
+                is_kept(judge.broken_by(nodes))
+            })
         };
     }
     world

@@ -137,11 +137,11 @@ fn world(faulty: NodeId, others: Host) -> Model {
     World::new("", sizes.replicas.iter().map(replica).collect(), NoGhost)
         .client_at(faulty, [write(1, REAL_TIME + TOLERANCE)])
         .client_at(faulty, [write(2, DEADLINE + 1)])
-        .always_without_messages(NO_FUTURE, move |it| {
+        .always(NO_FUTURE, move |it| {
             let mut disks = it.durable_states().filter(|(node, _)| *node != faulty);
             disks.all(|(_, durable)| durable.service.values.get(&"x".into()).is_some())
         })
-        .sometimes_without_messages("a time within the tolerance is executed", |it| {
+        .sometimes("a time within the tolerance is executed", |it| {
             it.durable_states()
                 .any(|(_, durable)| 0 < durable.service.executed.0)
         })

@@ -172,11 +172,11 @@ fn members(count: usize, rounds: u64) -> Model {
 fn one_wrong(wrong: NodeId) -> Model {
     members(3, 2)
         .client_at(wrong, [AHEAD, REAL_TIME, BEHIND].map(SetClock))
-        .always_without_messages(STAMPS_NOTHING, |it| {
+        .always(STAMPS_NOTHING, |it| {
             let mut serving = it.running().filter(|(_, it)| it.volatile.serves);
             serving.all(|(_, it)| it.volatile.clock == REAL_TIME)
         })
-        .sometimes_without_messages("a member serves", |it| {
+        .sometimes("a member serves", |it| {
             it.running().any(|(_, it)| it.volatile.serves)
         })
 }

@@ -1,6 +1,7 @@
 //! The worlds of one [`Replica`]: for each part of the keyspace, a list of commands to try in any
 //! order.
 
+use quorate_checker::prefix::{N0, client_calls};
 use quorate_values::bytes::Bytes;
 use quorate_values::keyspace::Limits;
 use quorate_values::kv::{CLIENTS_MAX, Digest, Operation, Record, Reply, RequestId};
@@ -71,7 +72,7 @@ pub(super) fn logged(now: u64, steps: &[Step]) -> Operation {
 pub(super) fn after(command: Command, world: Model) -> Model {
     world
         .client([command])
-        .begins_after(&["client 0 calls n0"])
+        .begins_after(&[client_calls(0, N0)])
         .never("call Transactions")
 }
 
@@ -129,7 +130,7 @@ fn conditions() -> Model {
         commands.push(Command::Execute(logged(now, &reads[..5])));
         commands.push(transaction(now, &[on("x", set("2", Expiry::Keep))]));
     }
-    world(replica(3), commands).sometimes_observed("a deadline is extended", |it| {
+    world(replica(3), commands).sometimes(observed("a deadline is extended"), |it| {
         it.ghost.keys.deadlines.values().any(|time| *time == 25)
     })
 }
@@ -165,7 +166,7 @@ fn transactions() -> Model {
     }
     world(replica(2), commands)
         .never("deliver Reload")
-        .sometimes_observed("an escaped key stands beside a deadline", |it| {
+        .sometimes(observed("an escaped key stands beside a deadline"), |it| {
             let keys = &it.ghost.keys;
             keys.values.contains_key(&ESCAPED.into()) && !keys.deadlines.is_empty()
         })
@@ -303,8 +304,8 @@ pub(super) fn backlog() -> Model {
         },
         commands,
     );
-    after(transaction(NOW, &writes), world).sometimes_observed(
-        "a named key is removed before an earlier one",
+    after(transaction(NOW, &writes), world).sometimes(
+        observed("a named key is removed before an earlier one"),
         |it| {
             let has = |key: &str| it.ghost.keys.backlog.contains_key(&key.into());
             has("c") && !has("a") && !it.ghost.keys.values.contains_key(&"a".into())
@@ -464,7 +465,9 @@ fn sessions(commands_per_moment: u64) -> Model {
     };
     world(replica, commands)
         .never("deliver Reload")
-        .sometimes_observed("a session expires", |it| 0 < it.ghost.sessions.forgotten)
+        .sometimes(observed("a session expires"), |it| {
+            0 < it.ghost.sessions.forgotten
+        })
 }
 
 fn transfers() -> Model {

@@ -53,7 +53,7 @@ const WITHIN: Duration = Duration::from_secs(5);
 fn writing() -> Model<Server> {
     raft(3, &[Client::at(NodeId(0), &[SetWithDeadline])], false)
         .crashes(0..1, 1)
-        .sometimes_without_messages("a member has the key with its deadline", |it| {
+        .sometimes("a member has the key with its deadline", |it| {
             let mut keyspaces = it.running().map(|(_, it)| &it.volatile.raft.store.values);
             keyspaces.any(|keyspace| keyspace.deadline(&"x".into()).is_some())
         })

@@ -61,7 +61,7 @@ fn quota() -> Model {
             value: "99".into(),
         }),
     ]);
-    world(replica(4), commands).sometimes_observed("the data fills the quota", |it| {
+    world(replica(4), commands).sometimes(observed("the data fills the quota"), |it| {
         it.ghost.keys.data_bytes() == it.ghost.keys.quota()
     })
 }
@@ -85,7 +85,7 @@ fn replies(commands_per_moment: u64) -> Model {
         ..replica(5)
     };
     after(transaction(NOW, &first), world(replica, commands))
-        .sometimes_observed("a reply is forgotten before its session", |it| {
+        .sometimes(observed("a reply is forgotten before its session"), |it| {
             (it.ghost.sessions.of.values()).any(|it| it.reply == Reply::Forgotten)
         })
 }
@@ -116,10 +116,13 @@ fn flushes() -> Model {
         let checks = [1, 2].map(|stamp| on(key, Action::Unchanged(stamp)));
         commands.push(one_by_one(NOW, &checks));
     }
-    world(within(limits, 4), commands).sometimes_observed("a watched key waits for removal", |it| {
-        let keys = &it.ghost.keys;
-        keys.backlog.keys().any(|key| keys.stamps.contains_key(key))
-    })
+    world(within(limits, 4), commands).sometimes(
+        observed("a watched key waits for removal"),
+        |it| {
+            let keys = &it.ghost.keys;
+            keys.backlog.keys().any(|key| keys.stamps.contains_key(key))
+        },
+    )
 }
 
 fn pages() -> Model {
@@ -136,7 +139,7 @@ fn pages() -> Model {
             one_by_one(NOW, &[on(key, Action::Get), on(key, scan(2, "*"))]),
         ]);
     }
-    world(within(limits, 5), commands).sometimes_without_messages("there are three pages", |it| {
+    world(within(limits, 5), commands).sometimes("there are three pages", |it| {
         it.running().any(|(_, state)| {
             let names = state.volatile.store.values.rows().keys();
             3 <= names.filter(|name| name.starts_with(b"\xff\xff")).count()

@@ -25,6 +25,8 @@ use quorate_checker::bounded::Bound;
 use quorate_checker::calls::RETURNS;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::prefix::{N0, N1, Pattern, PrefixStep, client_calls, deliver, fire, pattern};
+use quorate_checker::scope::observed;
 use quorate_checker::state::nobody_waits;
 use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::World;
@@ -157,14 +159,16 @@ where
         world = world.client_at(client.node, calls(id, *client).map(call));
     }
     for &property in properties {
-        world = world.always_observed(property, move |it| !it.ghost.violations.of(property));
+        world = world.always(observed(property), move |it| {
+            !it.ghost.violations.of(property)
+        });
     }
     if clients == WATCHING {
         world = world
-            .sometimes_observed("a watching transaction commits", |it| {
+            .sometimes(observed("a watching transaction commits"), |it| {
                 it.ghost.has_watched(true)
             })
-            .sometimes_observed("a watching transaction aborts", |it| {
+            .sometimes(observed("a watching transaction aborts"), |it| {
                 it.ghost.has_watched(false)
             });
     }
@@ -247,19 +251,25 @@ impl Modification<Server> for Bounds {
     }
 }
 
+// The messages that the steps below tell apart by their place in the log.
+const ENTRIES_AFTER_1: Pattern<Message> =
+    pattern!(Message::AppendEntries { previous, .. } if previous.index.0 == 1);
+const APPENDED_UP_TO_2: Pattern<Message> =
+    pattern!(Message::Appended { matching, .. } if matching.0 == 2);
+
 /// The steps with which a world begins. In the first seven, n0 is elected and commits its no-op. In
 /// the rest, n0 commits the first call of the first client.
-const PREFIX: [&str; 10] = [
-    "n0's timer fires: Raft(Election)",
-    "n1 receives from n0: RequestPreVote",
-    "n0 receives from n1: PreVote",
-    "n1 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
-    "n1 receives from n0: AppendEntries",
-    "n0 receives from n1: Appended",
-    "client 0 calls n0",
-    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-    "n0 receives from n1: Appended { term: t1, matching: 2",
+const PREFIX: [PrefixStep<Message, Timer>; 10] = [
+    fire(N0, pattern!(Timer::Raft(raft::Timer::Election))),
+    deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
+    deliver(N1, N0, pattern!(Message::PreVote { .. })),
+    deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N0, pattern!(Message::Vote { .. })),
+    deliver(N0, N1, pattern!(Message::AppendEntries { .. })),
+    deliver(N1, N0, pattern!(Message::Appended { .. })),
+    client_calls(0, N0),
+    deliver(N0, N1, ENTRIES_AFTER_1),
+    deliver(N1, N0, APPENDED_UP_TO_2),
 ];
 
 /// Converts a call of PBFT into the equivalent call of Raft.
@@ -373,7 +383,7 @@ fn expiry(error: i64) -> Model<Server> {
     };
     raft(2, &clients, false)
         .begins_after(&PREFIX)
-        .sometimes_observed("the key expires", |it| it.ghost.has_expired)
+        .sometimes(observed("the key expires"), |it| it.ghost.has_expired)
 }
 
 fn pbft() -> Model<Pbft<Symbolic>> {

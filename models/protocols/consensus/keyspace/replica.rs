@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use quorate_checker::histories::Specification as _;
-use quorate_checker::state::WithoutMessages;
+use quorate_checker::state::Snapshot;
 use quorate_consensus::raft::{self, Application, Index, KeyValues, Store};
 use quorate_machine::Never;
 use quorate_values::bytes::Bytes;
@@ -408,7 +408,7 @@ impl Ghost<Variant<Replica>> for Twin {
 
 pub(super) type Model = World<Variant<Replica>, Twin>;
 
-fn has_contents(world: &WithoutMessages<'_, Variant<Replica>, Twin>) -> bool {
+fn has_contents(world: &Snapshot<'_, Variant<Replica>, Twin>) -> bool {
     let mut replicas = world.running();
     replicas.all(|(_, state)| world.ghost.has_contents_of(&state.volatile))
 }
@@ -435,15 +435,15 @@ fn unjudged(replica: Replica, commands: Vec<Command>, watchers: Option<Watchers>
 pub(super) fn watched_world(replica: Replica, commands: Vec<Command>) -> Model {
     let watches_max = replica.limits.watches_max;
     let has_ended_early = |twin: &Twin| twin.watchers.iter().any(|it| it.has_ended_early);
-    let watches = |world: &WithoutMessages<'_, Variant<Replica>, Twin>| {
+    let watches = |world: &Snapshot<'_, Variant<Replica>, Twin>| {
         let replicas = world.running();
         let counts = replicas.map(|(_, state)| state.volatile.store.values.watches() as u64);
         counts.max().unwrap_or(0)
     };
     unjudged(replica, commands, Some(Watchers::default()))
-        .always_observed(WATCH_LASTS, move |it| !has_ended_early(it.ghost))
-        .always_without_messages(WATCHES_BOUNDED, move |it| watches(it) <= watches_max)
-        .sometimes_without_messages("the limit of watches is reached", move |it| {
+        .always(observed(WATCH_LASTS), move |it| !has_ended_early(it.ghost))
+        .always(WATCHES_BOUNDED, move |it| watches(it) <= watches_max)
+        .sometimes("the limit of watches is reached", move |it| {
             watches(it) == watches_max
         })
 }
@@ -451,7 +451,7 @@ pub(super) fn watched_world(replica: Replica, commands: Vec<Command>) -> Model {
 /// A world of these commands in any order, which compares the replica with the specification.
 pub(super) fn world(replica: Replica, commands: Vec<Command>) -> Model {
     unjudged(replica, commands, None)
-        .always_observed(REPLIES, |it| it.ghost.missed_reply.is_none())
-        .always_without_messages(CONTENTS, has_contents)
-        .always_observed(SIZES, |it| !it.ghost.has_exceeded_size)
+        .always(observed(REPLIES), |it| it.ghost.missed_reply.is_none())
+        .always(CONTENTS, has_contents)
+        .always(observed(SIZES), |it| !it.ghost.has_exceeded_size)
 }

@@ -42,7 +42,7 @@ pub(super) fn lock() -> Model<Server> {
     let release = [on("lock", Action::Delete(Condition::Equals("a".into())))];
     let first = vec![at(0, &acquire("a")), at(1, &release)];
     let world = with_client(raft(2, &[], false), 1, first);
-    with_client(world, 0, vec![at(6, &acquire("b"))]).sometimes_without_messages(
+    with_client(world, 0, vec![at(6, &acquire("b"))]).sometimes(
         "the second client holds the lock",
         |it| {
             let mut keyspaces = it
@@ -100,7 +100,7 @@ pub(super) fn snapshots() -> Model<Server> {
         .never("fire Raft Quorum")
         .crashes(all, 1)
         .begins_after(&PREFIX[..1])
-        .sometimes_without_messages("a snapshot holds a deadline", |it| {
+        .sometimes("a snapshot holds a deadline", |it| {
             let mut keyspaces = it
                 .durable_states()
                 .map(|(_, durable)| &durable.snapshot.store.values);

@@ -1,6 +1,7 @@
 //! Worlds with correct clients, which wait for their replies.
 
 use quorate_checker::property::Recovery;
+use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::variant::Variant;
 use quorate_checker::world::{Byzantine, World};
@@ -116,7 +117,7 @@ pub(super) fn clients(
         )
         .fires_only_in_recovery(|timer| *timer == Timer::Resend)
         .never("deliver Status")
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
 }
 
 /// A world with one client that uses optimistic reads. The world has sequence numbers only for the
@@ -134,7 +135,7 @@ pub(super) fn optimistic_reader(
         ..cluster.clone()
     };
     clients(name, &cluster, &[script])
-        .sometimes_observed("a read returns that was not ordered", |seen| {
+        .sometimes(observed("a read returns that was not ordered"), |seen| {
             seen.ghost.0.has_read()
         })
 }

@@ -22,6 +22,7 @@ use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::obsolete as reduction;
+use quorate_checker::scope::{observed, of_clients};
 use quorate_checker::state::nobody_waits;
 use quorate_checker::variant::Variant;
 use quorate_checker::world::{AnyWorld, World};
@@ -524,7 +525,7 @@ fn request_worlds() -> Vec<Check> {
                 ..replying(Reply::Done)
             };
             clients("id-conflict", &cluster, &[&[Increment, Put("A")]])
-                .sometimes_observed("a conflicting request id is refused", |seen| {
+                .sometimes(observed("a conflicting request id is refused"), |seen| {
                     seen.ghost.0.has_conflict()
                 })
                 .describe("1 view, 2 requests with one id; a backup confirms both")
@@ -535,7 +536,7 @@ fn request_worlds() -> Vec<Check> {
                 &Cluster::one_session(),
                 &[&[Increment, Increment], &[Increment]],
             )
-            .sometimes_observed("a client retries in an expired session", |seen| {
+            .sometimes(observed("a client retries in an expired session"), |seen| {
                 seen.ghost.0.forgotten
             })
             .describe("2 correct replicas that keep one session; 2 clients, one retries")
@@ -551,7 +552,7 @@ fn faulty_replica_worlds() -> Vec<Check> {
                 &first_primary(Behaviour::Silent),
                 &[&[Increment]],
             )
-            .eventually_for_clients(FAIR_RUNS, nobody_waits)
+            .eventually(of_clients(FAIR_RUNS), nobody_waits)
             .describe("2 views, 1 request; the first primary is silent")
         }),
         Check::holds_by_subsumption(|| {

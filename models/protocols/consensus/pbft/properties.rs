@@ -2,6 +2,7 @@
 //! the history of the correct replicas.
 
 use quorate_checker::check::Check;
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
@@ -40,29 +41,37 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
         world = world.never("deliver ViewChange"); // Only the forger uses them, for new views.
     }
     for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
-        world = world.always_observed(property, move |seen| !seen.ghost.violates(property));
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violates(property)
+        });
     }
     let window = cluster.watermarks.window;
     world = world
-        .always_of_nodes(ONE_STATE, have_one_state)
-        .always_of_nodes(BOUNDED, move |nodes| is_bounded(nodes, window))
-        .sometimes_observed("a batch is executed", |seen| seen.ghost.has_executed());
+        .always(of_nodes(ONE_STATE), have_one_state)
+        .always(of_nodes(BOUNDED), move |nodes| is_bounded(nodes, window))
+        .sometimes(observed("a batch is executed"), |seen| {
+            seen.ghost.has_executed()
+        });
     let has_conflicts = 1 < cluster.requests.len();
     if byzantine.contains(sizes.primary(View(0))) && has_conflicts {
         world = world.sometimes("a primary equivocates", has_equivocation);
     }
     if 0 < last_view {
-        world = world.sometimes_observed("a batch is prepared again in a later view", |seen| {
-            seen.ghost.is_prepared_again(PartialEq::eq)
-        });
+        world = world.sometimes(
+            observed("a batch is prepared again in a later view"),
+            |seen| seen.ghost.is_prepared_again(PartialEq::eq),
+        );
     }
     if 0 < last_view && has_conflicts {
-        world =
-            world.sometimes_observed(REPLACED, |seen| seen.ghost.is_prepared_again(PartialEq::ne));
+        world = world.sometimes(observed(REPLACED), |seen| {
+            seen.ghost.is_prepared_again(PartialEq::ne)
+        });
     }
     if cluster.has_checkpoints() {
         world = world
-            .always_of_nodes(STABLE, move |nodes| is_supported(nodes, sizes.honest))
+            .always(of_nodes(STABLE), move |nodes| {
+                is_supported(nodes, sizes.honest)
+            })
             .sometimes("a checkpoint discards what led to it", |now| {
                 now.running().any(|(_, state)| {
                     Sequence::default() < state.durable.low() && state.durable.slots.is_empty()

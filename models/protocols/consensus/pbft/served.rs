@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost as _;
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{FailureKind, NodeState, Snapshot as Now, nobody_waits};
 use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::{NO_PANIC, World};
@@ -286,10 +287,16 @@ impl Scenario {
             )
         };
         with_history_and_audit(world)
-            .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.0.linearizable)
-            .always_of_nodes(ONE_STATE, have_one_state)
-            .always_of_nodes(BOUNDED, move |nodes| is_bounded(nodes, watermarks.window))
-            .always_of_nodes(STABLE, move |nodes| is_supported(nodes, sizes.honest))
+            .always(observed(LINEARIZABLE), |seen| {
+                seen.ghost.clients.0.linearizable
+            })
+            .always(of_nodes(ONE_STATE), have_one_state)
+            .always(of_nodes(BOUNDED), move |nodes| {
+                is_bounded(nodes, watermarks.window)
+            })
+            .always(of_nodes(STABLE), move |nodes| {
+                is_supported(nodes, sizes.honest)
+            })
             .recovery_machines(self.nodes.iter().map(|node| self.audited(node)).collect())
             .recovers(EXECUTED, ROUNDS, has_ended_well)
             .recovers_with(
@@ -309,14 +316,18 @@ impl Scenario {
 /// Adds the properties that `History` checks, and those of the audit.
 fn with_history_and_audit(mut world: Model) -> Model {
     for property in OF_HISTORY {
-        world = world.always_observed(property, move |seen| !seen.ghost.violates(property));
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violates(property)
+        });
     }
     for property in [REFUSES, SENDS_VALID, PROMPT, REPAIRS, TIDY, TIMERS, REASONS] {
-        world = world.always_observed(property, move |it| !audit::violates(it.failure, property));
+        world = world.always(observed(property), move |it| {
+            !audit::violates(it.failure, property)
+        });
     }
     // A failed audit is also a panic. Checking for panics last lets the report name the violated
     // rule instead.
-    world.except(NO_PANIC).always_observed(NO_PANIC, |seen| {
+    world.except(NO_PANIC).always(observed(NO_PANIC), |seen| {
         seen.failure
             .is_none_or(|it| !matches!(it.kind, FailureKind::Panic(_)))
     })
@@ -441,7 +452,7 @@ fn false_votes(name: &str, bug: Option<Bug>) -> Model {
             "fire Suspect",
         ],
     )
-    .sometimes_observed("an optimistic read returns", |it| {
+    .sometimes(observed("an optimistic read returns"), |it| {
         it.ghost.clients.0.has_read()
     })
     .describe(
@@ -483,7 +494,7 @@ fn false_orders(name: &str) -> Model {
             "fire Suspect",
         ],
     )
-    .sometimes_observed("a batch of two is executed", |it| {
+    .sometimes(observed("a batch of two is executed"), |it| {
         it.ghost.has_executed_several()
     })
     .describe(
@@ -546,7 +557,7 @@ fn false_views(name: &str, bug: Option<Bug>) -> Model {
             "forge",
         ],
     )
-    .sometimes_without_messages("all correct replicas enter the third view", |now| {
+    .sometimes("all correct replicas enter the third view", |now| {
         now.durable_states()
             .all(|(_, it)| it.view == View(2) && it.status == ViewStatus::Active)
     })
@@ -615,7 +626,7 @@ fn false_state(name: &str, bug: Option<Bug>) -> Model {
         world,
         &["deliver Answer", "deliver Checkpoint", "fire Suspect"],
     )
-    .sometimes_without_messages("three pages are transferred, the first one full", |now| {
+    .sometimes("three pages are transferred, the first one full", |now| {
         now.durable_states().all(|(_, durable)| {
             let snapshot = durable.snapshots.get(&Sequence(4));
             snapshot.is_some_and(|snapshot| {
@@ -666,7 +677,7 @@ fn overtaken_transfer(name: &str, bug: Option<Bug>) -> Model {
             "fire Suspect",
         ],
     )
-    .sometimes_without_messages("a replica with commits fetches a state", |now| {
+    .sometimes("a replica with commits fetches a state", |now| {
         now.running()
             .any(|(_, it)| it.volatile.fetching.is_some() && !it.volatile.votes.is_empty())
     })
@@ -719,7 +730,7 @@ fn stale_state(name: &str) -> Model {
             "fire Resend",
         ],
     )
-    .sometimes_without_messages("a view starts after what a replica has executed", |now| {
+    .sometimes("a view starts after what a replica has executed", |now| {
         now.durable_states()
             .any(|(_, durable)| durable.service.executed < durable.low())
     })
@@ -758,9 +769,10 @@ fn late_batch(name: &str) -> Model {
         world,
         &["deliver Commit", "deliver PrePrepare", "fire Resend"],
     )
-    .sometimes_observed("the batch is prepared again in the new view", |seen| {
-        seen.ghost.is_prepared_again(PartialEq::eq)
-    })
+    .sometimes(
+        observed("the batch is prepared again in the new view"),
+        |seen| seen.ghost.is_prepared_again(PartialEq::eq),
+    )
     .describe(
         "served settings, 4 correct replicas, 2 views; the new primary lacks a prepared batch, \
              and its client retries; commits wait for the recovery",
@@ -813,7 +825,7 @@ fn relayed_votes(name: &str) -> Model {
             "fire Suspect",
         ],
     )
-    .sometimes_without_messages("the replica that lagged reaches the checkpoint", |now| {
+    .sometimes("the replica that lagged reaches the checkpoint", |now| {
         now.durable_states()
             .all(|(_, durable)| durable.low() == Sequence(2))
     })
@@ -874,7 +886,7 @@ fn flood(name: &str) -> Model {
             "fire Suspect",
         ],
     )
-    .sometimes_without_messages("a read waits", |now| {
+    .sometimes("a read waits", |now| {
         now.running()
             .any(|(_, state)| !state.volatile.reads.is_empty())
     })
@@ -901,7 +913,7 @@ fn batches(name: &str) -> Model {
             "fire Suspect",
         ],
     )
-    .sometimes_without_messages("a request waits for a batch", |now| {
+    .sometimes("a request waits for a batch", |now| {
         now.running().any(|(_, it)| {
             it.durable.slots.len() < it.volatile.pending.len() && !it.durable.slots.is_empty()
         })

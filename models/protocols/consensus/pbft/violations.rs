@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 
 use quorate_checker::check::{Check, Counts, Obligation, Settings};
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
+use quorate_checker::scope::of_clients;
 use quorate_checker::state::nobody_waits;
 use quorate_checker::world::AnyWorld;
 use quorate_consensus::pbft::Sizes;
@@ -385,7 +386,7 @@ fn progress() -> Vec<Check> {
         Check::violates(FAIR_RUNS, || {
             let cluster = first_primary(Behaviour::Silent).with(Bug::NoViewChange);
             clients("silent-primary-stays", &cluster, &[&[Increment]])
-                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .describe("a silent primary is never replaced, though every message arrives")
         }),
         Check::violates(EXECUTED, || {

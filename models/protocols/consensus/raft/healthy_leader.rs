@@ -6,9 +6,11 @@
 //! partitioned, crash, restart or be removed, and its election timer may fire at any time.
 
 use quorate_checker::check::Check;
+use quorate_checker::prefix::{N0, N1, PrefixStep, deliver, fire, pattern};
+use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::{Make, Variant};
-use quorate_consensus::raft::{Elections, MemberChange, MemberChanges, Raft, Role};
+use quorate_consensus::raft::{Elections, MemberChange, MemberChanges, Message, Raft, Role, Timer};
 use quorate_machine::{NodeId, NodeSet};
 
 use super::bugs::{Bug, make};
@@ -30,17 +32,18 @@ const HEALTHY: Cluster = Cluster {
 };
 
 /// The steps with which a world begins: node 1 elects node 0, and receives its first entry.
-const ELECTION: [&str; 6] = [
-    "n0's timer fires: Election",
-    "n1 receives from n0: RequestPreVote",
-    "n0 receives from n1: PreVote",
-    "n1 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
-    "n1 receives from n0: AppendEntries",
+const ELECTION: [PrefixStep<Message, Timer>; 6] = [
+    fire(N0, pattern!(Timer::Election)),
+    deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
+    deliver(N1, N0, pattern!(Message::PreVote { .. })),
+    deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N0, pattern!(Message::Vote { .. })),
+    deliver(N0, N1, pattern!(Message::AppendEntries { .. })),
 ];
 
 /// The steps of `ELECTION` for a cluster without pre-votes.
-const DIRECT_ELECTION: [&str; 4] = [ELECTION[0], ELECTION[3], ELECTION[4], ELECTION[5]];
+const DIRECT_ELECTION: [PrefixStep<Message, Timer>; 4] =
+    [ELECTION[0], ELECTION[3], ELECTION[4], ELECTION[5]];
 
 fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_, Raft>) -> Model {
     let election = match cluster.elections {
@@ -52,7 +55,7 @@ fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_
         .without_crashes()
         .crashes(NodeSet::from_iter([NodeId(2)]), cluster.crashes)
         .begins_after(election)
-        .always_of_nodes(NOT_DEPOSED, is_led_by_first)
+        .always(of_nodes(NOT_DEPOSED), is_led_by_first)
         .sometimes(CAMPAIGNS, |snapshot| {
             let mut running = snapshot.running();
             running.any(|(_, state)| match state.volatile.role {

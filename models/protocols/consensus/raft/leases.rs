@@ -16,7 +16,9 @@ use std::time::Duration;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost;
-use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
+use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};
+use quorate_checker::scope::observed;
+use quorate_checker::timed::{Count, Timed, TimedEvent, TimedTimer, Timing};
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::World;
 use quorate_consensus::raft::{
@@ -194,39 +196,38 @@ const LEASED: Cluster = Cluster {
 
 /// The steps with which each world begins: node 0 is elected, and commits its first entry. Node 2
 /// has been up for longer than a lease lasts, so no promise keeps it from voting.
-const BEGINNING: [&str; 14] = [
-    "n0's timer fires: Tick",
-    "n0's timer fires: Tick",
-    "n0's timer fires: Tick",
-    "n1's timer fires: Tick",
-    "n1's timer fires: Tick",
-    "n1's timer fires: Tick",
-    "n0's timer fires: Election",
-    "n1's timer fires: Election",
-    "n1 receives from n0: RequestPreVote",
-    "n0 receives from n1: PreVote",
-    "n1 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
-    "n1 receives from n0: AppendEntries",
-    "n0 receives from n1: Appended",
+const BEGINNING: [PrefixStep<Message, TimedTimer<Timer>>; 14] = [
+    fire(N0, pattern!(TimedTimer::Tick)),
+    fire(N0, pattern!(TimedTimer::Tick)),
+    fire(N0, pattern!(TimedTimer::Tick)),
+    fire(N1, pattern!(TimedTimer::Tick)),
+    fire(N1, pattern!(TimedTimer::Tick)),
+    fire(N1, pattern!(TimedTimer::Tick)),
+    fire(N0, pattern!(TimedTimer::Timer(Timer::Election))),
+    fire(N1, pattern!(TimedTimer::Timer(Timer::Election))),
+    deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
+    deliver(N1, N0, pattern!(Message::PreVote { .. })),
+    deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N0, pattern!(Message::Vote { .. })),
+    deliver(N0, N1, pattern!(Message::AppendEntries { .. })),
+    deliver(N1, N0, pattern!(Message::Appended { .. })),
 ];
 
 /// Steps that follow `BEGINNING` if node 2 campaigns. Node 2 receives the leader's first entry,
 /// without which it could not be elected. Node 2 then waits until its promise not to vote has
 /// expired.
-const ENTRY_OF_ANOTHER: [&str; 4] = [
-    "n2 receives from n0: AppendEntries",
-    "n2's timer fires: Tick",
-    "n2's timer fires: Tick",
-    "n2's timer fires: Tick",
+const ENTRY_OF_ANOTHER: [PrefixStep<Message, TimedTimer<Timer>>; 4] = [
+    deliver(N0, N2, pattern!(Message::AppendEntries { .. })),
+    fire(N2, pattern!(TimedTimer::Tick)),
+    fire(N2, pattern!(TimedTimer::Tick)),
+    fire(N2, pattern!(TimedTimer::Tick)),
 ];
 
 /// Steps that follow `BEGINNING`: node 1 answers a heartbeat, which gives the leader a lease.
-const FIRST_LEASE: [&str; 3] = [
-    "n0's timer fires: Heartbeat",
-    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1, entries: [], commit: 1, round: \
-     1",
-    "n0 receives from n1: Appended { term: t1, matching: 1, round: 1",
+const FIRST_LEASE: [PrefixStep<Message, TimedTimer<Timer>>; 3] = [
+    fire(N0, pattern!(TimedTimer::Timer(Timer::Heartbeat))),
+    deliver(N0, N1, pattern!(Message::AppendEntries { round: 1, .. })),
+    deliver(N1, N0, pattern!(Message::Appended { round: 1, .. })),
 ];
 
 /// Adds the assumption about clock drift, and [`LEASE_EXCLUSIVE`], which depends on that
@@ -242,10 +243,10 @@ where
             "the leader's clock loses no more than the permitted drift during a follower's timeout",
             |ghost| !ghost.has_drifted,
         )
-        .always_observed(LEASE_EXCLUSIVE, |seen| {
+        .always(observed(LEASE_EXCLUSIVE), |seen| {
             !seen.ghost.has_violated(LEASE_EXCLUSIVE)
         })
-        .sometimes_observed(SUCCESSOR, |seen| seen.ghost.has_successor)
+        .sometimes(observed(SUCCESSOR), |seen| seen.ghost.has_successor)
 }
 
 fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
@@ -261,7 +262,7 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
             },
         }
     };
-    let more: &[&str] = match bounds.rival {
+    let more: &[_] = match bounds.rival {
         Rival::Follower if bounds.has_clients => &FIRST_LEASE,
         Rival::Follower => &[],
         Rival::Another => &ENTRY_OF_ANOTHER,
@@ -271,7 +272,7 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     let mut world = World::new(name, members.collect(), LeaseHistory::new(bounds.drift))
         .crashes(follower, bounds.crashes)
         .begins_after(&[&BEGINNING[..], more].concat())
-        .always_observed(ELECTION_SAFETY, |seen| {
+        .always(observed(ELECTION_SAFETY), |seen| {
             !seen.ghost.has_violated(ELECTION_SAFETY)
         });
     world = with_leases(world);
@@ -279,8 +280,10 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
         world = world
             .client_at(follower, calls(0, &[Put("A")]))
             .client_at(NodeSet::from_iter([LEADER]), calls(1, &[Get]))
-            .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.calls.linearizable)
-            .sometimes_observed(READ_BY_LEASE, |seen| seen.ghost.has_read);
+            .always(observed(LINEARIZABLE), |seen| {
+                seen.ghost.clients.calls.linearizable
+            })
+            .sometimes(observed(READ_BY_LEASE), |seen| seen.ghost.has_read);
     }
     if let Some(to) = bounds.transferee {
         let transfer = Call::Transfer { call_id: 1000, to };

@@ -1,6 +1,8 @@
 //! Membership changes (§6; thesis chapter 4).
 
 use quorate_checker::check::{Check, Obligation};
+use quorate_checker::prefix::{N0, N1, client_calls, crash, restart};
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
@@ -100,8 +102,10 @@ pub(super) fn changing(
                     .despite(1, cluster.nodes())
             },
         )
-        .always_of_nodes(SECOND_MAJORITY, properties::no_second_majority)
-        .sometimes_observed(CHANGED, |seen| seen.ghost.memberships().next().is_some())
+        .always(of_nodes(SECOND_MAJORITY), properties::no_second_majority)
+        .sometimes(observed(CHANGED), |seen| {
+            seen.ghost.memberships().next().is_some()
+        })
 }
 
 fn correct(name: &str, cluster: Cluster, clients: &[&[MemberChange]]) -> Model {
@@ -164,7 +168,7 @@ fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
         MemberChange::Promote,
     ]
     .map(|change| change(NodeId(1)));
-    let replacement = ["client 0 calls n0", "n1 crashes", "n1 restarts"];
+    let replacement = [client_calls(0, N0), crash(N1), restart(N1)];
     changing(name, cluster, &[&changes], &|raft| {
         make(raft).bounded(ReplacedDisk)
     })
@@ -193,7 +197,7 @@ fn basic_changes() -> Vec<Check> {
         }),
         Check::holds(|| {
             correct("joint-members", JOINT, &[&replace()])
-                .sometimes_observed(COMPLETED, |seen| {
+                .sometimes(observed(COMPLETED), |seen| {
                     seen.ghost.memberships().any(|members| !members.is_joint())
                 })
                 .describe(

@@ -14,13 +14,15 @@ use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
+use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::World;
 use quorate_consensus::raft::obsolete::{Rules, View};
 use quorate_consensus::raft::{
-    Call, Elections, Event, FirstEntry, Flow, KeyValues, Leadership, MemberChanges, NO_WINDOW,
-    Operation, PENDING_MAX, Raft, Reads, RequestId, Snapshots, Timeouts, Timer,
+    Call, Elections, Event, FirstEntry, Flow, KeyValues, Leadership, MemberChanges, Message,
+    NO_WINDOW, Operation, PENDING_MAX, Raft, Reads, RequestId, Snapshots, Timeouts, Timer,
 };
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 
@@ -274,9 +276,13 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
         .crashes(cluster.nodes(), cluster.crashes);
     properties::with_safety(world, first)
         .sometimes(TWO_LEADERS, properties::two_leaders)
-        .sometimes_observed(COMMITTED, |seen| !seen.ghost.as_ref().committed.is_empty())
-        .sometimes_observed(OVERWRITTEN, |seen| seen.ghost.as_ref().has_overwritten())
-        .sometimes_observed(INDIRECTLY, |seen| {
+        .sometimes(observed(COMMITTED), |seen| {
+            !seen.ghost.as_ref().committed.is_empty()
+        })
+        .sometimes(observed(OVERWRITTEN), |seen| {
+            seen.ghost.as_ref().has_overwritten()
+        })
+        .sometimes(observed(INDIRECTLY), |seen| {
             seen.ghost.as_ref().has_committed_indirectly()
         })
 }
@@ -289,7 +295,7 @@ fn serving(
     make: Make<'_, Raft>,
 ) -> Model<ClientHistory> {
     world::<ClientHistory>(name, cluster, clients, make)
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.linearizable)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable)
 }
 
 fn drop_obsolete<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
@@ -496,25 +502,25 @@ fn larger_clusters() -> Vec<Check> {
 /// The beginning of Figure 8 of the paper, with three members. Node 0 leads, and appends an entry
 /// that no other node has. Node 1 leads the next term, and appends a different entry. Then node 0
 /// learns of the later term.
-const FIGURE_8: [&str; 9] = [
-    "n0's timer fires: Election",
-    "n1 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
-    "client 0 calls n0",
-    "n1's timer fires: Election",
-    "n2 receives from n1: RequestVote",
-    "n1 receives from n2: Vote",
-    "client 0 calls n1",
-    "n0 receives from n1: RequestVote",
+const FIGURE_8: [PrefixStep<Message, Timer>; 9] = [
+    fire(N0, pattern!(Timer::Election)),
+    deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N0, pattern!(Message::Vote { .. })),
+    client_calls(0, N0),
+    fire(N1, pattern!(Timer::Election)),
+    deliver(N1, N2, pattern!(Message::RequestVote { .. })),
+    deliver(N2, N1, pattern!(Message::Vote { .. })),
+    client_calls(0, N1),
+    deliver(N1, N0, pattern!(Message::RequestVote { .. })),
 ];
 
 /// The steps in which node 1 elects node 0, and node 0 commits its no-op.
-const FIRST_COMMIT: [&str; 5] = [
+const FIRST_COMMIT: [PrefixStep<Message, Timer>; 5] = [
     FIGURE_8[0],
     FIGURE_8[1],
     FIGURE_8[2],
-    "n1 receives from n0: AppendEntries",
-    "n0 receives from n1: Appended",
+    deliver(N0, N1, pattern!(Message::AppendEntries { .. })),
+    deliver(N1, N0, pattern!(Message::Appended { .. })),
 ];
 
 /// A world with two reads at a leader, which may be deposed between them while acknowledgements for

@@ -1,6 +1,7 @@
 //! The properties of Raft: Figure 3 of the paper, and those of replication, clients and extensions.
 
 use quorate_checker::ghost::Ghost;
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Observed, Snapshot};
 use quorate_checker::timed::{Timed, Timing};
 use quorate_checker::world::World;
@@ -92,12 +93,15 @@ pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
     first: NodeSet,
 ) -> World<M, G> {
     world
-        .always_observed(ELECTION_SAFETY, is_unviolated(ELECTION_SAFETY))
-        .always_observed(STATE_MACHINE_SAFETY, is_unviolated(STATE_MACHINE_SAFETY))
-        .always_observed(OWN_TERM, is_unviolated(OWN_TERM))
-        .always_of_nodes(LOG_MATCHING, log_matching)
-        .always_of_nodes(MATCH_INDEX, match_index_is_sound)
-        .always_of_nodes(SURVIVES, move |nodes| survives(nodes, first))
+        .always(observed(ELECTION_SAFETY), is_unviolated(ELECTION_SAFETY))
+        .always(
+            observed(STATE_MACHINE_SAFETY),
+            is_unviolated(STATE_MACHINE_SAFETY),
+        )
+        .always(observed(OWN_TERM), is_unviolated(OWN_TERM))
+        .always(of_nodes(LOG_MATCHING), log_matching)
+        .always(of_nodes(MATCH_INDEX), match_index_is_sound)
+        .always(of_nodes(SURVIVES), move |nodes| survives(nodes, first))
         .always(LEADER_APPEND_ONLY, leader_append_only)
         .always(LEADER_COMPLETENESS, leader_completeness)
 }

@@ -2,6 +2,7 @@
 //! expired.
 
 use quorate_checker::check::Check;
+use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Modification};
 use quorate_consensus::raft::{Call, Event, Message, Raft};
 use quorate_machine::{Input, Outbox, Output, State};
@@ -34,7 +35,7 @@ const EXPIRING_SNAPSHOTS: Cluster = Cluster {
 
 fn expiring(name: &str, cluster: Cluster, clients: &[Script]) -> Model<ClientHistory> {
     correct_serving(name, cluster, clients)
-        .sometimes_observed(FORGOTTEN, |seen| seen.ghost.calls.forgotten)
+        .sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten)
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -45,7 +46,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 THREE,
                 &[&[Increment, ReuseRequestId, Put("A")]],
             )
-            .sometimes_observed(CONFLICT, |seen| seen.ghost.calls.has_conflict())
+            .sometimes(observed(CONFLICT), |seen| seen.ghost.calls.has_conflict())
             .describe(
                 "three members, two terms; a client increments, and puts with the same request id",
             )

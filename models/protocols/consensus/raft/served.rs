@@ -23,6 +23,7 @@ mod worlds;
 use std::time::Duration;
 
 use quorate_checker::bounded::Bound;
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::timed::{Timed, TimedEvent};
 use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_checker::world::{AnyWorld, World};
@@ -228,8 +229,12 @@ impl Scenario {
     fn world(self, name: &str, make: Make<'_, Server>) -> Model {
         let world = World::new(name, self.bounded(make), ServerHistory::default())
             .recovery_machines(self.unbounded(make))
-            .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.calls.linearizable)
-            .always_observed(history::ANSWERS, |seen| !seen.ghost.has_wrong_answer);
+            .always(observed(LINEARIZABLE), |seen| {
+                seen.ghost.clients.calls.linearizable
+            })
+            .always(observed(history::ANSWERS), |seen| {
+                !seen.ghost.has_wrong_answer
+            });
         self.with_properties(world, is_new_reply)
     }
 
@@ -251,9 +256,11 @@ impl Scenario {
         let history = LeaseHistory::new(leases::DRIFT);
         let world = World::new(name, with_clocks(scenario.bounded(make)), history)
             .recovery_machines(with_clocks(scenario.unbounded(make)))
-            .always_observed(LINEARIZABLE, |seen| seen.ghost.clients.calls.linearizable)
-            .sometimes_observed(leases::READ_BY_LEASE, |seen| seen.ghost.has_read)
-            .sometimes_observed(READ, |seen| seen.ghost.clients.calls.has_read());
+            .always(observed(LINEARIZABLE), |seen| {
+                seen.ghost.clients.calls.linearizable
+            })
+            .sometimes(observed(leases::READ_BY_LEASE), |seen| seen.ghost.has_read)
+            .sometimes(observed(READ), |seen| seen.ghost.clients.calls.has_read());
         scenario.with_properties(
             leases::with_leases(world),
             |event| matches!(event, TimedEvent::Event(event) if is_new_reply(event)),
@@ -274,18 +281,20 @@ impl Scenario {
         let first = NodeSet::first(self.members);
         with_safety(world, first)
             .always(STORES, move |snapshot| stores(snapshot, self.clients_max))
-            .always_of_nodes(SECOND_MAJORITY, no_second_majority)
+            .always(of_nodes(SECOND_MAJORITY), no_second_majority)
             .always(properties::SNAPSHOTS, move |snapshot| {
                 properties::snapshots_match_the_log(snapshot, first, self.clients_max)
             })
-            .always_of_nodes(properties::BOUNDED, move |nodes| {
+            .always(of_nodes(properties::BOUNDED), move |nodes| {
                 let mut running = nodes.iter().filter_map(|node| node.up());
                 running.all(|state| properties::is_bounded(&server, state))
             })
-            .always_of_nodes(properties::TIMERS, |nodes| {
+            .always(of_nodes(properties::TIMERS), |nodes| {
                 nodes.iter().all(|node| properties::timers_fit(node))
             })
-            .sometimes_observed(COMMITTED, |seen| !seen.ghost.as_ref().committed.is_empty())
+            .sometimes(observed(COMMITTED), |seen| {
+                !seen.ghost.as_ref().committed.is_empty()
+            })
             .recovers_with(
                 A_LEADER_COMMITS,
                 SOON,
@@ -323,20 +332,24 @@ pub fn timed_server(world: &AnyWorld) -> Option<&Server> {
 /// corresponding [`FEATURES`].
 fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str]) -> World<M, G> {
     if shown.contains(&INSTALLED) {
-        world = world.sometimes_observed(INSTALLED, |seen| seen.ghost.as_ref().has_installed);
+        world = world.sometimes(observed(INSTALLED), |seen| {
+            seen.ghost.as_ref().has_installed
+        });
     }
     if shown.contains(&CHANGED) {
-        world = world.sometimes_observed(CHANGED, |seen| {
+        world = world.sometimes(observed(CHANGED), |seen| {
             seen.ghost.as_ref().memberships().next().is_some()
         });
     }
     if shown.contains(&TRANSFERRED) {
-        world = world.sometimes_observed(TRANSFERRED, |seen| seen.ghost.as_ref().has_transferred);
+        world = world.sometimes(observed(TRANSFERRED), |seen| {
+            seen.ghost.as_ref().has_transferred
+        });
     }
     if shown.contains(&RESTARTED) {
         let nodes = world.len();
         let budget = world.fault_budget().crashes;
-        world = world.sometimes_without_messages(RESTARTED, move |state| {
+        world = world.sometimes(RESTARTED, move |state| {
             // The adversary counts the crashes that are left, so a lower count means that a node
             // has crashed.
             state.adversary.crashes < budget && state.running().count() == nodes
@@ -347,7 +360,7 @@ fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str
 
 /// Adds the `sometimes` property that a read returns, which proves that the world exercises reads.
 fn reading(world: Model) -> Model {
-    world.sometimes_observed(READ, |seen| seen.ghost.clients.calls.has_read())
+    world.sometimes(observed(READ), |seen| seen.ghost.clients.calls.has_read())
 }
 
 fn is_new_reply(event: &Event) -> bool {

@@ -3,6 +3,8 @@
 
 use quorate_checker::check::{Check, Obligation};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
+use quorate_checker::scope::observed;
 use quorate_checker::variant::{Modification, Variant};
 use quorate_consensus::raft::{
     Durable, Flow, Index, Message, Raft, Role, Snapshots, Store, Volatile,
@@ -55,7 +57,9 @@ pub(super) fn with_stores<G: Ghost<Member> + AsRef<History>>(
         .always(STORES, move |snapshot| {
             properties::stores(snapshot, clients_max)
         })
-        .sometimes_observed(INSTALLED, |seen| seen.ghost.as_ref().has_installed)
+        .sometimes(observed(INSTALLED), |seen| {
+            seen.ghost.as_ref().has_installed
+        })
 }
 
 /// Node 2 needs a snapshot, which is sent in three pipelined pieces, and may crash. Meanwhile the
@@ -73,12 +77,24 @@ fn under_load(name: &str, kept_max: u32) -> Model {
         ..ONE_TERM
     };
     let commits = [
-        "client 0 calls n0",
-        "n1 receives from n0: AppendEntries { term: t1, previous: 0@t0, entries: [c",
-        "n0 receives from n1: Appended",
-        "client 1 calls n0",
-        "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-        "n0 receives from n1: Appended { term: t1, matching: 2",
+        client_calls(0, N0),
+        deliver(
+            N0,
+            N1,
+            pattern!(Message::AppendEntries { entries, .. } if !entries.is_empty()),
+        ),
+        deliver(N1, N0, pattern!(Message::Appended { .. })),
+        client_calls(1, N0),
+        deliver(
+            N0,
+            N1,
+            pattern!(Message::AppendEntries { previous, .. } if previous.index.0 == 1),
+        ),
+        deliver(
+            N1,
+            N0,
+            pattern!(Message::Appended { matching, .. } if matching.0 == 2),
+        ),
     ];
     let world = world(
         name,

@@ -1,6 +1,7 @@
 //! Transfers of the leadership (thesis §3.10). The transferee is always node 2.
 
 use quorate_checker::check::{Check, Obligation};
+use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_consensus::raft::{Call, Message, Raft, Timer};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
@@ -26,7 +27,7 @@ fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_,
                 .running()
                 .any(|(_, state)| properties::is_transferring(&state.volatile))
         })
-        .sometimes_observed(TRANSFERRED, |seen| seen.ghost.has_transferred)
+        .sometimes(observed(TRANSFERRED), |seen| seen.ghost.has_transferred)
 }
 
 /// A world of the correct machine. The nodes other than the transferee are symmetric.

@@ -17,6 +17,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::check::Check;
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
@@ -249,11 +250,14 @@ fn world(
     clients
         .fold(world, |world, (id, script)| world.client(calls(id, script)))
         .crashes(NodeSet::from_iter(last), cluster.crashes)
-        .always_observed(ELECTION_SAFETY, is_unviolated(ELECTION_SAFETY))
-        .always_observed(STATE_MACHINE_SAFETY, is_unviolated(STATE_MACHINE_SAFETY))
-        .always_observed(OWN_TERM, is_unviolated(OWN_TERM))
-        .always_of_nodes(SURVIVES, move |nodes| survives(nodes, first))
-        .sometimes_observed(COMMITTED, |seen| !seen.ghost.committed.is_empty())
+        .always(observed(ELECTION_SAFETY), is_unviolated(ELECTION_SAFETY))
+        .always(
+            observed(STATE_MACHINE_SAFETY),
+            is_unviolated(STATE_MACHINE_SAFETY),
+        )
+        .always(observed(OWN_TERM), is_unviolated(OWN_TERM))
+        .always(of_nodes(SURVIVES), move |nodes| survives(nodes, first))
+        .sometimes(observed(COMMITTED), |seen| !seen.ghost.committed.is_empty())
         .sometimes(LAGS, |snapshot| {
             let mut running = snapshot.running();
             let lags = running.any(|(_, state)| state.durable != state.volatile.durable);

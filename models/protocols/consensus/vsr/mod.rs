@@ -5,8 +5,11 @@ pub mod model;
 
 use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
 use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::prefix::{
+    N0, N1, N2, N3, N4, PrefixStep, client_calls, crash, deliver, fire, pattern, restart,
+};
 use quorate_checker::world::{AnyWorld, World};
-use quorate_consensus::vsr::ViewChanges;
+use quorate_consensus::vsr::{Message, Timer, ViewChanges};
 
 use bugs::Bug;
 use model::{AGREE, Bounds, PROGRESS, SERVES, SURVIVE, has_majority};
@@ -24,46 +27,46 @@ const ONE_CALL: Bounds = Bounds {
 
 /// Fixed steps with which a world begins: n1 proposes view 1, crashes, and recovers into view 0,
 /// having forgotten its proposal.
-const FORGOTTEN: &[&str] = &[
-    "n1's timer fires: Timeout",
-    "n1 crashes",
-    "n1 restarts",
-    "n0 receives from n1: Recovery",
-    "n2 receives from n1: Recovery",
-    "n1 receives from n0",
-    "n1 receives from n2",
+const FORGOTTEN: &[PrefixStep<Message, Timer>] = &[
+    fire(N1, pattern!(Timer::Timeout)),
+    crash(N1),
+    restart(N1),
+    deliver(N1, N0, pattern!(Message::Recovery { .. })),
+    deliver(N1, N2, pattern!(Message::Recovery { .. })),
+    deliver(N0, N1, pattern!(_)),
+    deliver(N2, N1, pattern!(_)),
 ];
 
 /// Fixed steps with which a world of five replicas begins. n2 counts the `StartViewChange` vote of
 /// n3 for view 1, and learns only from n1 that n3 has restarted. Then n2 restarts too, and n2 and
 /// n3 help n0 to commit an operation in view 0. Five replicas are needed, because among three the
 /// second vote already completes the quorum.
-const STALE_VOTE: &[&str] = &[
-    "n3's timer fires: Timeout",
-    "n2 receives from n3",
-    "n3 crashes",
-    "n3 restarts",
-    "n0 receives from n3: Recovery",
-    "n1 receives from n3: Recovery",
-    "n4 receives from n3: Recovery",
-    "n3 receives from n0",
-    "n3 receives from n1",
-    "n3 receives from n4",
-    "n1's timer fires: Timeout",
-    "n2 receives from n1",
-    "n2 crashes",
-    "n2 restarts",
-    "n0 receives from n2: Recovery",
-    "n3 receives from n2: Recovery",
-    "n4 receives from n2: Recovery",
-    "n2 receives from n0",
-    "n2 receives from n3: RecoveryResponse",
-    "n2 receives from n4",
-    "client 0",
-    "n2 receives from n0: Prepare",
-    "n3 receives from n0: Prepare",
-    "n0 receives from n2: PrepareOk",
-    "n0 receives from n3: PrepareOk",
+const STALE_VOTE: &[PrefixStep<Message, Timer>] = &[
+    fire(N3, pattern!(Timer::Timeout)),
+    deliver(N3, N2, pattern!(_)),
+    crash(N3),
+    restart(N3),
+    deliver(N3, N0, pattern!(Message::Recovery { .. })),
+    deliver(N3, N1, pattern!(Message::Recovery { .. })),
+    deliver(N3, N4, pattern!(Message::Recovery { .. })),
+    deliver(N0, N3, pattern!(_)),
+    deliver(N1, N3, pattern!(_)),
+    deliver(N4, N3, pattern!(_)),
+    fire(N1, pattern!(Timer::Timeout)),
+    deliver(N1, N2, pattern!(_)),
+    crash(N2),
+    restart(N2),
+    deliver(N2, N0, pattern!(Message::Recovery { .. })),
+    deliver(N2, N3, pattern!(Message::Recovery { .. })),
+    deliver(N2, N4, pattern!(Message::Recovery { .. })),
+    deliver(N0, N2, pattern!(_)),
+    deliver(N3, N2, pattern!(Message::RecoveryResponse { .. })),
+    deliver(N4, N2, pattern!(_)),
+    client_calls(0, N0),
+    deliver(N0, N2, pattern!(Message::Prepare { .. })),
+    deliver(N0, N3, pattern!(Message::Prepare { .. })),
+    deliver(N2, N0, pattern!(Message::PrepareOk { .. })),
+    deliver(N3, N0, pattern!(Message::PrepareOk { .. })),
 ];
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]

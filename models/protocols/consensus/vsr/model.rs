@@ -3,6 +3,7 @@
 
 use quorate_checker::action::Cut;
 use quorate_checker::calls::Calls;
+use quorate_checker::prefix::PrefixStep;
 use quorate_checker::prelude::*;
 use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
@@ -44,7 +45,7 @@ pub struct Bounds {
     /// then lacks only the primary's heartbeats.
     pub heartbeats: bool,
     /// The fixed steps after which the world begins.
-    pub prefix: &'static [&'static str],
+    pub prefix: &'static [PrefixStep<Message, Timer>],
 }
 
 impl Bounds {
@@ -103,8 +104,8 @@ impl Bounds {
                 move |sent, node| is_obsolete(sent, node, can_crash),
             )
             .linearizable(|store, operation| operation.execute(store))
-            .always_of_nodes(AGREE, agree)
-            .always_of_nodes(SURVIVE, survive)
+            .always(of_nodes(AGREE), agree)
+            .always(of_nodes(SURVIVE), survive)
             .except(RETURNS)
             .recovers_with(
                 PROGRESS,

@@ -123,18 +123,18 @@ fn world(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
         },
     };
     let mut world = World::new(name, vec![cluster], History::new(setting))
-        .always_observed(COMPLETENESS, |seen| seen.ghost.is_complete())
-        .always_observed(BOUNDED, |seen| seen.ghost.is_bounded())
+        .always(observed(COMPLETENESS), |seen| seen.ghost.is_complete())
+        .always(observed(BOUNDED), |seen| seen.ghost.is_bounded())
         .recovers(REVOKED, ROUNDS, |snapshot: &Snapshot<'_, _, History>| {
             snapshot.ghost.is_accurate()
         });
     if setting.mistakes_max() > 0 {
-        world = world.sometimes_observed("a node makes every mistake that it may", |seen| {
+        world = world.sometimes(observed("a node makes every mistake that it may"), |seen| {
             seen.ghost.is_at_bound()
         });
     }
     if setting.crashes > 0 {
-        world = world.sometimes_observed("a crash was long enough ago", |seen| {
+        world = world.sometimes(observed("a crash was long enough ago"), |seen| {
             seen.ghost.has_detectable()
         });
     }

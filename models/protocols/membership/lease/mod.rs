@@ -179,17 +179,19 @@ fn with_successor(
 
 fn with_properties(world: Model, bounds: Bounds) -> Model {
     let mut world = world
-        .always_observed(ONE_HOLDER, |seen| !seen.ghost.overlapped)
-        .always_observed(LARGER, |seen| !seen.ghost.reused)
-        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
-        .sometimes_observed("a second lease begins, while clocks are good", |seen| {
-            seen.ghost.has_second_lease() && !seen.ghost.drifted
-        })
-        .sometimes_observed("two hold at once, for a clock was too slow", |seen| {
-            seen.ghost.overlapped_by_drift
-        });
+        .always(observed(ONE_HOLDER), |seen| !seen.ghost.overlapped)
+        .always(observed(LARGER), |seen| !seen.ghost.reused)
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
+        .sometimes(
+            observed("a second lease begins, while clocks are good"),
+            |seen| seen.ghost.has_second_lease() && !seen.ghost.drifted,
+        )
+        .sometimes(
+            observed("two hold at once, for a clock was too slow"),
+            |seen| seen.ghost.overlapped_by_drift,
+        );
     if bounds.has(Renew) {
-        world = world.sometimes_observed("a lease is extended, and passes on", |seen| {
+        world = world.sometimes(observed("a lease is extended, and passes on"), |seen| {
             seen.ghost.extended && seen.ghost.has_second_lease()
         });
     }
@@ -197,13 +199,16 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         return world;
     }
     world
-        .always_observed(NEVER_FALL, |seen| !seen.ghost.fell)
-        .always_observed(NO_INTERLEAVING, |seen| !seen.ghost.interleaved)
-        .always_observed(ONLY_DEPOSED, |seen| !seen.ghost.refused_wrongly)
-        .sometimes_observed("two leases write", |seen| seen.ghost.has_two_writers())
-        .sometimes_observed("a write is refused, though clocks are good", |seen| {
-            seen.ghost.refused && !seen.ghost.drifted
+        .always(observed(NEVER_FALL), |seen| !seen.ghost.fell)
+        .always(observed(NO_INTERLEAVING), |seen| !seen.ghost.interleaved)
+        .always(observed(ONLY_DEPOSED), |seen| !seen.ghost.refused_wrongly)
+        .sometimes(observed("two leases write"), |seen| {
+            seen.ghost.has_two_writers()
         })
+        .sometimes(
+            observed("a write is refused, though clocks are good"),
+            |seen| seen.ghost.refused && !seen.ghost.drifted,
+        )
 }
 
 /// A world with a successor: an extra client that asks for the lease. Once faults have ended and

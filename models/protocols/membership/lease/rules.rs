@@ -479,8 +479,8 @@ fn world(name: &str, make: Make<'_, Lease>) -> Model {
         RULES,
         inputs,
     )
-    .always_observed(LARGER, |seen| !seen.ghost.reused)
-    .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+    .always(observed(LARGER), |seen| !seen.ghost.reused)
+    .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
     .recovers_with(PASSES_ON, ROUNDS, is_idle, |recovery| {
         let recovery = recovery.without_history().without_messages();
         recovery.despite(1, holders).then_serves(
@@ -502,7 +502,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(|| {
             renewing("steps-of-one", &Variant::correct)
                 .crashes(NodeId(0), 1)
-                .sometimes_without_messages("a restart begins a new incarnation", |state| {
+                .sometimes("a restart begins a new incarnation", |state| {
                     state
                         .durable_states()
                         .any(|(_, durable)| durable.incarnation == 2)

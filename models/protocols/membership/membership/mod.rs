@@ -12,6 +12,7 @@ use std::fmt;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::World;
@@ -269,7 +270,9 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
 fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     let mut world = without_properties(name, bounds, make);
     for name in [ONE_WRITER, NEVER_FALL] {
-        world = world.always_observed(name, move |seen| !seen.ghost.service.violations.of(name));
+        world = world.always(observed(name), move |seen| {
+            !seen.ghost.service.violations.of(name)
+        });
     }
     let workers = NodeSet::first(bounds.probes.len());
     // With the settings of a deployment, a side with exactly half of the workers stays active only
@@ -297,11 +300,11 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
                 recovery.without_messages()
             }
         })
-        .always_of_nodes(SEES, move |nodes| {
+        .always(of_nodes(SEES), move |nodes| {
             nodes.iter().copied().take(workers.len()).all(views_agree)
         })
-        .sometimes_observed(BELIEVED_DEAD, |seen| seen.ghost.believed_dead)
-        .sometimes_observed(BOTH_RUN, |seen| seen.ghost.service.both_run())
+        .sometimes(observed(BELIEVED_DEAD), |seen| seen.ghost.believed_dead)
+        .sometimes(observed(BOTH_RUN), |seen| seen.ghost.service.both_run())
 }
 
 /// The workers that SWIM believes alive or only suspects, its own node included.
@@ -323,10 +326,12 @@ fn views_agree(node: &NodeState<Variant<Membership>>) -> bool {
 fn writing(name: &str, bounds: Bounds) -> Model {
     world(name, bounds, &Variant::correct)
         .never(RETRY)
-        .sometimes_observed("two nodes write, each in its epoch", |seen| {
+        .sometimes(observed("two nodes write, each in its epoch"), |seen| {
             seen.ghost.service.both_wrote()
         })
-        .sometimes_observed("a write is fenced", |seen| seen.ghost.service.fenced)
+        .sometimes(observed("a write is fenced"), |seen| {
+            seen.ghost.service.fenced
+        })
 }
 
 /// True if every write has returned, and only the lowest running worker runs the service, under the
@@ -349,10 +354,10 @@ fn lowest_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
 
 /// A world in which a worker is believed dead, and later believed alive again.
 fn recovering(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
-    world(name, bounds, make)
-        .sometimes_observed("a member believed dead is believed alive again", |seen| {
-            seen.ghost.revived
-        })
+    world(name, bounds, make).sometimes(
+        observed("a member believed dead is believed alive again"),
+        |seen| seen.ghost.revived,
+    )
 }
 
 /// The composition of SWIM and the singleton service, its worlds and its seeded bugs.

@@ -7,6 +7,7 @@
 //! A *recovery* is the fair run without further faults that the checker starts from each reachable
 //! state, to check progress.
 
+use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, deliver, fire, pattern};
 use quorate_membership::singleton::{self, Role};
 use quorate_membership::split_brain::Roster;
 use quorate_membership::swim::{self, MemberState, Status};
@@ -198,15 +199,18 @@ fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
 
 /// The steps that lead to a state in which the first worker has the lease, and the second believes
 /// it dead.
-const DEPOSED: &[&str] = &[
-    "n0's timer fires: Singleton(Settle",
-    "n2's timer fires: Singleton(Settle",
-    "n3 receives from n0",
-    "n0 receives from n3",
-    "n1's timer fires: Swim(Probe { peer: n0",
-    "n1's timer fires: Swim(Direct",
-    "n1's timer fires: Swim(Indirect",
-    "n1's timer fires: Swim(Suspicion",
+const DEPOSED: &[PrefixStep<Message, Timer>] = &[
+    fire(N0, pattern!(Timer::Singleton(singleton::Timer::Settle))),
+    fire(N2, pattern!(Timer::Singleton(singleton::Timer::Settle))),
+    deliver(N0, N3, pattern!(_)),
+    deliver(N3, N0, pattern!(_)),
+    fire(
+        N1,
+        pattern!(Timer::Swim(swim::Timer::Probe { peer: N0, .. })),
+    ),
+    fire(N1, pattern!(Timer::Swim(swim::Timer::Direct { .. }))),
+    fire(N1, pattern!(Timer::Swim(swim::Timer::Indirect { .. }))),
+    fire(N1, pattern!(Timer::Swim(swim::Timer::Suspicion { .. }))),
 ];
 
 /// A world that begins after [`DEPOSED`], in which a client writes at each of the two workers.
@@ -218,10 +222,12 @@ fn takeover(name: &str, bounds: Bounds) -> Model {
         .never(KEEP_LEASE)
         .client_at(NodeId(0), [write(0)])
         .client_at(NodeId(1), [write(1)])
-        .sometimes_observed("two nodes write, each in its epoch", |seen| {
+        .sometimes(observed("two nodes write, each in its epoch"), |seen| {
             seen.ghost.service.both_wrote()
         })
-        .sometimes_observed("a write is fenced", |seen| seen.ghost.service.fenced)
+        .sometimes(observed("a write is fenced"), |seen| {
+            seen.ghost.service.fenced
+        })
 }
 
 fn write(call_id: CallId) -> Call {
@@ -290,10 +296,10 @@ fn serves_despite_cuts(world: Model, mut cuts: Vec<Cut>) -> Model {
 
 /// The steps that lead to a state in which all three workers have decided on their roles, and the
 /// first has asked for the lease.
-const DECIDED: &[&str] = &[
-    "n0's timer fires: Singleton(Settle",
-    "n1's timer fires: Singleton(Settle",
-    "n2's timer fires: Singleton(Settle",
+const DECIDED: &[PrefixStep<Message, Timer>] = &[
+    fire(N0, pattern!(Timer::Singleton(singleton::Timer::Settle))),
+    fire(N1, pattern!(Timer::Singleton(singleton::Timer::Settle))),
+    fire(N2, pattern!(Timer::Singleton(singleton::Timer::Settle))),
 ];
 
 /// A world that begins after [`DECIDED`], in which a client writes.
@@ -323,20 +329,23 @@ fn frees_writes(world: Model) -> Model {
 
 /// The steps by which the first of two workers gets the lease, and then five of its pings go
 /// unanswered. The authority passes it over, and tells the second worker.
-const UNANSWERED: &[&str] = &[
-    "n0's timer fires: Singleton(Settle",
-    "n1's timer fires: Singleton(Settle",
-    "n2 receives from n0",
-    "n0 receives from n2",
-    "n0's timer fires: Singleton(Ping",
-    "n0's timer fires: Singleton(Ping",
-    "n0's timer fires: Singleton(Ping",
-    "n0's timer fires: Singleton(Ping",
-    "n0's timer fires: Singleton(Ping",
-    "n2's timer fires: Singleton(Silence(n0",
-    "n1's timer fires: Singleton(Ping",
-    "n2 receives from n1",
-    "n1 receives from n2",
+const UNANSWERED: &[PrefixStep<Message, Timer>] = &[
+    fire(N0, pattern!(Timer::Singleton(singleton::Timer::Settle))),
+    fire(N1, pattern!(Timer::Singleton(singleton::Timer::Settle))),
+    deliver(N0, N2, pattern!(_)),
+    deliver(N2, N0, pattern!(_)),
+    fire(N0, pattern!(Timer::Singleton(singleton::Timer::Ping))),
+    fire(N0, pattern!(Timer::Singleton(singleton::Timer::Ping))),
+    fire(N0, pattern!(Timer::Singleton(singleton::Timer::Ping))),
+    fire(N0, pattern!(Timer::Singleton(singleton::Timer::Ping))),
+    fire(N0, pattern!(Timer::Singleton(singleton::Timer::Ping))),
+    fire(
+        N2,
+        pattern!(Timer::Singleton(singleton::Timer::Silence(N0))),
+    ),
+    fire(N1, pattern!(Timer::Singleton(singleton::Timer::Ping))),
+    deliver(N1, N2, pattern!(_)),
+    deliver(N2, N1, pattern!(_)),
 ];
 
 /// A world that begins after [`UNANSWERED`]. Recoveries must bring the service back.

@@ -7,6 +7,7 @@
 //! client's call, at any node and at any time. This covers every view that SWIM or another detector
 //! could have.
 
+use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
 use quorate_membership::Membership;
 use quorate_membership::lease::{self, Lease, Outcome};
 use quorate_membership::singleton::{Call, Event, REQUESTS_UNBOUNDED, Role, Singleton, Timer};
@@ -127,7 +128,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
         world = world.client((0..*count).map(write));
     }
     for name in [ONE_WRITER, NEVER_FALL, ASIDE] {
-        world = world.always_observed(name, move |seen| !seen.ghost.violations.of(name));
+        world = world.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     world
         .recovers_with(
@@ -169,8 +170,10 @@ fn runs(node: &NodeState<Variant<Singleton>>) -> bool {
 /// A world without writes, in which a node may ask for the lease twice and any one node may crash.
 fn healing(name: &str, make: Make<'_, Singleton>) -> Model {
     world(name, HEALING, make)
-        .sometimes_observed("a node waits for its turn", |seen| seen.ghost.waited)
-        .sometimes_observed("both are to run", |seen| seen.ghost.both_run())
+        .sometimes(observed("a node waits for its turn"), |seen| {
+            seen.ghost.waited
+        })
+        .sometimes(observed("both are to run"), |seen| seen.ghost.both_run())
 }
 
 /// A world of four workers, in which the rules for single steps are checked. The first worker's
@@ -272,9 +275,9 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
         .client_at(NodeId(0), [sees(&[0, 1])])
         .client_at(NodeId(1), [sees(&[0, 1])])
         .begins_after(&[
-            "client 0 calls",
-            "client 1 calls",
-            "n1's timer fires: Settle",
+            client_calls(0, N0),
+            client_calls(1, N1),
+            fire(N1, pattern!(Timer::Settle)),
         ])
         .fires_only_in_recovery(|timer| {
             matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease)
@@ -345,14 +348,15 @@ pub fn protocol() -> Suite {
 fn correct(name: &str, bounds: Bounds) -> Model {
     world(name, bounds, &Variant::correct)
         .never(RETRY)
-        .sometimes_observed("two nodes write, each in its epoch", |seen| {
+        .sometimes(observed("two nodes write, each in its epoch"), |seen| {
             seen.ghost.both_wrote()
         })
-        .sometimes_observed("a write is fenced", |seen| seen.ghost.fenced)
-        .sometimes_observed("a node that has stepped aside refuses a call", |seen| {
-            seen.ghost.refused_aside
-        })
-        .sometimes_observed("both are to run", |seen| seen.ghost.both_run())
+        .sometimes(observed("a write is fenced"), |seen| seen.ghost.fenced)
+        .sometimes(
+            observed("a node that has stepped aside refuses a call"),
+            |seen| seen.ghost.refused_aside,
+        )
+        .sometimes(observed("both are to run"), |seen| seen.ghost.both_run())
 }
 
 fn worlds() -> Vec<Check> {

@@ -147,26 +147,31 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         model: model.clone(),
     };
     let world = World::new(name, vec![machine], History::default())
-        .always_observed(ONE_SIDE, |seen| seen.ghost.has_one_side())
-        .always_observed(ASIDE, |seen| !seen.ghost.aside_serves)
+        .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
+        .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)
         .recovers(STAYS_ACTIVE, ROUNDS_WHILE_CUT, move |snapshot| {
             cluster(snapshot).is_some_and(|cluster| has_settled(&model, &strategy, cluster))
         })
         .recovers(REJOIN, ROUNDS, |snapshot| {
             cluster(snapshot).is_some_and(has_rejoined)
         })
-        .sometimes_observed("a side has taken over", |seen| seen.ghost.has_taken_over())
-        .sometimes_observed("a node that has stepped aside refuses a call", |seen| {
-            seen.ghost.aside_refuses
+        .sometimes(observed("a side has taken over"), |seen| {
+            seen.ghost.has_taken_over()
         })
-        .sometimes_observed("everybody serves", |seen| seen.ghost.is_whole());
+        .sometimes(
+            observed("a node that has stepped aside refuses a call"),
+            |seen| seen.ghost.aside_refuses,
+        )
+        .sometimes(observed("everybody serves"), |seen| seen.ghost.is_whole());
     if !is_changing {
         return world;
     }
     // The side that stays active depends on which nodes know of the change, so the property that
     // predicts this side is left out.
     (world.except(STAYS_ACTIVE))
-        .sometimes_observed("a member joins or leaves", |seen| seen.ghost.has_changed)
+        .sometimes(observed("a member joins or leaves"), |seen| {
+            seen.ghost.has_changed
+        })
         .sometimes("two nodes know different members", |snapshot| {
             let nodes = cluster(snapshot)
                 .into_iter()

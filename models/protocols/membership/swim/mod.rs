@@ -5,10 +5,12 @@
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::prefix::{N0, N1, N2, crash, deliver, fire, pattern};
+use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{DiskModel, World};
 use quorate_machine::{NodeId, NodeSet};
-use quorate_membership::swim::{Call, Swim};
+use quorate_membership::swim::{Call, Message, Swim, Timer};
 
 mod bounds;
 mod bugs;
@@ -199,9 +201,9 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
         .into_iter()
         .fold(world(name, setting, make), World::except)
         .begins_after(&[
-            "n0's timer fires: Probe { peer: n1",
-            "n0's timer fires: Direct",
-            "n0 crashes",
+            fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
+            fire(N0, pattern!(Timer::Direct { .. })),
+            crash(N0),
         ])
         .never("crash")
         .never("fire Suspicion")
@@ -212,7 +214,7 @@ fn with_two_symmetric(world: Model) -> Model {
 }
 
 fn with_spread(world: Model) -> Model {
-    world.sometimes_observed("a suspicion is passed on", |seen| {
+    world.sometimes(observed("a suspicion is passed on"), |seen| {
         seen.ghost.suspicion_spread
     })
 }
@@ -220,7 +222,7 @@ fn with_spread(world: Model) -> Model {
 fn with_calls(world: Model) -> Model {
     world
         .client([Call::Members { call_id: 0 }, Call::Leave { call_id: 1 }])
-        .sometimes_observed("a call is answered", |seen| seen.ghost.answered)
+        .sometimes(observed("a call is answered"), |seen| seen.ghost.answered)
 }
 
 /// SWIM, its worlds and its seeded bugs.
@@ -332,16 +334,16 @@ fn worlds_of_three() -> Vec<Check> {
                      on",
                 )
                 .begins_after(&[
-                    "n0's timer fires: Probe { peer: n2",
-                    "n0's timer fires: Direct",
-                    "n0's timer fires: Indirect",
-                    "n0's timer fires: Probe { peer: n1",
-                    "n1 receives from n0: Ping {",
-                    "n0 receives from n1: Ack",
-                    "n1's timer fires: Probe { peer: n2",
+                    fire(N0, pattern!(Timer::Probe { peer: N2, .. })),
+                    fire(N0, pattern!(Timer::Direct { .. })),
+                    fire(N0, pattern!(Timer::Indirect { .. })),
+                    fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
+                    deliver(N0, N1, pattern!(Message::Ping { .. })),
+                    deliver(N1, N0, pattern!(Message::Ack { .. })),
+                    fire(N1, pattern!(Timer::Probe { peer: N2, .. })),
                 ])
                 .never("fire Probe")
-                .sometimes_observed("a suspicion is confirmed", |seen| {
+                .sometimes(observed("a suspicion is confirmed"), |seen| {
                     seen.ghost.any(|_, state| state.confirmations > 0)
                 })
         }),

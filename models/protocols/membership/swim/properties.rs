@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
+use quorate_checker::scope::observed;
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::Make;
 
@@ -49,19 +50,19 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
         ASKED,
         INDEPENDENT,
     ] {
-        world = world.always_observed(name, move |seen| !seen.ghost.violations.of(name));
+        world = world.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     let is_dead = |status| status == Status::Dead;
     let world = world
-        .always_observed(ANSWERS, |seen| {
+        .always(observed(ANSWERS), |seen| {
             nobody_waits(seen.clients) && !seen.ghost.violations.of(ANSWERS)
         })
-        .sometimes_observed(REFUTED, |seen| seen.ghost.refuted)
-        .sometimes_observed(BELIEVED_DEAD, move |seen| {
+        .sometimes(observed(REFUTED), |seen| seen.ghost.refuted)
+        .sometimes(observed(BELIEVED_DEAD), move |seen| {
             seen.ghost
                 .any(|_, member_state| is_dead(member_state.status))
         })
-        .sometimes_observed(REVIVED, |seen| seen.ghost.revived);
+        .sometimes(observed(REVIVED), |seen| seen.ghost.revived);
     match setting.crash {
         Crash::EmptyDisk => recovers(world, RELAY, setting, make, is_relayed),
         Crash::Stop => recovers(world, COMPLETENESS, setting, make, all_know_the_stopped)

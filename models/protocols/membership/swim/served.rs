@@ -4,6 +4,7 @@
 //! world of a few members may take the settings of a larger group, with local health, confirmations
 //! and partial views.
 
+use quorate_checker::prefix::{N0, N1, fire, pattern};
 use quorate_membership::swim::{Swim, Timer};
 use quorate_values::group::Group;
 
@@ -145,8 +146,8 @@ pub(super) fn worlds() -> Vec<Check> {
             correct("served-two-helpers", FOUR)
                 .never("fire Probe")
                 .begins_after(&[
-                    "n0's timer fires: Probe { peer: n1",
-                    "n0's timer fires: Direct",
+                    fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
+                    fire(N0, pattern!(Timer::Direct { .. })),
                 ])
                 .describe(
                     "four members as served; the first has asked two helpers to ping the second",

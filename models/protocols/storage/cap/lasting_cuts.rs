@@ -1,6 +1,7 @@
 //! Progress while a cut lasts, and the freeing of pending operations, with the settings of
 //! `quorate serve`.
 
+use quorate_checker::prefix::{N0, N1, N2, client_calls, deliver, pattern};
 use quorate_storage::cap::{Cap, Epoch, Event, Message, Role, Setting};
 
 use super::history::Detail;
@@ -45,7 +46,7 @@ fn contacts(all: NodeSet, cut: &Cut) -> NodeSet {
 fn cp(nodes: usize, make: Make<'_, Cap>) -> Model {
     let all = NodeSet::first(nodes);
     recovering(world(nodes, Setting::CP, &[], Detail::Calls, make))
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable)
         .recovers_with(FREED, BOUND, nothing_is_pending, |recovery| {
             recovery
                 .without_history()
@@ -74,10 +75,10 @@ fn rivals(make: Make<'_, Cap>) -> Model {
         .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
         .client_at(NodeId(1), [call(Put("B"), 1, KEY)])
         .begins_after(&[
-            "client 0 calls n0",
-            "n2 receives from n0: Query",
-            "n0 receives from n2: Answer",
-            "n1 receives from n0: Store",
+            client_calls(0, N0),
+            deliver(N0, N2, pattern!(Message::Query { .. })),
+            deliver(N2, N0, pattern!(Message::Answer { .. })),
+            deliver(N0, N1, pattern!(Message::Store { .. })),
         ])
 }
 
@@ -130,12 +131,12 @@ pub(super) fn worlds() -> Vec<Check> {
             cp(5, &Variant::correct)
                 .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
                 .begins_after(&[
-                    "client 0 calls n1",
-                    "n0 receives from n1: Query",
-                    "n2 receives from n1: Query",
-                    "n1 receives from n0: Answer",
-                    "n1 receives from n2: Answer",
-                    "n2 receives from n1: Store",
+                    client_calls(0, N1),
+                    deliver(N1, N0, pattern!(Message::Query { .. })),
+                    deliver(N1, N2, pattern!(Message::Query { .. })),
+                    deliver(N0, N1, pattern!(Message::Answer { .. })),
+                    deliver(N2, N1, pattern!(Message::Answer { .. })),
+                    deliver(N1, N2, pattern!(Message::Store { .. })),
                 ])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .never("fire Retry")

@@ -4,8 +4,11 @@
 //! serve a call, and claims a new epoch if it does not. In the *AP* setting it is available: each
 //! node answers from its own copy.
 
-use quorate_storage::cap::{Call, Cap, Event, Level, Message, Setting, Tag, Timeouts, Version};
+use quorate_storage::cap::{
+    Call, Cap, Event, Level, Message, Setting, Tag, Timeouts, Timer, Version,
+};
 
+use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, pattern};
 use quorate_checker::state::Client;
 use quorate_checker::world::AnyWorld;
 
@@ -41,12 +44,12 @@ pub use sequential::is_sequential;
 
 /// A fixed run from which worlds may begin: n0 completes the first write of client 0, with n1 as
 /// its majority.
-const FIRST_WRITE_DONE: &[&str] = &[
-    "client 0 calls n0",
-    "n1 receives from n0: Query",
-    "n0 receives from n1: Answer",
-    "n1 receives from n0: Store",
-    "n0 receives from n1: Stored",
+const FIRST_WRITE_DONE: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N1, pattern!(Message::Query { .. })),
+    deliver(N1, N0, pattern!(Message::Answer { .. })),
+    deliver(N0, N1, pattern!(Message::Store { .. })),
+    deliver(N1, N0, pattern!(Message::Stored { .. })),
 ];
 
 /// The one key of these worlds.
@@ -188,7 +191,7 @@ fn cp(setting: Setting, scripts: Scripts, faults: Faults) -> Model {
             | Cut::OneWay { .. } => None,
         })
         .collect();
-    world.sometimes_observed("a minority refuses", move |seen| {
+    world.sometimes(observed("a minority refuses"), move |seen| {
         let isolated = seen.adversary.cut.and_then(|cut| isolated[cut]);
         isolated.is_some_and(|node| seen.ghost.unavailable.contains(node))
     })
@@ -213,8 +216,10 @@ fn leaderless(reads: Level, scripts: Scripts) -> Model {
         writes: Level::Quorum,
     };
     recovering(world(3, setting, scripts, Detail::Calls, &Variant::correct))
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
-        .always_observed(RETURN_ONCE, |seen| !seen.ghost.violates(RETURN_ONCE))
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable)
+        .always(observed(RETURN_ONCE), |seen| {
+            !seen.ghost.violates(RETURN_ONCE)
+        })
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // The network duplicates messages anyway, so retries matter only when progress is checked.
         .never("fire Retry")
@@ -354,7 +359,7 @@ fn consistent_worlds() -> Vec<Check> {
                 recovering(faulty(world, CRASH_AND_CUT))
             })
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .sometimes_observed("a put has returned and a cut stands", |seen| {
+            .sometimes(observed("a put has returned and a cut stands"), |seen| {
                 seen.adversary.cut.is_some() && seen.ghost.latest() != Tag::default()
             })
             .named("cp-majority")
@@ -565,25 +570,27 @@ fn trade_offs() -> Vec<Check> {
         }),
         Check::violates(LINEARIZABLE, move || {
             ap(&[&[Put("A")], &[Get]], Detail::Calls)
-                .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
+                .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable)
                 .named("ap-is-not-linearizable")
                 .describe("AP: a put has returned, and another node does not have it yet")
         }),
         Check::violates(RYW, move || {
             ap(&[&[Put("A"), Get]], Detail::Order)
-                .always_observed(RYW, |seen| !seen.ghost.violates(RYW))
+                .always(observed(RYW), |seen| !seen.ghost.violates(RYW))
                 .named("ap-moving-writer")
                 .describe("AP: a client writes at one node and reads at another")
         }),
         Check::violates(READS_NOT_BACK, move || {
             ap(&[&[Put("A")], &[Get, Get]], Detail::Order)
-                .always_observed(READS_NOT_BACK, |seen| !seen.ghost.violates(READS_NOT_BACK))
+                .always(observed(READS_NOT_BACK), |seen| {
+                    !seen.ghost.violates(READS_NOT_BACK)
+                })
                 .named("ap-moving-reader")
                 .describe("AP: a client reads at one node, and then an older version at another")
         }),
         Check::violates(ALONE, || {
             let world = majorities(&[&[Put("A")]])
-                .always_observed(ALONE, |seen| nobody_waits(seen.clients))
+                .always(observed(ALONE), |seen| nobody_waits(seen.clients))
                 .named("put-needs-a-majority")
                 .describe("no leader, and a put needs a majority");
             AnyWorld::from(world).with_obsolete()
@@ -595,7 +602,7 @@ fn trade_offs() -> Vec<Check> {
             };
             let make = &with(Bug::CountsOnlyReachable);
             world(3, setting, &[&[Put("A"), Get]], Detail::Order, make)
-                .always_observed(RYW, |seen| !seen.ghost.violates(RYW))
+                .always(observed(RYW), |seen| !seen.ghost.violates(RYW))
                 .named("all-of-the-reachable")
                 .describe("a put needs all nodes, but for those that do not answer in time")
         }),

@@ -47,29 +47,38 @@ pub(super) const READS_NOT_BACK: &str = "reads of a client do not go back";
 /// Adds the properties of CP, except [`MAJORITY_SERVES`].
 pub(super) fn of_cp(world: Model) -> Model {
     recovering(world)
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable)
         .always(MINORITY, a_majority_has_the_latest)
-        .always_observed(REFUSED, |seen| !seen.ghost.violates(REFUSED))
-        .always_observed(EPOCH_ONCE, |seen| !seen.ghost.violates(EPOCH_ONCE))
-        .always_observed(RETURN_ONCE, |seen| !seen.ghost.violates(RETURN_ONCE))
-        .sometimes_observed("a get sees a put", |seen| seen.ghost.saw_a_put())
-        .sometimes_observed("two epochs begin", |seen| seen.ghost.epochs.len() > 1)
-        .sometimes_observed("a put is refused permanently", |seen| {
+        .always(observed(REFUSED), |seen| !seen.ghost.violates(REFUSED))
+        .always(observed(EPOCH_ONCE), |seen| {
+            !seen.ghost.violates(EPOCH_ONCE)
+        })
+        .always(observed(RETURN_ONCE), |seen| {
+            !seen.ghost.violates(RETURN_ONCE)
+        })
+        .sometimes(observed("a get sees a put"), |seen| seen.ghost.saw_a_put())
+        .sometimes(observed("two epochs begin"), |seen| {
+            seen.ghost.epochs.len() > 1
+        })
+        .sometimes(observed("a put is refused permanently"), |seen| {
             !seen.ghost.refused.is_empty()
         })
-        .sometimes_observed("a node refuses that could not reach enough", |seen| {
-            !seen.ghost.unavailable.is_empty()
-        })
+        .sometimes(
+            observed("a node refuses that could not reach enough"),
+            |seen| !seen.ghost.unavailable.is_empty(),
+        )
 }
 
 /// Adds the properties of AP.
 pub(super) fn of_ap(world: Model) -> Model {
     let all = NodeSet::first(world.len());
     world
-        .always_observed(ALONE, |seen| nobody_waits(seen.clients))
+        .always(observed(ALONE), |seen| nobody_waits(seen.clients))
         .always(STAYS, acknowledged_writes_stay)
-        .always_observed(NOT_BACK, |seen| !seen.ghost.violates(NOT_BACK))
-        .always_observed(EFFECTS_LATER, |seen| !seen.ghost.violates(EFFECTS_LATER))
+        .always(observed(NOT_BACK), |seen| !seen.ghost.violates(NOT_BACK))
+        .always(observed(EFFECTS_LATER), |seen| {
+            !seen.ghost.violates(EFFECTS_LATER)
+        })
         .recovers_with(CONVERGENCE, ROUNDS, all_are_equal, |recovery| {
             recovery.without_history().despite(all.len() - 2, all)
         })

@@ -130,7 +130,7 @@ fn world(
 /// A world of these nodes that checks linearizability and progress. The caller adds the clients.
 pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>, History> {
     recovering(World::new("", machines, History::default()))
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.0.linearizable)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
@@ -138,19 +138,19 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
             world(3, 2, &[&[Increment, Retry]], &Variant::correct)
-                .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
+                .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
                 .named("cp-retry")
                 .describe("CP: three nodes; a client increments, and retries that")
         }),
         Check::holds_by_subsumption(|| {
             world(3, 2, &[&[Increment, Retry], &[Put("A")]], &Variant::correct)
-                .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
+                .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
                 .named("cp-retry-between-puts")
                 .describe("CP: three nodes; one client retries an increment, another puts")
         }),
         Check::holds(|| {
             world(3, 2, &[&[Increment, DeleteWithSameId]], &Variant::correct)
-                .sometimes_observed(CONFLICT, |seen| seen.ghost.0.has_conflict())
+                .sometimes(observed(CONFLICT), |seen| seen.ghost.0.has_conflict())
                 .named("cp-id-conflict")
                 .describe("CP: three nodes; a client uses one request id for two commands")
         }),
@@ -161,7 +161,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 &[&[Increment, Retry], &[Increment]],
                 &Variant::correct,
             )
-            .sometimes_observed(FORGOTTEN, |seen| seen.ghost.0.forgotten)
+            .sometimes(observed(FORGOTTEN), |seen| seen.ghost.0.forgotten)
             .named("cp-session-expiry")
             .describe(
                 "CP: two nodes that keep the record of one client; two increment, one retries",

@@ -77,7 +77,7 @@ fn commands(nodes: usize) -> Of<request_ids::History> {
         with_trials(request_ids::without_clients(machines)),
         increment(998),
     )
-    .sometimes_observed(RETRIED, |seen| seen.ghost.0.has_retried())
+    .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
 }
 
 /// One attempt at an increment. All attempts have the same request id.
@@ -136,9 +136,10 @@ fn cp_worlds() -> Vec<Check> {
                 .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
                 .client_at(NodeId(1), [call(Get, 1, KEY)])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .sometimes_observed("the nodes depose each other again and again", |seen| {
-                    seen.ghost.epochs.iter().any(|epoch| epoch.number > 8)
-                })
+                .sometimes(
+                    observed("the nodes depose each other again and again"),
+                    |seen| seen.ghost.epochs.iter().any(|epoch| epoch.number > 8),
+                )
                 .named("served-cp-duel")
                 .describe("CP as served: two nodes compete to lead, for a put and for a get")
         }),

@@ -30,7 +30,7 @@ pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model 
         ],
     );
     world
-        .always_of_nodes(BOUNDED, move |nodes| {
+        .always(of_nodes(BOUNDED), move |nodes| {
             let mut running = nodes.iter().filter_map(|node| running(node.up()?));
             running.all(|(state, store)| {
                 let clock = &state.durable.clock;
@@ -47,8 +47,8 @@ pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model 
                 held.all(|update| !snapshot.ghost.is_deliverable(id, update.version.dot()))
             })
         })
-        .always_of_nodes(FORGOTTEN, logs_forget_what_is_everywhere)
-        .always_of_nodes(CONVERGENCE, equal_clocks_have_equal_stores)
+        .always(of_nodes(FORGOTTEN), logs_forget_what_is_everywhere)
+        .always(of_nodes(CONVERGENCE), equal_clocks_have_equal_stores)
         .recovers(DELIVERY, ROUNDS, everything_is_everywhere)
         .sometimes("an update is held back", |snapshot| {
             stores(snapshot).any(|store| !store.held.is_empty())
@@ -73,7 +73,7 @@ pub(super) fn with_session_properties(world: Model) -> Model {
         ],
     );
     world
-        .always_of_nodes(CONVERGENCE, equal_clocks_have_equal_stores)
+        .always(of_nodes(CONVERGENCE), equal_clocks_have_equal_stores)
         .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
             stores(snapshot).all(|store| store.waiting.is_empty())
         })
@@ -84,7 +84,9 @@ pub(super) fn with_session_properties(world: Model) -> Model {
 
 fn with_observed<const N: usize>(mut world: Model, properties: [&'static str; N]) -> Model {
     for property in properties {
-        world = world.always_observed(property, move |seen| !seen.ghost.violations.of(property));
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violations.of(property)
+        });
     }
     world
 }
@@ -175,24 +177,26 @@ pub(super) fn under_cuts(world: Model) -> Model {
 /// Requires a reachable state in which a node has delivered an *answer*: an update from a second
 /// node that depends on an update from a third.
 pub(super) fn with_answers(world: Model) -> Model {
-    world.sometimes_observed("an answer is delivered where neither was made", |seen| {
-        seen.ghost.has_delivered_answer()
-    })
+    world.sometimes(
+        observed("an answer is delivered where neither was made"),
+        |seen| seen.ghost.has_delivered_answer(),
+    )
 }
 
 /// Requires that the world reaches two concurrent updates of one key.
 pub(super) fn with_conflicts(world: Model) -> Model {
-    world.sometimes_observed(
-        "somebody has two puts that did not know of each other",
+    world.sometimes(
+        observed("somebody has two puts that did not know of each other"),
         |seen| seen.ghost.has_conflict(),
     )
 }
 
 /// Requires that the world reaches the delivery of two updates of one node at another node.
 pub(super) fn with_series(world: Model) -> Model {
-    world.sometimes_observed("two updates of one node are delivered elsewhere", |seen| {
-        seen.ghost.has_delivered_series()
-    })
+    world.sometimes(
+        observed("two updates of one node are delivered elsewhere"),
+        |seen| seen.ghost.has_delivered_series(),
+    )
 }
 
 /// Requires that some session makes the two operations to which a guarantee applies, so that the
@@ -205,7 +209,7 @@ pub(super) fn with_premise(world: Model, guarantee: &'static str) -> Model {
         MONOTONIC_WRITES => ("a session puts twice", is_put, is_put),
         _ => ("a session gets something and puts", has_got, is_put),
     };
-    world.sometimes_observed(what, move |seen| {
+    world.sometimes(observed(what), move |seen| {
         seen.ghost.some_session(|done| {
             let at = done.iter().position(first);
             at.is_some_and(|at| done[at + 1..].iter().any(second))

@@ -1,6 +1,7 @@
 //! The causal store as `quorate serve` runs it: [`Causal::new`]. The clients carry their tokens,
 //! and the properties of the broadcast and those of sessions are checked together.
 
+use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
 use quorate_storage::causal::{Causal, HELD_MAX, Timer};
 
 use super::bugs::Bug;
@@ -28,7 +29,7 @@ fn always(world: Model, name: &'static str, passes: fn(&Trial<Causal>) -> bool) 
         Member::store_state(state)
             .is_none_or(|state| passes(&Trial::new(&stores[index], state, timers)))
     });
-    world.always_of_nodes(name, condition)
+    world.always(of_nodes(name), condition)
 }
 
 /// A world with all properties but [`BUSY`].
@@ -79,9 +80,9 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except("a call waits for what its session has seen")
                 .never("call Put")
                 .begins_after(&[
-                    "client 0 calls n0",
-                    "n1 receives from n0",
-                    "client 1 calls n1",
+                    client_calls(0, N0),
+                    deliver(N0, N1, pattern!(_)),
+                    client_calls(1, N1),
                 ]);
             under_cuts(world).named("served-cut").describe(
                 "as served: three nodes; a put and one that depends on it spread, and a cut lasts",

@@ -315,29 +315,32 @@ fn clients<G: Ghost<Variant<Database>>>(
 
 /// A world of reads and writes.
 fn world(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
-    let observed = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
-    observed
+    let names = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
+    names
         .fold(
             clients(name, cluster, ops, History::default(), make),
             |world, property| {
-                world.always_observed(property, move |seen| !seen.ghost.violations.of(property))
+                world.always(observed(property), move |seen| {
+                    !seen.ghost.violations.of(property)
+                })
             },
         )
         .always(VISIBLE, move |snapshot| is_visible(snapshot, cluster))
         .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
-        .always_of_nodes(PLACEMENT, move |nodes| {
+        .always(of_nodes(PLACEMENT), move |nodes| {
             only_replicas_have_it(nodes, cluster)
         })
         // Each call in progress needs its own retry timer, once.
-        .recovers_for_clients(
-            CALLS_RETURN,
+        .recovers(
+            of_clients(CALLS_RETURN),
             ops.len().try_into().unwrap_or(u32::MAX),
             nobody_waits,
         )
-        .sometimes_observed("a read finds a write", |seen| seen.ghost.is_found)
-        .sometimes_observed("a read finds a write that has not returned", |seen| {
-            seen.ghost.is_found_early
-        })
+        .sometimes(observed("a read finds a write"), |seen| seen.ghost.is_found)
+        .sometimes(
+            observed("a read finds a write that has not returned"),
+            |seen| seen.ghost.is_found_early,
+        )
 }
 
 /// A world of the correct machine.
@@ -454,7 +457,7 @@ fn worlds() -> Vec<Check> {
             };
             correct("replicas-coordinate", replicas, &[&[Write("A")], &[Read]])
                 .describe("one client writes, another reads, both called at replicas")
-                .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+                .eventually(of_clients(RETURN_ON_FAIR_RUNS), nobody_waits)
         })
         .cross_checked(),
         Check::holds(|| {
@@ -516,7 +519,7 @@ fn worlds() -> Vec<Check> {
                 &[&[Write("A")], &[Read], &[SuspectFirst(1), SuspectFirst(3)]],
             )
             .describe("a failure detector suspects one replica, then all three, and is wrong")
-            .sometimes_observed("a call is refused", |seen| seen.ghost.is_refused)
+            .sometimes(observed("a call is refused"), |seen| seen.ghost.is_refused)
         }),
         Check::holds(|| {
             let local = Cluster {
@@ -545,7 +548,7 @@ fn worlds() -> Vec<Check> {
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             .describe("a call fails after one retry")
             .symmetric(QUORUM.replicas())
-            .sometimes_observed("a call is given up", |seen| seen.ghost.is_failed)
+            .sometimes(observed("a call is given up"), |seen| seen.ghost.is_failed)
         })
         .cross_checked(),
     ]
@@ -642,7 +645,7 @@ fn bugs() -> Vec<Check> {
                     "an answer without a value does not count, so a fair run ends with a \
                      read waiting",
                 )
-                .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+                .eventually(of_clients(RETURN_ON_FAIR_RUNS), nobody_waits)
         }),
         Check::violates(SERVES_UNDER_CUTS, || {
             under_cuts("writes-wait-for-all", &with(Bug::WritesWaitForAll))
@@ -714,7 +717,9 @@ fn weakened() -> Vec<Check> {
                 &[&[Write("A")], &[SetClockBack, Write("B")]],
             )
             .describe("the second of two writers has a slow clock and has read nothing")
-            .always_observed(NEWER_WINS, |seen| !seen.ghost.violations.of(NEWER_WINS))
+            .always(observed(NEWER_WINS), |seen| {
+                !seen.ghost.violations.of(NEWER_WINS)
+            })
         }),
     ]
 }

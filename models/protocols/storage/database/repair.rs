@@ -78,7 +78,9 @@ fn repairing(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Databa
 /// coordinator keeps for the replicas that missed it. No hint expires until faults end.
 fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
     clients(name, HINTS, ops, History::default(), make)
-        .always_observed(RETURN_ONCE, |seen| !seen.ghost.violations.of(RETURN_ONCE))
+        .always(observed(RETURN_ONCE), |seen| {
+            !seen.ghost.violations.of(RETURN_ONCE)
+        })
         .recovers(HINTED, ROUNDS, move |snapshot| {
             nobody_waits(snapshot.clients) && have_newest(snapshot, HINTS)
         })
@@ -117,7 +119,7 @@ fn batches(name: &str, make: Make<'_, Database>) -> Model {
         History::default(),
         &on_ring,
     )
-    .always_of_nodes(PLACEMENT, |nodes| {
+    .always(of_nodes(PLACEMENT), |nodes| {
         let keys = [&[KEY] as &[&str], &["y"], &[]];
         nodes.iter().zip(keys).all(|(node, keys)| {
             let mut cells = node
@@ -184,10 +186,10 @@ fn deleting(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Databas
         .except(MONOTONIC)
         .except("a read finds a write")
         .except("a read finds a write that has not returned")
-        .always_observed(DELETED_STAYS, |seen| {
+        .always(observed(DELETED_STAYS), |seen| {
             !seen.ghost.violations.of(DELETED_STAYS)
         })
-        .always_of_nodes(SWEPT_STAYS, nothing_comes_back)
+        .always(of_nodes(SWEPT_STAYS), nothing_comes_back)
         .sometimes("a tombstone is gone", has_collected)
 }
 

@@ -218,10 +218,10 @@ fn world(
     };
     serving(scripts.fold(world, World::client), cluster, increment)
         .contacts(contacts)
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.linearizable)
-        .always_observed(ONCE, |seen| seen.ghost.is_once)
-        .always_of_nodes(ONE_MOMENT, commands_have_one_moment)
-        .always_of_nodes(GONE_STAYS, nothing_superseded_is_accepted)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable)
+        .always(observed(ONCE), |seen| seen.ghost.is_once)
+        .always(of_nodes(ONE_MOMENT), commands_have_one_moment)
+        .always(of_nodes(GONE_STAYS), nothing_superseded_is_accepted)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
@@ -332,8 +332,8 @@ fn queued(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Mo
     };
     world(name, cluster, clients, make)
         .contacts(NodeSet::first(1))
-        .always_observed(NEW, |seen| !seen.ghost.calls.forgotten)
-        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+        .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }
 
 /// A world in which a client makes a plain write with a fast clock, and then increments twice with
@@ -364,11 +364,11 @@ fn full_counter(name: &str, make: Make<'_, Database>) -> Model {
 }
 
 fn sees_retry(world: Model) -> Model {
-    world.sometimes_observed(RETRIED, |seen| seen.ghost.calls.has_retried())
+    world.sometimes(observed(RETRIED), |seen| seen.ghost.calls.has_retried())
 }
 
 fn sees_forgotten(world: Model) -> Model {
-    world.sometimes_observed(FORGOTTEN, |seen| seen.ghost.calls.forgotten)
+    world.sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten)
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
@@ -392,8 +392,8 @@ pub(super) fn worlds() -> Vec<Check> {
             full_counter("counter-full", &Variant::correct)
                 .crashes(THREE.nodes(), 1)
                 .never("fire Retry")
-                .always_observed(NEW, |seen| !seen.ghost.calls.forgotten)
-                .eventually_for_clients(RETURN_ON_FAIR_RUNS, nobody_waits)
+                .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
+                .eventually(of_clients(RETURN_ON_FAIR_RUNS), nobody_waits)
                 .describe(
                     "a clock was an hour ahead, 65,535 writes ago; a client increments; one crash",
                 )
@@ -473,7 +473,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(|| {
             correct("id-conflict", THREE, &[&[Increment, DeleteWithSameId]])
-                .sometimes_observed(CONFLICT, |seen| seen.ghost.calls.has_conflict())
+                .sometimes(observed(CONFLICT), |seen| seen.ghost.calls.has_conflict())
                 .describe("a client increments, and deletes by the same request id")
         }),
         Check::holds(|| {

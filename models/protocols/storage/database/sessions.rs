@@ -329,9 +329,11 @@ fn guaranteed<M: Machine<Call = Call, Event = Event>>(
     guarantees
         .into_iter()
         .fold(world, |world, guarantee| {
-            world.always_observed(guarantee, move |seen| !seen.ghost.violations.of(guarantee))
+            world.always(observed(guarantee), move |seen| {
+                !seen.ghost.violations.of(guarantee)
+            })
         })
-        .sometimes_observed("a client has written and read", |seen| {
+        .sometimes(observed("a client has written and read"), |seen| {
             let mut writers = seen.ghost.written.keys();
             writers.any(|client| seen.ghost.read.contains_key(client))
         })

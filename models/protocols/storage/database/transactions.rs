@@ -360,10 +360,12 @@ fn world(
         new_transaction(),
     )
     .contacts(cluster.contacts())
-    .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable)
-    .always_observed(SETTLED, |seen| seen.ghost.is_settled)
-    .always_observed(RETURN_ONCE, |seen| seen.ghost.is_once)
-    .sometimes_observed("a change is applied", |seen| seen.ghost.has_applied())
+    .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable)
+    .always(observed(SETTLED), |seen| seen.ghost.is_settled)
+    .always(observed(RETURN_ONCE), |seen| seen.ghost.is_once)
+    .sometimes(observed("a change is applied"), |seen| {
+        seen.ghost.has_applied()
+    })
 }
 
 /// A world of the correct machine. Clients call two of the replicas.
@@ -371,7 +373,7 @@ fn correct(name: &str, cluster: Cluster, clients: &[TransactionScript]) -> Model
     world(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .contacts(NodeSet::first(2))
-        .sometimes_observed("what never returned is seen", |seen| {
+        .sometimes(observed("what never returned is seen"), |seen| {
             seen.ghost.is_finished_by_another()
         })
 }

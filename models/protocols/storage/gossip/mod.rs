@@ -17,6 +17,7 @@ use quorate_values::clock::Vector;
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::scope::of_nodes;
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{DiskModel, World};
 
@@ -244,7 +245,7 @@ fn late_exchanges(world: Model) -> Model {
 
 /// A world with partial views, in which a client calls the first node.
 fn partial(world: Model) -> Model {
-    late_exchanges(one_contact(world)).always_of_nodes(BOUNDED_VIEWS, |nodes| {
+    late_exchanges(one_contact(world)).always(of_nodes(BOUNDED_VIEWS), |nodes| {
         let mut states = nodes.iter().filter_map(|node| node.up());
         states.all(|state| state.volatile.bypassed.len() <= 1)
     })

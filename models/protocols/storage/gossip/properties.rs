@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
-use quorate_checker::state::{NodeState, Snapshot, WithoutMessages, nobody_waits};
+use quorate_checker::scope::observed;
+use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_storage::gossip::{Cell, Conflicts, Durable, Gossip};
@@ -47,8 +48,16 @@ pub(super) const SPREADS: &str = "a write reaches another node";
 pub(super) const COLLECTED: &str = "a tombstone is collected";
 pub(super) const COEXIST: &str = "siblings coexist";
 
-type Disks<'a> = WithoutMessages<'a, Variant<Gossip>, History>;
 type State<'a> = Snapshot<'a, Variant<Gossip>, History>;
+
+/// The number of timers that may fire before a cluster of `nodes` must have recovered.
+fn timers_to_recover(nodes: usize, is_partial: bool) -> u32 {
+    match nodes {
+        ..4 => ROUNDS,
+        4 if !is_partial => 2 * ROUNDS,
+        _ => 10 * ROUNDS,
+    }
+}
 
 /// Adds all properties. The properties of gets and deletes are added only if `scripts` has such
 /// calls.
@@ -62,13 +71,9 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
     } else {
         1
     };
-    let timers = match all.len() {
-        ..4 => ROUNDS,
-        4 if !is_partial => 2 * ROUNDS,
-        _ => 10 * ROUNDS,
-    };
+    let timers = timers_to_recover(world.len(), is_partial);
     let world = world
-        .always_without_messages(SAME_STATE, |state| {
+        .always(SAME_STATE, |state| {
             all_disks(state, |one| {
                 all_disks(state, |other| {
                     let received = |durable| state.ghost.received(durable);
@@ -76,23 +81,25 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
                 })
             })
         })
-        .always_without_messages(NOTHING_LOST, |state| {
+        .always(NOTHING_LOST, |state| {
             all_disks(state, |durable| {
                 let values = values(durable);
                 let expected = state.ghost.expected(durable);
                 expected.iter().all(|value| values.contains(value))
             })
         })
-        .always_observed(EFFECTS_WIN, |seen| !seen.ghost.violates(EFFECTS_WIN))
-        .always_observed(AT_ONCE, |seen| nobody_waits(seen.clients));
+        .always(observed(EFFECTS_WIN), |seen| {
+            !seen.ghost.violates(EFFECTS_WIN)
+        })
+        .always(observed(AT_ONCE), |seen| nobody_waits(seen.clients));
     let mut world = recovers(world, timers, failures, all)
-        .always_without_messages(NO_RESURRECTION, |state| {
+        .always(NO_RESURRECTION, |state| {
             all_disks(state, |durable| {
                 let expected = state.ghost.expected(durable);
                 values(durable).iter().all(|value| expected.contains(value))
             })
         })
-        .sometimes_without_messages(SPREADS, |state| {
+        .sometimes(SPREADS, |state| {
             state.ghost.writes.iter().any(|write| {
                 let mut others = state
                     .durable_states()
@@ -102,13 +109,13 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
         });
     if has(Get) {
         world = world
-            .always_observed(NOT_BACK, |seen| !seen.ghost.violates(NOT_BACK))
-            .always_observed(CLIENT_NOT_BACK, |seen| {
+            .always(observed(NOT_BACK), |seen| !seen.ghost.violates(NOT_BACK))
+            .always(observed(CLIENT_NOT_BACK), |seen| {
                 !seen.ghost.violates(CLIENT_NOT_BACK)
             });
     }
     if has(Delete) {
-        world = world.sometimes_without_messages(COLLECTED, |state| {
+        world = world.sometimes(COLLECTED, |state| {
             let deletes = state.ghost.writes.iter().filter(|it| it.value.is_none());
             let deletes: Vec<Dot> = deletes.map(|write| write.dot).collect();
             let is_clean = |durable: &Durable| {
@@ -118,7 +125,7 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
         });
     }
     if conflicts == Conflicts::Siblings {
-        world = world.sometimes_without_messages(COEXIST, |state| {
+        world = world.sometimes(COEXIST, |state| {
             let mut disks = state.durable_states();
             disks.any(|(_, durable)| values(durable).len() > 1)
         });
@@ -217,7 +224,7 @@ pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Du
         })
 }
 
-fn all_disks(state: &Disks<'_>, is: impl Fn(&Durable) -> bool) -> bool {
+fn all_disks(state: &State<'_>, is: impl Fn(&Durable) -> bool) -> bool {
     state.durable_states().all(|(_, durable)| is(durable))
 }
 

@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 
 use quorate_checker::bounded::Bound;
+use quorate_checker::prefix::{N0, N1, N2, N3, client_calls, deliver, fire, pattern};
 use quorate_storage::gossip::{Call, Gossip, Message, Timer, VALUE_BYTES_MAX};
 use quorate_values::group::Group;
 
@@ -160,11 +161,11 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
     let bypassed_max = if first.is_partial { 1 } else { usize::MAX };
     with_rules(world, RULES, inputs)
         .fires_only_in_recovery(|timer| *timer == Timer::Overdue)
-        .always_of_nodes(BOUNDED_VIEWS, move |nodes| {
+        .always(of_nodes(BOUNDED_VIEWS), move |nodes| {
             let mut states = nodes.iter().filter_map(|node| node.up());
             states.all(|state| state.volatile.bypassed.len() <= bypassed_max)
         })
-        .always_without_messages(STABLE, move |state| {
+        .always(STABLE, move |state| {
             state.running().all(|(id, node)| {
                 let sweep = &node.volatile.sweep;
                 state.durable_states().all(|(member, durable)| {
@@ -244,7 +245,7 @@ fn states_of(nodes: &[&NodeState<Variant<Gossip>>]) -> Option<Vec<VariantState<G
 /// Adds [`ONE_EXCHANGE`], for each pair of these nodes.
 fn with_exchanges(world: Model, among: &'static [usize]) -> Model {
     let machines = unbounded(&world);
-    world.always_of_nodes(ONE_EXCHANGE, move |nodes| {
+    world.always(of_nodes(ONE_EXCHANGE), move |nodes| {
         states_of(nodes).is_none_or(|states| {
             among.iter().all(|one| {
                 let mut others = among.iter().filter(|other| *other != one);
@@ -297,7 +298,7 @@ fn exchange_suffices(
 fn with_broadcast(world: Model) -> Model {
     let machines = unbounded(&world);
     let origin = NodeId(machines.len() as u64 - 1);
-    world.always_of_nodes(ONE_PUSH_EACH, move |nodes| {
+    world.always(of_nodes(ONE_PUSH_EACH), move |nodes| {
         states_of(nodes).is_none_or(|mut states| {
             let put = Input::Call(call(PutOwnKey("9"), 0));
             let steps = settle(&machines, &mut states, (origin, put), |_| true);
@@ -513,19 +514,19 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never("call Delete")
                 .never("deliver Summary")
                 .except(COLLECTED)
-                .sometimes_without_messages("polls make a time stable everywhere", |state| {
+                .sometimes("polls make a time stable everywhere", |state| {
                     let mut nodes = state.running();
                     nodes.all(|(_, node)| node.volatile.sweep.stable > 0)
                 })
                 .begins_after(&[
-                    "client 0 calls",
-                    "client 1 calls",
-                    "n1 receives from n0: Push",
-                    "n1 receives from n2: Push",
-                    "n2 receives from n0: Push",
-                    "n0's timer fires: Overdue",
-                    "n1's timer fires: Overdue",
-                    "n2's timer fires: Overdue",
+                    client_calls(0, N0),
+                    client_calls(1, N2),
+                    deliver(N0, N1, pattern!(Message::Push(..))),
+                    deliver(N2, N1, pattern!(Message::Push(..))),
+                    deliver(N0, N2, pattern!(Message::Push(..))),
+                    fire(N0, pattern!(Timer::Overdue)),
+                    fire(N1, pattern!(Timer::Overdue)),
+                    fire(N2, pattern!(Timer::Overdue)),
                 ])
                 .describe(
                     "three members as served pass on each other's acknowledgements of a delete, \
@@ -598,13 +599,13 @@ pub(super) fn worlds() -> Vec<Check> {
             without_sweeps(correct("served-partial", scenario, 1))
                 .never("call Put")
                 .begins_after(&[
-                    "client 0 calls",
-                    "client 1 calls",
-                    "n1 receives from n0: Push",
-                    "n1 receives from n3: Push",
-                    "n3 receives from n1: Ack",
-                    "n2 receives from n1: Push",
-                    "n0 receives from n3: Push",
+                    client_calls(0, N0),
+                    client_calls(1, N3),
+                    deliver(N0, N1, pattern!(Message::Push(..))),
+                    deliver(N3, N1, pattern!(Message::Push(..))),
+                    deliver(N1, N3, pattern!(Message::Ack(..))),
+                    deliver(N1, N2, pattern!(Message::Push(..))),
+                    deliver(N3, N0, pattern!(Message::Push(..))),
                 ])
                 .describe(
                     "four members with partial views, one crash; after two concurrent puts, a \

@@ -199,11 +199,11 @@ fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
         let name = property.name();
         match property {
             Property::Linearizable => {
-                world.always_observed(name, |seen| seen.ghost.is_linearizable)
+                world.always(observed(name), |seen| seen.ghost.is_linearizable)
             }
-            Property::Sequential => world.always_observed(name, |seen| seen.ghost.is_sequential),
+            Property::Sequential => world.always(observed(name), |seen| seen.ghost.is_sequential),
             Property::ReadYourWrites => {
-                world.always_observed(name, |seen| seen.ghost.has_read_your_writes())
+                world.always(observed(name), |seen| seen.ghost.has_read_your_writes())
             }
             Property::Available => {
                 let fair = make();

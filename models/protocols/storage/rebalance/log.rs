@@ -5,6 +5,7 @@
 //! by Paxos. A *stage* is the ring's epoch together with the last step.
 
 use quorate_checker::bounded::Bound;
+use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, pattern};
 use quorate_storage::rebalance::{
     Call, Durable, Log, Message, Proposal, Rebalance, Step, Timer, View, Volatile,
 };
@@ -34,20 +35,20 @@ const SPARE: NodeId = NodeId(3);
 
 /// The run after which the worlds of `race` begin. At its end all nodes know of the join. Node 3
 /// has its keys and proposes the switch, while node 1 proposes to abort.
-const RACE: &[&str] = &[
-    "client 0 calls n1",
-    "n0 receives from n1: Prepare",
-    "n1 receives from n0: Voted",
-    "n0 receives from n1: Accept",
-    "n1 receives from n0: Voted",
-    "n0 receives from n1: Learn",
-    "n2 receives from n1: Learn",
-    "n3 receives from n1: Learn",
-    "n0 receives from n3: Pull",
-    "n2 receives from n3: Pull",
-    "n3 receives from n0: Chunk",
-    "n3 receives from n2: Chunk",
-    "client 1 calls n1",
+const RACE: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N1),
+    deliver(N1, N0, pattern!(Message::Prepare { .. })),
+    deliver(N0, N1, pattern!(Message::Voted { .. })),
+    deliver(N1, N0, pattern!(Message::Accept { .. })),
+    deliver(N0, N1, pattern!(Message::Voted { .. })),
+    deliver(N1, N0, pattern!(Message::Learn { .. })),
+    deliver(N1, N2, pattern!(Message::Learn { .. })),
+    deliver(N1, N3, pattern!(Message::Learn { .. })),
+    deliver(N3, N0, pattern!(Message::Pull { .. })),
+    deliver(N3, N2, pattern!(Message::Pull { .. })),
+    deliver(N0, N3, pattern!(Message::Chunk { .. })),
+    deliver(N2, N3, pattern!(Message::Chunk { .. })),
+    client_calls(1, N1),
 ];
 
 /// A bound on the ballot numbers that a timer may begin.
@@ -128,8 +129,8 @@ fn world(
     let proposals = scenario.proposals();
     let world = can_propose(scenario.reduce(world), CAN_CHANGE, proposals[0]);
     world
-        .always_of_nodes(AGREE, agree)
-        .always_without_messages(TRUE, move |state| {
+        .always(of_nodes(AGREE), agree)
+        .always(TRUE, move |state| {
             (FIRST_CHANGE..).zip(&proposals).all(|(call_id, proposal)| {
                 (state.ghost.answers.get(&call_id)).is_none_or(|answer| {
                     let durable = state.node(answer.node).and_then(NodeState::durable);
@@ -192,8 +193,12 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
     .never("call Change")
     .never("deliver Chunk")
     .never("deliver Ready")
-    .sometimes_observed("the abort wins", move |seen| answers(seen.ghost, true))
-    .sometimes_observed("the switch wins", move |seen| answers(seen.ghost, false))
+    .sometimes(observed("the abort wins"), move |seen| {
+        answers(seen.ghost, true)
+    })
+    .sometimes(observed("the switch wins"), move |seen| {
+        answers(seen.ghost, false)
+    })
 }
 
 fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {

@@ -25,6 +25,16 @@ use crate::database::transactions::new_transaction;
 use crate::database::{KEY, is_served, new_write};
 use crate::prelude::*;
 
+/// Builds the pattern of a step's message from a variant of the database's messages, such as
+/// `Prepare { .. }`. The message may have been sent at any stage.
+macro_rules! database {
+    ($variant:ident $fields:tt $(if $guard:expr)?) => {
+        quorate_checker::prefix::pattern!(
+            Message::Database { message: database::Message::$variant $fields, .. } $(if $guard)?
+        )
+    };
+}
+
 pub mod ablation;
 mod bugs;
 mod history;
@@ -333,12 +343,14 @@ fn changing<G: Ghost<Variant<Database>>>(
     }
     let last = scenario.last();
     world
-        .always_observed(IN_ORDER, |seen| !seen.ghost.violations.of(IN_ORDER))
+        .always(observed(IN_ORDER), |seen| {
+            !seen.ghost.violations.of(IN_ORDER)
+        })
         .recovers(ENDS, ROUNDS, move |snapshot| {
             // The proposal may have been lost, so any settled ring will do.
             is_settled(snapshot) && only_replicas_have_it(snapshot, scenario)
         })
-        .recovers_for_clients(CALLS_RETURN, ROUNDS, nobody_waits)
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
         .recovers_with(SERVED, ROUNDS, is_quiet, |recovery| {
             let may_fail = scenario.members().difference(scenario.single_log());
             recovery

@@ -14,6 +14,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Mutex;
 
+use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver};
 use quorate_storage::database::{
     self, Database, Failure, Hints, KEY_BYTES_MAX, Level, Limits, Phase, Seen, Task, Token,
     VALUE_BYTES_MAX, WRITE_KEYS_MAX,
@@ -125,7 +126,9 @@ fn world<G: Ghost<Variant<Database>>>(
     let has_ended = scripts_ended(&world);
     world
         .fires_only_in_recovery(move |timer| !fires(timer))
-        .always_of_nodes(TIMED, move |nodes| properties::are_timed(&timed, nodes))
+        .always(of_nodes(TIMED), move |nodes| {
+            properties::are_timed(&timed, nodes)
+        })
         .recovers_with(
             RESTS,
             RECOVERY,
@@ -171,12 +174,14 @@ fn ledgered(
     let reading = settings(&world);
     let stored = deployment.stored.clone();
     world
-        .always_observed(AS_ONE_MAP, |seen| !seen.ghost.calls.has_false_answer)
-        .always_without_messages(KEPT, move |state| {
+        .always(observed(AS_ONE_MAP), |seen| {
+            !seen.ghost.calls.has_false_answer
+        })
+        .always(KEPT, move |state| {
             let nodes: Vec<_> = state.nodes().collect();
             properties::is_kept(&keeping, &nodes, &state.ghost.calls)
         })
-        .always_without_messages(VISIBLE, move |state| {
+        .always(VISIBLE, move |state| {
             let nodes: Vec<_> = state.nodes().collect();
             properties::is_visible(&reading, &nodes, &state.ghost.calls, &stored)
         })
@@ -216,7 +221,7 @@ fn of_each_node<T: Hash>(
     let unbounded = |it: &Variant<Rebalance>| it.seeded_in(it.machine().clone());
     let machines: Vec<Variant<Rebalance>> = world.machines().map(unbounded).collect();
     let known = Mutex::new(BTreeMap::new());
-    world.always_of_nodes(name, move |nodes| {
+    world.always(of_nodes(name), move |nodes| {
         let running = machines.iter().zip(nodes);
         let mut running = running.filter_map(|(machine, node)| Some((machine, node.up()?)));
         running.all(|(machine, state)| {
@@ -258,9 +263,11 @@ fn logged(world: Model<Ledger>) -> Model<Ledger> {
     });
     let proposals: BTreeMap<CallId, Proposal> = proposals.collect();
     world
-        .always_observed(IN_ORDER, |seen| !seen.ghost.violations.of(IN_ORDER))
-        .always_of_nodes(AGREE, agree)
-        .always_without_messages(TRUE, move |state| {
+        .always(observed(IN_ORDER), |seen| {
+            !seen.ghost.violations.of(IN_ORDER)
+        })
+        .always(of_nodes(AGREE), agree)
+        .always(TRUE, move |state| {
             let mut answers = state.ghost.answers.iter();
             answers.all(|(call_id, answer)| {
                 let durable = state.node(answer.node).and_then(NodeState::durable);
@@ -293,7 +300,7 @@ fn some_disk<G: Ghost<Variant<Database>>>(
     name: &'static str,
     is_so: fn(&Durable) -> bool,
 ) -> Model<G> {
-    world.sometimes_without_messages(name, move |state| {
+    world.sometimes(name, move |state| {
         state.durable_states().any(|(_, it)| is_so(it))
     })
 }
@@ -382,12 +389,15 @@ fn quorum() -> Model<crate::database::History> {
     [REGULAR, MONOTONIC, RETURN_ONCE]
         .into_iter()
         .fold(world, |world, property| {
-            world.always_observed(property, move |it| !it.ghost.calls.violations.of(property))
+            world.always(observed(property), move |it| {
+                !it.ghost.calls.violations.of(property)
+            })
         })
         .crashes(deployment.nodes(), 1)
-        .sometimes_observed("a read finds a write that has not returned", |seen| {
-            seen.ghost.calls.is_found_early
-        })
+        .sometimes(
+            observed("a read finds a write that has not returned"),
+            |seen| seen.ghost.calls.is_found_early,
+        )
         .describe("three members; one takes a write, another two reads; any one crashes")
 }
 
@@ -422,7 +432,9 @@ fn hints(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     ];
     probed(ledgered(name, &deployment, vec![client(&[0], calls)], make))
         .crashes(nodes(&[0]), 1)
-        .sometimes_observed("a batch is refused", |seen| seen.ghost.calls.has_refusal)
+        .sometimes(observed("a batch is refused"), |seen| {
+            seen.ghost.calls.has_refusal
+        })
         .describe("three members; writes and batches, nearly all lost; a crash; hints alone repair")
 }
 
@@ -448,7 +460,7 @@ fn anti_entropy(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     some_disk(world, "a write has no hint", |durable| {
         durable.database.hints.is_empty() && durable.database.table.cells.contains_key("d")
     })
-    .always_of_nodes(LIMITED, |nodes| {
+    .always(of_nodes(LIMITED), |nodes| {
         let mut disks = nodes.iter().filter_map(|node| node.durable());
         disks.all(|durable| durable.database.hints.len() <= 1)
     })
@@ -517,7 +529,7 @@ fn two_tombstones(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let calls = [delete("y", Level::One), delete("x", Level::Quorum)];
     collecting(ledgered(name, &deployment, vec![client(&[0], calls)], make))
         .crashes(nodes(&[1]), 1)
-        .sometimes_observed("a fence rejects a delete", |seen| {
+        .sometimes(observed("a fence rejects a delete"), |seen| {
             seen.ghost.calls.failures.contains(&Failure::TooOld)
         })
         .describe("two members; two deletes, and one member collects in turns; the other crashes")
@@ -591,11 +603,14 @@ fn slow_clock() -> Model<Ledger> {
     ];
     let clients = vec![client(&[0], calls)];
     ledgered("served-slow-clock", &deployment, clients, &Variant::correct)
-        .sometimes_observed("a fence rejects one write, and the next succeeds", |seen| {
-            let ledger = &seen.ghost.calls;
-            ledger.failures.contains(&Failure::TooOld)
-                && ledger.values.get("a") == Some(&[Some("B".into())].into())
-        })
+        .sometimes(
+            observed("a fence rejects one write, and the next succeeds"),
+            |seen| {
+                let ledger = &seen.ghost.calls;
+                ledger.failures.contains(&Failure::TooOld)
+                    && ledger.values.get("a") == Some(&[Some("B".into())].into())
+            },
+        )
         .describe("four members, one cut off; a client writes twice by a clock behind a fence")
 }
 
@@ -610,7 +625,7 @@ fn fast_clock() -> Model<Ledger> {
     ];
     let clients = vec![client(&[0, 1], calls)];
     ledgered("served-fast-clock", &deployment, clients, &Variant::correct)
-        .sometimes_observed("the change is applied", |seen| {
+        .sometimes(observed("the change is applied"), |seen| {
             seen.ghost.calls.values.get("x") == Some(&[Some("B".into())].into())
         })
         .describe("three members; a write by a fast clock, and a change at one that missed it")
@@ -638,12 +653,12 @@ fn undecided() -> Model<Ledger> {
 
 /// The run after which `collected_change` begins. Node 1 has accepted the compare-and-set of node
 /// 0, but node 0 never learns of that. Node 1 then begins to delete the value.
-const CHOSEN_UNHEARD: &[&str] = &[
-    "client 0 calls n0",
-    "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
-    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
-    "n1 receives from n0: Database { stage: e1 settled, message: Propose",
-    "client 1 calls n1",
+const CHOSEN_UNHEARD: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N1, database!(Prepare { .. })),
+    deliver(N1, N0, database!(Promised { .. })),
+    deliver(N0, N1, database!(Propose { .. })),
+    client_calls(1, N1),
 ];
 
 fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
@@ -690,8 +705,10 @@ fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions
     let ghost = transactions::History::default();
     collecting(world(name, &deployment, clients, ghost, is_right, make))
         .begins_after(CHOSEN_UNHEARD)
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
-        .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
+        .always(observed(LINEARIZABLE), |seen| {
+            seen.ghost.calls.is_linearizable
+        })
+        .always(observed(SETTLED), |seen| seen.ghost.calls.is_settled)
         .describe("three members; a change is chosen, deleted and collected before it is retried")
 }
 
@@ -735,7 +752,7 @@ fn streams(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let leave = Proposal::Leave { node: NodeId(0) };
     let clients = vec![client(&[1], [change(join(NodeId(3))), change(leave)])];
     logged(prompt(ledgered(name, &deployment, clients, make)))
-        .sometimes_without_messages("the spare has its keys", |state| {
+        .sometimes("the spare has its keys", |state| {
             state
                 .running()
                 .any(|(_, it)| it.volatile.stream == Stream::Done)
@@ -761,7 +778,7 @@ fn streams_of_four() -> Model<Ledger> {
         &Variant::correct,
     );
     logged(prompt(world))
-        .sometimes_without_messages("two sources are a quorum of some ranges only", |state| {
+        .sometimes("two sources are a quorum of some ranges only", |state| {
             state.running().any(|(_, it)| {
                 let stream = &it.volatile.stream;
                 matches!(stream, Stream::Pulling { complete, .. } if complete.len() == 2)
@@ -786,7 +803,7 @@ fn two_changes() -> Model<Ledger> {
         &Variant::correct,
     );
     logged(world)
-        .sometimes_observed("a change loses", |seen| {
+        .sometimes(observed("a change loses"), |seen| {
             seen.ghost.answers.values().any(|answer| !answer.is_chosen)
         })
         .describe("two members propose different joins, and each reaches only the third")
@@ -872,12 +889,12 @@ fn restarts() -> Model<Ledger> {
     let world = ledgered("served-restarts", &deployment, clients, &Variant::correct);
     logged(probed(world))
         .begins_after(&[
-            "client 0 calls",
-            "client 1 calls",
-            "client 2 calls",
-            "client 3 calls",
+            client_calls(0, N1),
+            client_calls(1, N1),
+            client_calls(2, N1),
+            client_calls(3, N1),
         ])
-        .sometimes_without_messages("a transaction is queued during the change", |state| {
+        .sometimes("a transaction is queued during the change", |state| {
             state.running().any(|(_, state)| {
                 let mut pending = state.volatile.database.pending.values();
                 stage_on(&state.durable).step == Step::Announced
@@ -924,7 +941,9 @@ fn missed_join() -> Model<Ledger> {
     some_disk(logged(probed(world)), "a cell is handed over", |durable| {
         !durable.database.hints.is_empty()
     })
-    .sometimes_observed("a change comes too late", |it| !it.ghost.answers.is_empty())
+    .sometimes(observed("a change comes too late"), |it| {
+        !it.ghost.answers.is_empty()
+    })
     .describe("a member that missed a join learns its steps, and hands over its only copies")
 }
 

@@ -4,7 +4,11 @@
 //! The *change* is the join of node 3. A *proposal* is the value that a transaction proposes by
 //! Paxos. The lists of strings are fixed runs, from which the worlds begin.
 
-use quorate_storage::rebalance::{Log, Rebalance};
+use quorate_checker::prefix::{
+    N0, N1, N2, N3, Pattern, PrefixStep, client_calls, deliver, fire, pattern,
+};
+use quorate_storage::database;
+use quorate_storage::rebalance::{Log, Message, Rebalance, Step, Timer};
 
 use super::bugs::Bug;
 use super::{Change, Model, Scenario, changing, scenario};
@@ -14,63 +18,106 @@ use crate::database::script::TransactionScript;
 use crate::database::transactions::{self, History};
 use crate::prelude::*;
 
+/// The log's message that the change is announced.
+const ANNOUNCEMENT: Pattern<Message> =
+    pattern!(Message::Learn { stage, .. } if stage.step == Step::Announced);
+
 /// The transactions of two clients, the node that each client calls, and the steps before the world
 /// begins.
 #[derive(Clone, Copy)]
 struct Contention {
     clients: &'static [TransactionScript],
     contacts: [u64; 2],
-    prefix: &'static [&'static [&'static str]],
+    prefix: &'static [&'static [PrefixStep<Message, Timer>]],
 }
 
 /// Node 1 asks for the change, and then begins a transaction, whose ballot a majority promises.
-const PREPARED: &[&str] = &[
-    "client 0 calls n1",
-    "client 0 calls n1",
-    "n2 receives from n1: Database { stage: e1 settled, message: Prepare",
-    "n1 receives from n2: Database { stage: e1 settled, message: Promised",
+const PREPARED: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N1),
+    client_calls(0, N1),
+    deliver(N1, N2, database!(Prepare { .. })),
+    deliver(N2, N1, database!(Promised { .. })),
 ];
 
 /// Node 2 accepts the proposal of node 1, so that the proposal is chosen.
-const CHOSEN: &[&str] = &["n2 receives from n1: Database { stage: e1 settled, message: Propose"];
+const CHOSEN: &[PrefixStep<Message, Timer>] = &[deliver(N1, N2, database!(Propose { .. }))];
 
 /// Node 0 asks for the change, and the log receives the request.
-const PROPOSED: &[&str] = &["client 0 calls n0", "n2 receives from n0: Propose"];
+const PROPOSED: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N2, pattern!(Message::Propose { .. })),
+];
 
 /// The change is announced, and the joining node streams its keys.
-const STREAMED: &[&str] = &[
-    "n0 receives from n2: Learn { stage: e1 announced",
-    "n3 receives from n2: Learn { stage: e1 announced",
-    "n0 receives from n3: Pull",
-    "n2 receives from n3: Pull",
-    "n3 receives from n0: Chunk",
-    "n3 receives from n2: Chunk",
+const STREAMED: &[PrefixStep<Message, Timer>] = &[
+    deliver(N2, N0, ANNOUNCEMENT),
+    deliver(N2, N3, ANNOUNCEMENT),
+    deliver(N3, N0, pattern!(Message::Pull { .. })),
+    deliver(N3, N2, pattern!(Message::Pull { .. })),
+    deliver(N0, N3, pattern!(Message::Chunk { .. })),
+    deliver(N2, N3, pattern!(Message::Chunk { .. })),
 ];
 
 /// Node 2 alone has accepted a proposal. A later ballot finishes an earlier proposal of node 1, and
 /// a client reads its value. Then the log receives the request for the change.
-const SUPERSEDED: &[&str] = &[
-    "client 0 calls n1",
-    "client 0 calls n1",
-    "n0 receives from n1: Database { stage: e1 settled, message: Prepare { operation: 1#0",
-    "n1 receives from n0: Database { stage: e1 settled, message: Promised { operation: 1#0",
-    "client 1 calls n2",
-    "n0 receives from n2: Database { stage: e1 settled, message: Prepare",
-    "n2 receives from n0: Database { stage: e1 settled, message: Promised",
-    "n0 receives from n1: Database { stage: e1 settled, message: Propose { operation: 1#0",
-    "n1 receives from n0: Database { stage: e1 settled, message: Preempted",
-    "n1's timer fires: Database(Retry",
-    "client 0 calls n1",
-    "n0 receives from n1: Database { stage: e1 settled, message: Prepare { operation: 1#1",
-    "n1 receives from n0: Database { stage: e1 settled, message: Promised { operation: 1#1",
-    "n0 receives from n1: Database { stage: e1 settled, message: Propose { operation: 1#1",
-    "n1 receives from n0: Database { stage: e1 settled, message: Accepted { operation: 1#1",
-    "n0 receives from n1: Database { stage: e1 settled, message: Commit { operation: 1#1",
-    "n1 receives from n0: Database { stage: e1 settled, message: Committed { operation: 1#1",
-    "n2 receives from n1: Propose",
+const SUPERSEDED: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N1),
+    client_calls(0, N1),
+    deliver(
+        N1,
+        N0,
+        database!(Prepare { operation, .. } if operation.number == 0),
+    ),
+    deliver(
+        N0,
+        N1,
+        database!(Promised { operation, .. } if operation.number == 0),
+    ),
+    client_calls(1, N2),
+    deliver(N2, N0, database!(Prepare { .. })),
+    deliver(N0, N2, database!(Promised { .. })),
+    deliver(
+        N1,
+        N0,
+        database!(Propose { operation, .. } if operation.number == 0),
+    ),
+    deliver(N0, N1, database!(Preempted { .. })),
+    fire(N1, pattern!(Timer::Database(database::Timer::Retry(_)))),
+    client_calls(0, N1),
+    deliver(
+        N1,
+        N0,
+        database!(Prepare { operation, .. } if operation.number == 1),
+    ),
+    deliver(
+        N0,
+        N1,
+        database!(Promised { operation, .. } if operation.number == 1),
+    ),
+    deliver(
+        N1,
+        N0,
+        database!(Propose { operation, .. } if operation.number == 1),
+    ),
+    deliver(
+        N0,
+        N1,
+        database!(Accepted { operation, .. } if operation.number == 1),
+    ),
+    deliver(
+        N1,
+        N0,
+        database!(Commit { operation, .. } if operation.number == 1),
+    ),
+    deliver(
+        N0,
+        N1,
+        database!(Committed { operation, .. } if operation.number == 1),
+    ),
+    deliver(N1, N2, pattern!(Message::Propose { .. })),
 ];
 
-const READY: &[&str] = &["n2 receives from n3: Ready"];
+const READY: &[PrefixStep<Message, Timer>] = &[deliver(N3, N2, pattern!(Message::Ready { .. }))];
 
 /// A proposal that the old replicas have chosen, but that no client has seen, competes with
 /// transactions at the new replicas.
@@ -80,7 +127,7 @@ const CHOSEN_BEFORE: Contention = Contention {
     prefix: &[
         PREPARED,
         CHOSEN,
-        &["n2 receives from n1: Propose"],
+        &[deliver(N1, N2, pattern!(Message::Propose { .. }))],
         STREAMED,
     ],
 };
@@ -100,7 +147,11 @@ const OVERTAKEN: Contention = Contention {
 const CONTINUES: Contention = Contention {
     clients: &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
     contacts: [1, 2],
-    prefix: &[PREPARED, &["n2 receives from n1: Propose"], STREAMED],
+    prefix: &[
+        PREPARED,
+        &[deliver(N1, N2, pattern!(Message::Propose { .. }))],
+        STREAMED,
+    ],
 };
 
 /// A transaction runs when the joining node has its keys, but does not serve reads yet.
@@ -144,10 +195,12 @@ fn world(
     let scripts = clients.iter();
     let scripts = scripts.map(|ops| transactions::script(ops, &mut call_ids));
     changing(name, scenario, scripts.collect(), History::default(), make)
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
-        .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
-        .sometimes_observed(
-            "the ring has changed, and a transaction is decided",
+        .always(observed(LINEARIZABLE), |seen| {
+            seen.ghost.calls.is_linearizable
+        })
+        .always(observed(SETTLED), |seen| seen.ghost.calls.is_settled)
+        .sometimes(
+            observed("the ring has changed, and a transaction is decided"),
             |seen| seen.ghost.is_crossed,
         )
 }

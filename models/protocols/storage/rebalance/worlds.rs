@@ -72,14 +72,20 @@ fn scripts(scenario: Scenario) -> Vec<Vec<database::Call>> {
 pub(super) fn world(name: &str, scenario: Scenario, make: Make<'_, Rebalance>) -> Model<History> {
     let scripts = scripts(scenario);
     changing(name, scenario, scripts, History::default(), make)
-        .always_observed(REGULAR, |seen| !seen.ghost.calls.violations.of(REGULAR))
-        .always_observed(MONOTONIC, |seen| !seen.ghost.calls.violations.of(MONOTONIC))
-        .sometimes_observed("the ring has changed, and a read returns a write", |seen| {
-            seen.ghost.is_crossed
+        .always(observed(REGULAR), |seen| {
+            !seen.ghost.calls.violations.of(REGULAR)
         })
-        .sometimes_observed("a read finds a write that has not returned", |seen| {
-            seen.ghost.calls.is_found_early
+        .always(observed(MONOTONIC), |seen| {
+            !seen.ghost.calls.violations.of(MONOTONIC)
         })
+        .sometimes(
+            observed("the ring has changed, and a read returns a write"),
+            |seen| seen.ghost.is_crossed,
+        )
+        .sometimes(
+            observed("a read finds a write that has not returned"),
+            |seen| seen.ghost.calls.is_found_early,
+        )
 }
 
 /// A world in which a write at level ONE reaches all new replicas once faults end, by hints alone

@@ -130,8 +130,8 @@ fn scripts(mut world: Model, scripts: &[Script]) -> Model {
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
     let world = World::new(name, cluster.machines(make), History::default());
     scripts(world.contacts(cluster.contacts()), clients)
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.linearizable)
-        .always_observed(REGULAR, |seen| seen.ghost.regular)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.linearizable)
+        .always(observed(REGULAR), |seen| seen.ghost.regular)
         .always_one_value(
             ONE_VALUE,
             |durable| durable.versions.values().map(tagged).collect(),
@@ -142,7 +142,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
                 Message::Query { .. } | Message::Stored { .. } => Vec::new(),
             },
         )
-        .always_observed(RETURN_ONCE, |seen| seen.ghost.once)
+        .always(observed(RETURN_ONCE), |seen| seen.ghost.once)
         // The bound is the number of timers that may fire: one retry for each client's call.
         .recovers_with(
             CALLS_RETURN,
@@ -169,9 +169,13 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
                     )
             },
         )
-        .sometimes_observed("operations overlap", |seen| seen.ghost.has_overlap())
-        .sometimes_observed("a get sees a put", |seen| seen.ghost.has_seen_put())
-        .sometimes_observed("a get sees a put that has not returned", |seen| {
+        .sometimes(observed("operations overlap"), |seen| {
+            seen.ghost.has_overlap()
+        })
+        .sometimes(observed("a get sees a put"), |seen| {
+            seen.ghost.has_seen_put()
+        })
+        .sometimes(observed("a get sees a put that has not returned"), |seen| {
             seen.ghost.has_seen_unfinished_put()
         })
 }
@@ -240,13 +244,13 @@ fn worlds() -> Vec<Check> {
         }),
         Check::holds(|| {
             correct("two-crashes", THREE, &[&[Put("A")], &[Get]])
-                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .describe("3 replicas, 2 crashes; one client puts, another gets")
                 .crashes(everyone(THREE), 2)
         }),
         Check::holds(|| {
             correct("cut", THREE, &[&[Put("A")], &[Get]])
-                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .describe("3 replicas, 1 partition; one client puts, another gets")
                 .cuts(Cut::all(3), 1)
         })
@@ -401,7 +405,7 @@ fn bugs() -> Vec<Check> {
         Check::violates(FAIR_RUNS, || {
             buggy(Bug::IgnoresEmptyReplies, THREE, &[&[Get]])
                 .named("get-of-no-value-starves")
-                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .describe(
                     "a get of a key without a value waits forever, though every message arrives",
                 )

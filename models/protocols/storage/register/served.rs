@@ -98,7 +98,7 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
             trials::always(correct(3, &[&[Put("A")], &[Get]]), BUSY, is_busy_when_full)
-                .eventually_for_clients(FAIR_RUNS, nobody_waits)
+                .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .named("served-crash")
                 .describe("as served: 3 replicas, n0 may crash; one client puts, another gets")
                 .crashes(0..1, 1)

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
@@ -172,7 +173,7 @@ fn world<M: Replica>(
                 })
             },
         )
-        .sometimes_without_messages("the disk is rebuilt", |state| {
+        .sometimes("the disk is rebuilt", |state| {
             state
                 .running()
                 .any(|(id, it)| id == LOST && 1 < it.durable.journal && it.volatile.store.is_some())
@@ -206,13 +207,13 @@ fn linearizable<M: Replica>(
             store,
             History::Calls(crate::register::History::default()),
         )
-        .always_observed(
-            LINEARIZABLE,
+        .always(
+            observed(LINEARIZABLE),
             |seen| matches!(seen.ghost, History::Calls(calls) if calls.linearizable),
         )
     } else {
-        world(plan, timers, store, History::Leaders(BTreeSet::new())).always_observed(
-            ONE_LEADER,
+        world(plan, timers, store, History::Leaders(BTreeSet::new())).always(
+            observed(ONE_LEADER),
             |seen| matches!(seen.ghost, History::Leaders(all) if is_function(all)),
         )
     };
@@ -434,7 +435,7 @@ fn hints(plan: Plan, anti_entropy: Option<Shape>) -> Model<Rebalance> {
 }
 
 fn join(plan: Plan) -> Model<Rebalance> {
-    ring(plan, 3).always_of_nodes(AGREE, |nodes| {
+    ring(plan, 3).always(of_nodes(AGREE), |nodes| {
         let disks = nodes.iter().filter_map(|node| node.durable());
         let changes = disks.flat_map(|durable| &durable.store.changes);
         is_function(&changes.collect())
@@ -580,7 +581,7 @@ pub fn protocol() -> Suite {
                     .cut(2, 3)
                     .cut(0, 2);
                 join(plan)
-                    .sometimes_without_messages("the new member has the key", |state| {
+                    .sometimes("the new member has the key", |state| {
                         state
                             .durable_states()
                             .skip(3)

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::ghost::Ghost;
+use quorate_checker::scope::observed;
 use quorate_checker::world::World;
 use quorate_machine::{CallId, Machine, Never, NodeId, NodeSet, Outbox, State};
 use quorate_storage::replace::Mark;
@@ -203,7 +204,11 @@ pub(super) fn world(name: &str, roster: Roster, journal: u64) -> World<Roster, H
             NodeSet::from_iter([NodeId(1)]),
             (0..3).map(Call::OpenSession),
         )
-        .always_observed(ADMITTED, |seen| seen.ghost.violated != Some(ADMITTED))
-        .always_observed(REJECTED, |seen| seen.ghost.violated != Some(REJECTED))
-        .sometimes_observed("a swap shows", |seen| seen.ghost.was_evident)
+        .always(observed(ADMITTED), |seen| {
+            seen.ghost.violated != Some(ADMITTED)
+        })
+        .always(observed(REJECTED), |seen| {
+            seen.ghost.violated != Some(REJECTED)
+        })
+        .sometimes(observed("a swap shows"), |seen| seen.ghost.was_evident)
 }

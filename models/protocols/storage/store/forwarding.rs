@@ -5,6 +5,7 @@
 //! progress.
 
 use quorate_checker::calls::RETURNS;
+use quorate_checker::prefix::{N0, N1, deliver, fire, pattern};
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{Event, Message, Refusal, Store, Timeouts, Timer};
 
@@ -65,8 +66,8 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
     });
     let world = World::new("", bounded.collect(), History::new(all.len()))
         .client_at(NodeId(members - 1), script(0, ops, &mut (0..)))
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable())
-        .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable())
+        .sometimes(observed(SEEN), |seen| seen.ghost.has_read_a_value)
         // The time limit is too short for a call to return by being given up.
         .recovers_with(
             RETURNS,
@@ -77,9 +78,9 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
         .recovery_machines(all.iter().map(server).collect())
         .never("fire QuorumCheck")
         .begins_after(&[
-            "n0's timer fires: Election",
-            "n1 receives from n0: RequestVote",
-            "n0 receives from n1: Vote",
+            fire(N0, pattern!(Timer::Election)),
+            deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+            deliver(N1, N0, pattern!(Message::Vote { .. })),
         ]);
     let idle = ["fire Heartbeat", "fire Resend", "fire GiveUp"].into_iter();
     let elections = ["fire Election", "deliver RequestVote", "deliver Vote"].into_iter();

@@ -5,6 +5,9 @@
 //! search. They happen only in the fair runs that check progress.
 
 use quorate_checker::bounded::Bound;
+use quorate_checker::prefix::{
+    N0, N1, N2, N3, N4, PrefixStep, client_calls, deliver, fire, pattern,
+};
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{Call, Event, Message, Role, Term, Timer};
 
@@ -133,44 +136,44 @@ fn terms(state: &Seen<'_>) -> Vec<Term> {
 }
 
 /// The steps with which a world begins: n1 elects n0, and then follows it.
-pub(super) const ELECTION: [&str; 7] = [
-    "n0's timer fires: Election",
-    "n1 receives from n0: RequestPreVote",
-    "n0 receives from n1: PreVote",
-    "n1 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
-    "n1 receives from n0: Heartbeat",
-    "n0 receives from n1: HeartbeatReply",
+pub(super) const ELECTION: [PrefixStep<Message, Timer>; 7] = [
+    fire(N0, pattern!(Timer::Election)),
+    deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
+    deliver(N1, N0, pattern!(Message::PreVote { .. })),
+    deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N0, pattern!(Message::Vote { .. })),
+    deliver(N0, N1, pattern!(Message::Heartbeat { .. })),
+    deliver(N1, N0, pattern!(Message::HeartbeatReply { .. })),
 ];
 
 /// The steps with which the world of five begins. n1 and n2 elect n0, and all members follow it. A
 /// client then puts: n1 and n2 answer the leader's inquiry about the key, and n1 prepares the
 /// write.
-const ELECTION_OF_FIVE: [&str; 24] = [
-    "n0's timer fires: Election",
-    "n1 receives from n0: RequestPreVote",
-    "n2 receives from n0: RequestPreVote",
-    "n0 receives from n1: PreVote",
-    "n0 receives from n2: PreVote",
-    "n1 receives from n0: RequestVote",
-    "n2 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
-    "n0 receives from n2: Vote",
-    "n1 receives from n0: Heartbeat",
-    "n2 receives from n0: Heartbeat",
-    "n3 receives from n0: Heartbeat",
-    "n4 receives from n0: Heartbeat",
-    "n0 receives from n1: HeartbeatReply",
-    "n0 receives from n2: HeartbeatReply",
-    "n0 receives from n3: HeartbeatReply",
-    "n0 receives from n4: HeartbeatReply",
-    "client 0 calls n0",
-    "n1 receives from n0: Inquire",
-    "n2 receives from n0: Inquire",
-    "n0 receives from n1: Report",
-    "n0 receives from n2: Report",
-    "n1 receives from n0: Prepare",
-    "n0 receives from n1: Prepared",
+const ELECTION_OF_FIVE: [PrefixStep<Message, Timer>; 24] = [
+    fire(N0, pattern!(Timer::Election)),
+    deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
+    deliver(N0, N2, pattern!(Message::RequestPreVote { .. })),
+    deliver(N1, N0, pattern!(Message::PreVote { .. })),
+    deliver(N2, N0, pattern!(Message::PreVote { .. })),
+    deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+    deliver(N0, N2, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N0, pattern!(Message::Vote { .. })),
+    deliver(N2, N0, pattern!(Message::Vote { .. })),
+    deliver(N0, N1, pattern!(Message::Heartbeat { .. })),
+    deliver(N0, N2, pattern!(Message::Heartbeat { .. })),
+    deliver(N0, N3, pattern!(Message::Heartbeat { .. })),
+    deliver(N0, N4, pattern!(Message::Heartbeat { .. })),
+    deliver(N1, N0, pattern!(Message::HeartbeatReply { .. })),
+    deliver(N2, N0, pattern!(Message::HeartbeatReply { .. })),
+    deliver(N3, N0, pattern!(Message::HeartbeatReply { .. })),
+    deliver(N4, N0, pattern!(Message::HeartbeatReply { .. })),
+    client_calls(0, N0),
+    deliver(N0, N1, pattern!(Message::Inquire { .. })),
+    deliver(N0, N2, pattern!(Message::Inquire { .. })),
+    deliver(N1, N0, pattern!(Message::Report { .. })),
+    deliver(N2, N0, pattern!(Message::Report { .. })),
+    deliver(N0, N1, pattern!(Message::Prepare { .. })),
+    deliver(N1, N0, pattern!(Message::Prepared { .. })),
 ];
 
 /// A world in which n1 forwards a put to n0, and n0 may step down at any moment.
@@ -180,10 +183,10 @@ fn with_a_put() -> Model {
         .begins_after(&[&ELECTION[..], &N2_FOLLOWS].concat())
 }
 
-const N2_FOLLOWS: [&str; 3] = [
-    "n2 receives from n0: RequestVote",
-    "n2 receives from n0: Heartbeat",
-    "n0 receives from n2: HeartbeatReply",
+const N2_FOLLOWS: [PrefixStep<Message, Timer>; 3] = [
+    deliver(N0, N2, pattern!(Message::RequestVote { .. })),
+    deliver(N0, N2, pattern!(Message::Heartbeat { .. })),
+    deliver(N2, N0, pattern!(Message::HeartbeatReply { .. })),
 ];
 
 /// A world in which n1 may time out and campaign for the second term.
@@ -197,7 +200,7 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
             with_a_put()
-                .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
+                .sometimes(observed(DECIDED), |seen| !seen.ghost.decided.is_empty())
                 .sometimes("a leader steps down in its own term", |state| {
                     let mut roles = state.running().map(|(_, node)| &node.volatile.role);
                     !roles.any(|role| matches!(role, Role::Leader(_)))
@@ -231,7 +234,7 @@ pub(super) fn worlds() -> Vec<Check> {
             world(5, Adversary::FiresNoTimer)
                 .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
                 .begins_after(&ELECTION_OF_FIVE)
-                .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
+                .sometimes(observed(DECIDED), |seen| !seen.ghost.decided.is_empty())
                 .never("fire Election")
                 .never("fire QuorumCheck")
                 .never("call Put")

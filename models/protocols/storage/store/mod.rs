@@ -368,7 +368,7 @@ fn safe_worlds() -> Vec<Check> {
                 .named("swaps")
                 .describe("three members, two terms; two clients compare and swap, one gets")
                 .except(ABORTED)
-                .sometimes_observed(MISMATCHED, |seen| seen.ghost.has_mismatch)
+                .sometimes(observed(MISMATCHED), |seen| seen.ghost.has_mismatch)
         }),
         Check::holds_by_subsumption(|| {
             correct(THREE, &[&[Put("A"), Put("B")], &[Get]])

@@ -40,9 +40,9 @@ pub(super) fn invariants<M: Member>(
 ) -> World<M, History> {
     let majority = members.majority();
     world
-        .always_observed(LINEARIZABLE, |seen| seen.ghost.is_linearizable())
-        .always_observed(FENCED, |seen| !seen.ghost.violates(FENCED))
-        .always_observed(ONE_VALUE, |seen| !seen.ghost.violates(ONE_VALUE))
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable())
+        .always(observed(FENCED), |seen| !seen.ghost.violates(FENCED))
+        .always(observed(ONE_VALUE), |seen| !seen.ghost.violates(ONE_VALUE))
         .always(ONE_LEADER, has_one_leader_per_term)
         .always(SURVIVES, move |state| decisions_survive(state, majority))
         .always(ONLY_DECIDED, only_decisions_are_committed)
@@ -54,11 +54,11 @@ pub(super) fn safety(world: Model, members: NodeSet) -> Model {
         .sometimes(TWO_LEADERS, |state| leaders(state).count() > 1)
         .sometimes(FINISHED, finishes)
         .sometimes(ABORTED, has_aborted)
-        .sometimes_observed(FENCED_CALLED, |seen| {
+        .sometimes(observed(FENCED_CALLED), |seen| {
             seen.ghost.has_called_a_fenced_leader()
         })
-        .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
-        .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
+        .sometimes(observed(DECIDED), |seen| !seen.ghost.decided.is_empty())
+        .sometimes(observed(SEEN), |seen| seen.ghost.has_read_a_value)
 }
 
 fn leaders<'a, M: Member>(state: &Seen<'a, M>) -> impl Iterator<Item = (NodeId, &'a State<M>)> {

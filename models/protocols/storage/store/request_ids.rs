@@ -21,7 +21,7 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct(THREE, &[&[Increment, Retry]])
-                .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
+                .sometimes(observed(RETRIED), |seen| seen.ghost.clients.has_retried())
                 .named("retry")
                 .describe("three members, two terms; a client increments, and retries that")
                 .except(ABORTED)
@@ -29,14 +29,14 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(|| {
             correct(THREE, &[&[Increment, Retry], &[Put("A")]])
-                .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
+                .sometimes(observed(RETRIED), |seen| seen.ghost.clients.has_retried())
                 .named("retry-between-puts")
                 .describe("three members, two terms; one client retries an increment, another puts")
                 .except(SEEN)
         }),
         Check::holds(|| {
             correct(THREE, &[&[Increment, DeleteWithSameId]])
-                .sometimes_observed(CONFLICT, |seen| seen.ghost.clients.has_conflict())
+                .sometimes(observed(CONFLICT), |seen| seen.ghost.clients.has_conflict())
                 .named("id-conflict")
                 .describe("three members, two terms; a client uses one request id for two commands")
                 .except(ABORTED)
@@ -44,7 +44,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(|| {
             correct(ONE_RECORD, &[&[Increment, Retry], &[Increment]])
-                .sometimes_observed(FORGOTTEN, |seen| seen.ghost.clients.forgotten)
+                .sometimes(observed(FORGOTTEN), |seen| seen.ghost.clients.forgotten)
                 .named("session-expiry")
                 .describe("two members keep the record of one client; two increment, one retries")
                 .except(TWO_LEADERS)

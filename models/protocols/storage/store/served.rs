@@ -6,6 +6,7 @@
 //! only in the fault-free runs that check progress.
 
 use quorate_checker::bounded::Bound;
+use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{Call, Event, Message, Record, Refusal, Role, Store, Timer};
 
@@ -133,29 +134,29 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
                 .without_messages()
                 .then_serves(last.into(), put, is_done)
         })
-        .sometimes_observed(DECIDED, |seen| !seen.ghost.decided.is_empty())
+        .sometimes(observed(DECIDED), |seen| !seen.ghost.decided.is_empty())
         .never("fire Heartbeat")
         .never("fire QuorumCheck")
 }
 
-const ELECTION: [&str; 3] = [
-    "n0's timer fires: Election",
-    "n1 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
+const ELECTION: [PrefixStep<Message, Timer>; 3] = [
+    fire(N0, pattern!(Timer::Election)),
+    deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N0, pattern!(Message::Vote { .. })),
 ];
 
 /// Steps that follow `ELECTION`: n0 prepares one put with n1 and a second put with n2. Then n1,
 /// which has missed the second put, campaigns.
-const N1_MISSES_A_PUT: [&str; 9] = [
-    "client 0 calls n0",
-    "n1 receives from n0: Inquire",
-    "n0 receives from n1: Report",
-    "n1 receives from n0: Prepare",
-    "n0 receives from n1: Prepared",
-    "client 0 calls n0",
-    "n2 receives from n0: Prepare { term: t1, number: 2",
-    "n0 receives from n2: Prepared",
-    "n1's timer fires: Election",
+const N1_MISSES_A_PUT: [PrefixStep<Message, Timer>; 9] = [
+    client_calls(0, N0),
+    deliver(N0, N1, pattern!(Message::Inquire { .. })),
+    deliver(N1, N0, pattern!(Message::Report { .. })),
+    deliver(N0, N1, pattern!(Message::Prepare { .. })),
+    deliver(N1, N0, pattern!(Message::Prepared { .. })),
+    client_calls(0, N0),
+    deliver(N0, N2, pattern!(Message::Prepare { number: 2, .. })),
+    deliver(N2, N0, pattern!(Message::Prepared { .. })),
+    fire(N1, pattern!(Timer::Election)),
 ];
 
 /// A world of correct members that begins after the election of n0, and gives up no call.
@@ -224,8 +225,8 @@ fn worlds_of_three() -> Vec<Check> {
                 .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
                 .client_at(NodeId(2), script(1, &[Get], &mut (10..)))
                 .sometimes(FINISHED, finishes)
-                .sometimes_observed(SEEN, |seen| seen.ghost.has_read_a_value)
-                .sometimes_observed(FENCED_CALLED, |seen| {
+                .sometimes(observed(SEEN), |seen| seen.ghost.has_read_a_value)
+                .sometimes(observed(FENCED_CALLED), |seen| {
                     seen.ghost.has_called_a_fenced_leader()
                 })
                 .named("served-failover")
@@ -269,7 +270,7 @@ fn small_worlds() -> Vec<Check> {
             };
             trials::always(world(cluster, &Variant::correct), BUSY, is_busy_when_full)
                 .client_at(NodeId(1), script(0, &[Increment, Retry], &mut (0..)))
-                .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
+                .sometimes(observed(RETRIED), |seen| seen.ghost.clients.has_retried())
                 .never("fire Resend")
                 .named("served-retry")
                 .describe(
@@ -282,7 +283,7 @@ fn small_worlds() -> Vec<Check> {
                 .client_at(NodeId(0), script(0, &[Swap(None, "A")], &mut (0..)))
                 .client_at(NodeId(1), script(1, &[Swap(None, "A")], &mut (10..)))
                 .client_at(NodeId(1), script(2, &[Get], &mut (20..)))
-                .sometimes_observed(MISMATCHED, |seen| seen.ghost.has_mismatch)
+                .sometimes(observed(MISMATCHED), |seen| seen.ghost.has_mismatch)
                 .named("served-queue")
                 .describe(
                     "as served: two members, after the election of n0; two swaps and a get of one \
@@ -301,7 +302,7 @@ fn small_worlds() -> Vec<Check> {
                     NodeId(1),
                     increments.chain(script(0, &[Put("A")], &mut (10..))),
                 )
-                .sometimes_observed(FORGOTTEN, |seen| seen.ghost.clients.forgotten)
+                .sometimes(observed(FORGOTTEN), |seen| seen.ghost.clients.forgotten)
                 .named("served-expiry")
                 .describe(
                     "as served, with the record of one client: two members, after the election of \
@@ -317,7 +318,7 @@ fn small_worlds() -> Vec<Check> {
             world(alone, &Variant::correct)
                 .client(every_command())
                 .crashes(0..1, 1)
-                .sometimes_observed(RETRIED, |seen| seen.ghost.clients.has_retried())
+                .sometimes(observed(RETRIED), |seen| seen.ghost.clients.has_retried())
                 .never("fire GiveUp")
                 .named("served-alone")
                 .describe("as served: one member, one crash; a client sends every kind of command")

@@ -107,13 +107,15 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
         world = world.client(script(writes, &mut call_ids));
     }
     for property in [NOTHING_BACK, ONE_VALUE, NO_RESURRECTION] {
-        world = world.always_observed(property, move |seen| !seen.ghost.violations.of(property));
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violations.of(property)
+        });
     }
     let first = line.machine(NodeId(0));
     let Sync { hasher, shape, .. } = first;
     world
         .always(STAYS, stored_entries_stay)
-        .always_of_nodes(ONE_MAP, move |nodes| {
+        .always(of_nodes(ONE_MAP), move |nodes| {
             let states = || nodes.iter().filter_map(|node| node.up());
             let digest = |state: &State<Replica>| {
                 let tree = &state.volatile.tree;
@@ -124,7 +126,7 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
                 others.all(|other| other.durable.entries == state.durable.entries)
             })
         })
-        .always_of_nodes(TREE, move |nodes| {
+        .always(of_nodes(TREE), move |nodes| {
             let mut states = nodes.iter().filter_map(|node| node.up());
             states.all(|state| state.volatile.tree == first.tree_of(&state.durable.entries))
         })
@@ -215,7 +217,7 @@ fn worlds_of_two() -> Vec<Check> {
         Check::holds(|| {
             correct("one-key", TWO, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("two replicas; two clients write one key, at any replica")
-                .sometimes_observed("two writes are concurrent", |seen| {
+                .sometimes(observed("two writes are concurrent"), |seen| {
                     seen.ghost.has_concurrent_writes()
                 })
         })

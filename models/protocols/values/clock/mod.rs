@@ -75,24 +75,24 @@ fn processes<R: Rules>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
     };
     let machines = NodeSet::first(bounds.nodes).iter().map(process);
     let world = World::new(name, machines.collect(), History::new(rules.clone()))
-        .always_observed(CLOCK_CONDITION, |seen| {
+        .always(observed(CLOCK_CONDITION), |seen| {
             !seen.ghost.violations.of(CLOCK_CONDITION)
         })
-        .sometimes_observed("an event has a cause elsewhere", |seen| {
+        .sometimes(observed("an event has a cause elsewhere"), |seen| {
             seen.ghost.has_chain_through(2)
         });
     if bounds.nodes < 3 {
         return world;
     }
-    world.sometimes_observed("an event has causes at three nodes", |seen| {
+    world.sometimes(observed("an event has causes at three nodes"), |seen| {
         seen.ghost.has_chain_through(3)
     })
 }
 
 fn lamport<R: Rules<Stamp = Stamp>>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
     processes(name, bounds, &rules)
-        .always_observed(UNIQUE, |seen| !seen.ghost.violations.of(UNIQUE))
-        .sometimes_observed("two events have one time", |seen| {
+        .always(observed(UNIQUE), |seen| !seen.ghost.violations.of(UNIQUE))
+        .sometimes(observed("two events have one time"), |seen| {
             let mut times: Vec<u64> = seen.ghost.stamps().map(|stamp| stamp.time).collect();
             times.sort_unstable();
             !times.is_sorted_by(|one, next| one < next)
@@ -101,21 +101,21 @@ fn lamport<R: Rules<Stamp = Stamp>>(name: &str, bounds: Bounds, rules: R) -> Pro
 
 fn vector<R: Rules>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
     processes(name, bounds, &rules)
-        .always_observed(STRONG_CLOCK_CONDITION, |seen| {
+        .always(observed(STRONG_CLOCK_CONDITION), |seen| {
             !seen.ghost.violations.of(STRONG_CLOCK_CONDITION)
         })
-        .sometimes_observed("two events are concurrent", |seen| {
+        .sometimes(observed("two events are concurrent"), |seen| {
             seen.ghost.has_concurrent_events()
         })
 }
 
 fn hybrid<R: Rules<Clock = Hybrid>>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
     processes(name, bounds, &rules)
-        .always_of_nodes(BOUNDED, |nodes| {
+        .always(of_nodes(BOUNDED), |nodes| {
             let fastest = durable(nodes).map(|durable| durable.latest).max();
             durable(nodes).all(|durable| Some(durable.clock.latest().physical) <= fastest)
         })
-        .always_observed(COUNTED, |seen| !seen.ghost.violations.of(COUNTED))
+        .always(observed(COUNTED), |seen| !seen.ghost.violations.of(COUNTED))
         .sometimes("a clock is ahead of its physical one", |snapshot| {
             let mut disks = snapshot.durable_states();
             disks.any(|(_, durable)| durable.clock.latest().physical > durable.now)
@@ -162,11 +162,13 @@ fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
     let faulty = FaultyClock(bounds.now_max + DRIFT_MAX + 1);
     processes(name, bounds, &rules)
         .byzantine([NodeId(2)].into_iter().collect(), faulty)
-        .always_of_nodes(WITHIN_DRIFT, |nodes| {
+        .always(of_nodes(WITHIN_DRIFT), |nodes| {
             durable(nodes)
                 .all(|durable| durable.clock.latest().physical <= durable.latest + DRIFT_MAX)
         })
-        .sometimes_observed("a message is refused", |seen| seen.ghost.has_refused)
+        .sometimes(observed("a message is refused"), |seen| {
+            seen.ghost.has_refused
+        })
         .sometimes("a clock is as far ahead as is allowed", |snapshot| {
             let mut disks = snapshot.durable_states();
             disks.any(|(_, durable)| durable.clock.latest().physical == durable.now + DRIFT_MAX)
@@ -201,9 +203,9 @@ fn abstraction(
         .describe(&format!(
             "hybrid clocks as specified for TLC: N = {processes}, STOP = {stop}, EPS = {skew}"
         ))
-        .always_observed(CLOCK_CONDITION, |seen| seen.ghost.0)
+        .always(observed(CLOCK_CONDITION), |seen| seen.ghost.0)
         // The invariants `TypeOK` and `Boundedl` of the specification.
-        .always_of_nodes(BOUNDED, move |nodes| {
+        .always(of_nodes(BOUNDED), move |nodes| {
             let states = nodes.iter().filter_map(|node| node.up());
             let mut processes = states.flat_map(|state| &state.volatile);
             processes.all(|process| {
@@ -213,7 +215,7 @@ fn abstraction(
         })
         // The invariant `Boundedc` of the specification. It limits the length of a causal chain of
         // events that share one physical time.
-        .always_of_nodes(COUNTED, move |nodes| {
+        .always(of_nodes(COUNTED), move |nodes| {
             let states = nodes.iter().filter_map(|node| node.up());
             let mut all = states.flat_map(|state| &state.volatile);
             all.all(|process| u64::from(process.time.counter) < processes * (skew + 1))
@@ -239,11 +241,11 @@ fn replicas<V: Versioning>(
         versioning: versioning.clone(),
     };
     World::new(name, nodes.iter().map(replica).collect(), NoGhost)
-        .always_of_nodes(NOTHING_LOST, |nodes| {
+        .always(of_nodes(NOTHING_LOST), |nodes| {
             let mut disks = nodes.iter().filter_map(|node| node.durable());
             disks.all(nothing_is_lost::<V>)
         })
-        .always_of_nodes(NOTHING_KEPT, |nodes| {
+        .always(of_nodes(NOTHING_KEPT), |nodes| {
             let mut disks = nodes.iter().filter_map(|node| node.durable());
             disks.all(nothing_is_kept::<V>)
         })

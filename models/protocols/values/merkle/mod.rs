@@ -77,12 +77,16 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
     let roles = [Role::Log { entries, clients }].into_iter().chain(roles);
     let machines = roles.map(|role| Follower { role, rules });
     World::new(name, machines.collect(), Followed::default())
-        .always_observed(APPEND_ONLY, |seen| !seen.ghost.violations.of(APPEND_ONLY))
-        .sometimes_observed("a client advances to another head", |seen| {
+        .always(observed(APPEND_ONLY), |seen| {
+            !seen.ghost.violations.of(APPEND_ONLY)
+        })
+        .sometimes(observed("a client advances to another head"), |seen| {
             seen.ghost.has_accepted_twice
         })
-        .always_observed(AGREEMENT, |seen| !seen.ghost.violations.of(AGREEMENT))
-        .sometimes_observed("two agree that have different heads", |seen| {
+        .always(observed(AGREEMENT), |seen| {
+            !seen.ghost.violations.of(AGREEMENT)
+        })
+        .sometimes(observed("two agree that have different heads"), |seen| {
             seen.ghost.has_agreed_by_proof
         })
 }
@@ -93,7 +97,7 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
     followers(name, entries, clients, rules)
         // Publishing again only repeats answers that are already in the network.
         .never("fire Publish")
-        .always_observed(NEVER_ACCUSED, |seen| !seen.ghost.has_accused)
+        .always(observed(NEVER_ACCUSED), |seen| !seen.ghost.has_accused)
         .recovers_with(
             CATCHES_UP,
             20,
@@ -146,7 +150,9 @@ fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) ->
             },
         )
         .sometimes("two clients were shown a fork", has_hidden_fork)
-        .sometimes_observed("a client accuses the log", |seen| seen.ghost.has_accused)
+        .sometimes(observed("a client accuses the log"), |seen| {
+            seen.ghost.has_accused
+        })
 }
 
 /// True if two clients that trust the log have lists of which neither is a prefix of the other.
@@ -196,11 +202,17 @@ fn reading_from(
     let mut world = World::new(name, vec![reader.clone(), reader], read)
         .byzantine([LOG].into_iter().collect(), log);
     for property in [IN_PLACE, ONE_FORM, ONE_LIST] {
-        world = world.always_observed(property, move |seen| !seen.ghost.violations.of(property));
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violations.of(property)
+        });
     }
     world
-        .sometimes_observed("an entry is read", |seen| seen.ghost.has_read_entry)
-        .sometimes_observed("two lists are read", |seen| seen.ghost.lists.len() == 2)
+        .sometimes(observed("an entry is read"), |seen| {
+            seen.ghost.has_read_entry
+        })
+        .sometimes(observed("two lists are read"), |seen| {
+            seen.ghost.lists.len() == 2
+        })
 }
 
 /// Merkle trees, their worlds and their seeded bugs.

@@ -127,7 +127,7 @@ fn four_replicas(name: &str, bug: Option<Bug>) -> Model {
             "fire Retry",
         ],
     )
-    .sometimes_without_messages("a view starts while a write is under way", |now| {
+    .sometimes("a view starts while a write is under way", |now| {
         now.running().any(|(_, state)| {
             state.durable.new_view.is_some() && !state.volatile.waiting.is_empty()
         })

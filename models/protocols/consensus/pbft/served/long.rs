@@ -37,7 +37,7 @@ fn batches(name: &str, bug: Option<Bug>) -> Model {
         "fire Suspect",
     ];
     without(world, &waiting)
-        .sometimes_without_messages("a request waits for room in bytes", |now| {
+        .sometimes("a request waits for room in bytes", |now| {
             now.running()
                 .any(|(_, it)| it.durable.slots.len() == 1 && 1 < it.volatile.pending.len())
         })
@@ -79,7 +79,7 @@ fn pages(name: &str) -> Model {
         "fire Suspect",
     ];
     without(world, &waiting)
-        .sometimes_without_messages("a replica waits for a long page", |now| {
+        .sometimes("a replica waits for a long page", |now| {
             now.running()
                 .any(|(_, it)| it.volatile.fetching.is_some() && 0 < it.volatile.held_rounds)
         })

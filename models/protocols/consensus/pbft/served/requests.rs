@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use quorate_checker::check::Check;
+use quorate_checker::scope::observed;
 use quorate_checker::state::NodeState;
 use quorate_checker::value::fingerprint;
 use quorate_checker::variant::{Modification, Variant};
@@ -214,7 +215,7 @@ fn all_requests() -> Vec<Signed<Request>> {
 
 fn any_request(name: &str, bug: Option<Bug>) -> Model {
     sending(name, bug, all_requests(), 1)
-        .sometimes_without_messages("one backup alone has a request from the future", |now| {
+        .sometimes("one backup alone has a request from the future", |now| {
             let replicas = now.running().filter(|(node, _)| *node != OUTSIDER);
             let with_future = replicas.filter(|(_, state)| {
                 let mut pending = state.volatile.pending.values();
@@ -242,7 +243,7 @@ fn conflicting_requests(name: &str) -> Model {
     ];
     let requests = calls.iter().map(|call| request(N0, call)).collect();
     sending(name, None, requests, 2)
-        .sometimes_without_messages("two replicas have different requests with one id", |now| {
+        .sometimes("two replicas have different requests with one id", |now| {
             let pending = || {
                 let replicas = now.running().filter(|(node, _)| *node != OUTSIDER);
                 replicas.flat_map(|(_, state)| state.volatile.pending.values())
@@ -284,7 +285,7 @@ fn stale_tokens(name: &str, bug: Option<Bug>) -> Model {
         scenario.world(name).client_at(N0, script),
         &["deliver PrePrepare", "fire Resend", "fire Suspect"],
     )
-    .sometimes_observed("a call is answered as forgotten", |seen| {
+    .sometimes(observed("a call is answered as forgotten"), |seen| {
         seen.ghost.clients.0.forgotten
     })
     .describe(

@@ -1,6 +1,7 @@
 //! Properties of the settings for slow networks: the flow-control window, and growing election
 //! timeouts.
 
+use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_consensus::raft::{Index, Log, Progress, Role, Sending};
 use quorate_values::keyspace::Keyspace;
@@ -43,7 +44,9 @@ pub(super) fn with_window(world: Model, bytes_max: u32) -> Model {
             entries_before_latest(log, progress).max(chunks) < bytes_max as usize
         })
     };
-    world.always_of_nodes(WINDOW, move |nodes| nodes.iter().all(|it| is_within(it)))
+    world.always(of_nodes(WINDOW), move |nodes| {
+        nodes.iter().all(|it| is_within(it))
+    })
 }
 
 /// Adds [`GROWS`].
@@ -63,8 +66,10 @@ pub(super) fn with_growing_timeouts(world: Model, doublings_max: u8) -> Model {
         }
     };
     world
-        .always_of_nodes(GROWS, move |nodes| nodes.iter().all(|it| fits(it)))
-        .sometimes_without_messages(ELECTED_LATE, |state| {
+        .always(of_nodes(GROWS), move |nodes| {
+            nodes.iter().all(|it| fits(it))
+        })
+        .sometimes(ELECTED_LATE, |state| {
             state.running().any(|(_, node)| {
                 matches!(&node.volatile.raft.role, Role::Leader(it) if 0 < it.grace_checks)
             })

@@ -8,10 +8,16 @@ use std::time::Duration;
 
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost;
+use quorate_checker::prefix::{
+    N0, N1, N2, N3, Pattern, PrefixStep, client_calls, crash, deliver, fire, pattern,
+};
+use quorate_checker::scope::{observed, of_nodes};
+use quorate_checker::timed::TimedTimer;
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
-use quorate_consensus::raft::server::{Call, Server};
+use quorate_consensus::raft::Timer::{Election, Heartbeat};
+use quorate_consensus::raft::server::{Call, Message, Server, Timer};
 use quorate_consensus::raft::{Leadership, MemberChanges, NO_WINDOW, Operation, Reads, Snapshots};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
@@ -57,37 +63,50 @@ const CORRECT: Make<'static, Server> = &Variant::correct;
 /// a lost call to be forwarded again.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_millis(149);
 
-const N0: NodeId = NodeId(0);
-const N1: NodeId = NodeId(1);
-const N2: NodeId = NodeId(2);
+const ELECTION_TIMER: Pattern<Timer> = pattern!(Timer::Raft(Election));
+
+// The messages that the steps below tell apart by their place in the log.
+const ENTRIES_AFTER_0: Pattern<Message> =
+    pattern!(Message::AppendEntries { previous, .. } if previous.index.0 == 0);
+const ENTRIES_AFTER_1: Pattern<Message> =
+    pattern!(Message::AppendEntries { previous, .. } if previous.index.0 == 1);
+const ENTRIES_AFTER_2: Pattern<Message> =
+    pattern!(Message::AppendEntries { previous, .. } if previous.index.0 == 2);
+const APPENDED_UP_TO_2: Pattern<Message> =
+    pattern!(Message::Appended { matching, .. } if matching.0 == 2);
+const APPENDED_UP_TO_3: Pattern<Message> =
+    pattern!(Message::Appended { matching, .. } if matching.0 == 3);
 
 /// The steps in which node 1 elects node 0, and node 0 commits its no-op.
-const FIRST_COMMIT: [&str; 7] = [
-    "n0's timer fires: Raft(Election)",
-    "n1 receives from n0: RequestPreVote",
-    "n0 receives from n1: PreVote",
-    "n1 receives from n0: RequestVote",
-    "n0 receives from n1: Vote",
-    "n1 receives from n0: AppendEntries",
-    "n0 receives from n1: Appended",
-];
+const FIRST_COMMIT: [PrefixStep<Message, Timer>; 7] = first_commit(ELECTION_TIMER);
+
+/// The steps of `FIRST_COMMIT` for any type of timer, since a world with clocks wraps its timers.
+const fn first_commit<T>(election: Pattern<T>) -> [PrefixStep<Message, T>; 7] {
+    [
+        fire(N0, election),
+        deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
+        deliver(N1, N0, pattern!(Message::PreVote { .. })),
+        deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+        deliver(N1, N0, pattern!(Message::Vote { .. })),
+        deliver(N0, N1, pattern!(Message::AppendEntries { .. })),
+        deliver(N1, N0, pattern!(Message::Appended { .. })),
+    ]
+}
 
 /// Steps that follow [`FIRST_COMMIT`]: node 2 elects node 1. Node 0 does not learn of this
 /// election.
-const SECOND_ELECTION: [&str; 5] = [
-    "n1's timer fires: Raft(Election)",
-    "n2 receives from n1: RequestPreVote",
-    "n1 receives from n2: PreVote",
-    "n2 receives from n1: RequestVote",
-    "n1 receives from n2: Vote",
+const SECOND_ELECTION: [PrefixStep<Message, Timer>; 5] = [
+    fire(N1, ELECTION_TIMER),
+    deliver(N1, N2, pattern!(Message::RequestPreVote { .. })),
+    deliver(N2, N1, pattern!(Message::PreVote { .. })),
+    deliver(N1, N2, pattern!(Message::RequestVote { .. })),
+    deliver(N2, N1, pattern!(Message::Vote { .. })),
 ];
 
 /// Steps that follow [`FIRST_COMMIT`]: the operator requests a membership change, the leader polls
 /// the new voters to see that they are alive, and node 1 answers. That answer is still in flight.
-const POLL_OF_N1: [&str; 2] = [
-    "client 0 calls n0",
-    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-];
+const POLL_OF_N1: [PrefixStep<Message, Timer>; 2] =
+    [client_calls(0, N0), deliver(N0, N1, ENTRIES_AFTER_1)];
 
 /// Node 0 leads the only term.
 const ONE_LEADER: Scenario = Scenario {
@@ -162,12 +181,12 @@ fn lagging_in(
     make: Make<'_, Server>,
 ) -> Model {
     let commits = [
-        "client 0 calls n0",
-        "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-        "n0 receives from n1: Appended { term: t1, matching: 2",
-        "client 1 calls n0",
-        "n1 receives from n0: AppendEntries { term: t1, previous: 2@t1",
-        "n0 receives from n1: Appended { term: t1, matching: 3",
+        client_calls(0, N0),
+        deliver(N0, N1, ENTRIES_AFTER_1),
+        deliver(N1, N0, APPENDED_UP_TO_2),
+        client_calls(1, N0),
+        deliver(N0, N1, ENTRIES_AFTER_2),
+        deliver(N1, N0, APPENDED_UP_TO_3),
     ];
     let world = (scenario.world(name, make))
         .client_at(N0, calls(0, &[Put("A")]))
@@ -243,19 +262,19 @@ pub(super) fn inheriting(name: &str, make: Make<'_, Server>) -> Model {
     };
     (scenario.world(name, make))
         .client_at(N1, calls(0, &[Put("A")]))
-        .always_of_nodes(ONE_ENTRY, has_no_repeated_command)
+        .always(of_nodes(ONE_ENTRY), has_no_repeated_command)
         .begins_after(&FIRST_COMMIT)
 }
 
 /// Steps that follow [`FIRST_COMMIT`]: node 3 is added as a learner, and gets the whole log.
-const ADDITION_OF_N3: [&str; 7] = [
-    "client 0 calls n0",
-    "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-    "n0 receives from n1: Appended { term: t1, matching: 2",
-    "n3 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-    "n0 receives from n3: Conflict",
-    "n3 receives from n0: AppendEntries { term: t1, previous: 0@t0",
-    "n0 receives from n3: Appended",
+const ADDITION_OF_N3: [PrefixStep<Message, Timer>; 7] = [
+    client_calls(0, N0),
+    deliver(N0, N1, ENTRIES_AFTER_1),
+    deliver(N1, N0, APPENDED_UP_TO_2),
+    deliver(N0, N3, ENTRIES_AFTER_1),
+    deliver(N3, N0, pattern!(Message::Conflict { .. })),
+    deliver(N0, N3, ENTRIES_AFTER_0),
+    deliver(N3, N0, pattern!(Message::Appended { .. })),
 ];
 
 /// Three members have added node 3 as a learner. Node 0, or node 1 if it deposes node 0, may
@@ -362,9 +381,15 @@ fn sessions(name: &str) -> Model {
         .client(calls(1, &[Since(1), Increment, Retry]))
         .client(calls(2, &[Since(2), Increment, Get]))
         .crashes(N0, 1)
-        .sometimes_observed(RETRIED, |seen| seen.ghost.clients.calls.has_retried())
-        .sometimes_observed(CONFLICT, |seen| seen.ghost.clients.calls.has_conflict())
-        .sometimes_observed(FORGOTTEN, |seen| seen.ghost.clients.calls.forgotten);
+        .sometimes(observed(RETRIED), |seen| {
+            seen.ghost.clients.calls.has_retried()
+        })
+        .sometimes(observed(CONFLICT), |seen| {
+            seen.ghost.clients.calls.has_conflict()
+        })
+        .sometimes(observed(FORGOTTEN), |seen| {
+            seen.ghost.clients.calls.forgotten
+        });
     without(&[HEARTBEATS, QUORUM_CHECKS, GIVING_UP], reading(world))
 }
 
@@ -397,7 +422,7 @@ pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
         lossy_links: &[(0, 2), (2, 0), (1, 2), (2, 1)],
         ..ONE_LEADER
     };
-    let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
+    let prefix = [&[fire(N1, ELECTION_TIMER)], &FIRST_COMMIT[..]].concat();
     with_quorum_checks(with_duties(scenario.world(name, make)))
         .client_at(N0, calls(0, &[Get]))
         .begins_after(&prefix)
@@ -453,7 +478,7 @@ fn cut_with_leases(name: &str) -> Model {
         lossy_links: APART,
         ..QUIET_LEADER
     };
-    let prefix = [&["n1's timer fires: Raft(Election)"], &FIRST_COMMIT[..]].concat();
+    let prefix = [&[fire(N1, ELECTION_TIMER)], &FIRST_COMMIT[..]].concat();
     let world = reading(scenario.world(name, CORRECT))
         .client_at(N1, calls(0, &[Get]))
         .begins_after(&prefix);
@@ -470,15 +495,15 @@ fn cut_among_five(name: &str) -> Model {
         ..QUIET_LEADER
     };
     let election = [
-        "n0's timer fires: Raft(Election)",
-        "n1 receives from n0: RequestPreVote",
-        "n2 receives from n0: RequestPreVote",
-        "n0 receives from n1: PreVote",
-        "n0 receives from n2: PreVote",
-        "n1 receives from n0: RequestVote",
-        "n2 receives from n0: RequestVote",
-        "n0 receives from n1: Vote",
-        "n0 receives from n2: Vote",
+        fire(N0, ELECTION_TIMER),
+        deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
+        deliver(N0, N2, pattern!(Message::RequestPreVote { .. })),
+        deliver(N1, N0, pattern!(Message::PreVote { .. })),
+        deliver(N2, N0, pattern!(Message::PreVote { .. })),
+        deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+        deliver(N0, N2, pattern!(Message::RequestVote { .. })),
+        deliver(N1, N0, pattern!(Message::Vote { .. })),
+        deliver(N2, N0, pattern!(Message::Vote { .. })),
     ];
     let world = (scenario.world(name, CORRECT))
         .client_at(N0, calls(0, &[Put("A")]))
@@ -524,9 +549,9 @@ pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
     let mut operator = changes(&[Remove(N1), Remove(N2)]);
     operator.insert(1, transfer(2));
     let last_answer = [
-        "n2 receives from n0: AppendEntries",
-        "n0 receives from n2: Appended",
-        "n2 crashes",
+        deliver(N0, N2, pattern!(Message::AppendEntries { .. })),
+        deliver(N2, N0, pattern!(Message::Appended { .. })),
+        crash(N2),
     ];
     let world = (scenario.world(name, make))
         .client_at(N0, operator)
@@ -545,13 +570,13 @@ fn dead_learner(name: &str) -> Model {
         ..QUIET_LEADER
     };
     let addition = [
-        "n0's timer fires: Raft(Election)",
-        "client 0 calls n0",
-        "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-        "n0 receives from n1: Conflict",
-        "n1 receives from n0: AppendEntries { term: t1, previous: 0@t0",
-        "n0 receives from n1: Appended",
-        "n1 crashes",
+        fire(N0, ELECTION_TIMER),
+        client_calls(0, N0),
+        deliver(N0, N1, ENTRIES_AFTER_1),
+        deliver(N1, N0, pattern!(Message::Conflict { .. })),
+        deliver(N0, N1, ENTRIES_AFTER_0),
+        deliver(N1, N0, pattern!(Message::Appended { .. })),
+        crash(N1),
     ];
     let world = (scenario.world(name, CORRECT))
         .client_at(N0, changes(&[AddLearner(N1), Promote(N1)]))
@@ -559,7 +584,10 @@ fn dead_learner(name: &str) -> Model {
     with_dead_node(world, N1)
 }
 
-const TICKS_OF_N0: [&str; 3] = ["n0's timer fires: Tick"; 3];
+const CLOCKED_ELECTION_TIMER: Pattern<TimedTimer<Timer>> =
+    pattern!(TimedTimer::Timer(Timer::Raft(Election)));
+const TICKS_OF_N0: [PrefixStep<Message, TimedTimer<Timer>>; 3] =
+    [fire(N0, pattern!(TimedTimer::Tick)); 3];
 
 /// Node 0 holds a lease, which relies on node 1's promise not to support an election for a while.
 /// Node 2 may later elect node 1.
@@ -571,16 +599,16 @@ fn leases(name: &str) -> TimedModel {
     };
     let prefix = [
         &TICKS_OF_N0[..],
-        &["n1's timer fires: Tick"; 3],
+        &[fire(N1, pattern!(TimedTimer::Tick)); 3],
         &[
-            "n1's timer fires: Raft(Election)",
-            "n2's timer fires: Raft(Election)",
+            fire(N1, CLOCKED_ELECTION_TIMER),
+            fire(N2, CLOCKED_ELECTION_TIMER),
         ],
-        &FIRST_COMMIT,
+        &first_commit(CLOCKED_ELECTION_TIMER),
         &[
-            "n0's timer fires: Raft(Heartbeat)",
-            "n1 receives from n0: AppendEntries { term: t1, previous: 1@t1",
-            "n0 receives from n1: Appended { term: t1, matching: 1, round: 1",
+            fire(N0, pattern!(TimedTimer::Timer(Timer::Raft(Heartbeat)))),
+            deliver(N0, N1, ENTRIES_AFTER_1),
+            deliver(N1, N0, pattern!(Message::Appended { round: 1, .. })),
         ],
     ];
     (scenario.timed_world(name, CORRECT))
@@ -595,9 +623,9 @@ fn growing_with_leases(name: &str) -> TimedModel {
     let prefix = [
         &TICKS_OF_N0[..],
         &[
-            "n0's timer fires: Raft(Election)",
-            "client 0 calls n0",
-            "client 0 calls n0",
+            fire(N0, CLOCKED_ELECTION_TIMER),
+            client_calls(0, N0),
+            client_calls(0, N0),
         ],
     ];
     let scenario = Scenario {

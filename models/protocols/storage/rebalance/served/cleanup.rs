@@ -10,8 +10,9 @@
 //! - A *change* is a compare-and-set.
 //! - The *recovery* is the fair, fault-free run that the checker makes from every state.
 
+use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_storage::database::{self, Database, Level};
-use quorate_storage::rebalance::{Rebalance, Timer};
+use quorate_storage::rebalance::{Message, Rebalance, Timer};
 use quorate_values::kv::Operation;
 
 use super::calls::{command, compare_and_set, delete, read, serial_read, write};
@@ -90,7 +91,7 @@ pub(super) fn orphan(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     };
     orphaned(name, &deployment, NodeSet::EMPTY, make)
         .crashes(nodes(&[0]), 1)
-        .sometimes_without_messages("a proposal has lost its coordinator", |state| {
+        .sometimes("a proposal has lost its coordinator", |state| {
             state.running().all(|(node, _)| node != NodeId(0))
                 && state
                     .durable_states()
@@ -113,12 +114,12 @@ pub(super) fn orphan_of_outsider(name: &str, make: Make<'_, Rebalance>) -> Model
 
 /// The run after which `superseded` begins. Node 0 alone has accepted its change, and has told its
 /// client that the call timed out.
-const GIVEN_UP: &[&str] = &[
-    "client 0 calls n0",
-    "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
-    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
-    "n0's timer fires: Database(Retry(0))",
-    "n0's timer fires: Database(Retry(0))",
+const GIVEN_UP: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N1, database!(Prepare { .. })),
+    deliver(N1, N0, database!(Promised { .. })),
+    fire(N0, pattern!(Timer::Database(database::Timer::Retry(0)))),
+    fire(N0, pattern!(Timer::Database(database::Timer::Retry(0)))),
 ];
 
 /// A world with an orphan: an accepted proposal whose coordinator has given up. The ballot that
@@ -179,8 +180,10 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
         durable.database.table.has_value("x")
     })
     .begins_after(GIVEN_UP)
-    .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
-    .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
+    .always(observed(LINEARIZABLE), |seen| {
+        seen.ghost.calls.is_linearizable
+    })
+    .always(observed(SETTLED), |seen| seen.ghost.calls.is_settled)
     .recovers_with(
         PROMISES_FREED,
         RECOVERY,
@@ -199,30 +202,34 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
 /// deletion of that value, and then gives up. Node 2 begins to collect a later promise for another
 /// key, and node 1 is fenced. Then a read at node 1 gets the deletion chosen, and only node 1
 /// stores the deletion.
-const CHOSEN_BEHIND_FENCE: &[&str] = &[
-    "client 0 calls n0",
-    "n1 receives from n0: Database { stage: e1 settled, message: Prepare",
-    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
-    "n1 receives from n0: Database { stage: e1 settled, message: Propose",
-    "n0 receives from n1: Database { stage: e1 settled, message: Accepted",
-    "n1 receives from n0: Database { stage: e1 settled, message: Commit",
-    "n2 receives from n0: Database { stage: e1 settled, message: Commit",
-    "n0 receives from n1: Database { stage: e1 settled, message: Committed",
-    "client 0 calls n0",
-    "n2 receives from n0: Database { stage: e1 settled, message: Prepare { operation: 1#1",
-    "n0 receives from n2: Database { stage: e1 settled, message: Promised",
-    "n0's timer fires: Database(Retry(1))",
-    "n0's timer fires: Database(Retry(1))",
-    "client 1 calls n2",
-    "n2's timer fires: Database(Collect)",
-    "n2's timer fires: Database(Collect)",
-    "n1 receives from n2: Database { stage: e1 settled, message: Fence",
-    "n2 receives from n1: Database { stage: e1 settled, message: Fenced",
-    "client 2 calls n1",
-    "n0 receives from n1: Database { stage: e1 settled, message: Prepare",
-    "n1 receives from n0: Database { stage: e1 settled, message: Promised",
-    "n0 receives from n1: Database { stage: e1 settled, message: Propose",
-    "n1 receives from n0: Database { stage: e1 settled, message: Accepted",
+const CHOSEN_BEHIND_FENCE: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N1, database!(Prepare { .. })),
+    deliver(N1, N0, database!(Promised { .. })),
+    deliver(N0, N1, database!(Propose { .. })),
+    deliver(N1, N0, database!(Accepted { .. })),
+    deliver(N0, N1, database!(Commit { .. })),
+    deliver(N0, N2, database!(Commit { .. })),
+    deliver(N1, N0, database!(Committed { .. })),
+    client_calls(0, N0),
+    deliver(
+        N0,
+        N2,
+        database!(Prepare { operation, .. } if operation.number == 1),
+    ),
+    deliver(N2, N0, database!(Promised { .. })),
+    fire(N0, pattern!(Timer::Database(database::Timer::Retry(1)))),
+    fire(N0, pattern!(Timer::Database(database::Timer::Retry(1)))),
+    client_calls(1, N2),
+    fire(N2, pattern!(Timer::Database(database::Timer::Collect))),
+    fire(N2, pattern!(Timer::Database(database::Timer::Collect))),
+    deliver(N2, N1, database!(Fence { .. })),
+    deliver(N1, N2, database!(Fenced { .. })),
+    client_calls(2, N1),
+    deliver(N1, N0, database!(Prepare { .. })),
+    deliver(N0, N1, database!(Promised { .. })),
+    deliver(N1, N0, database!(Propose { .. })),
+    deliver(N0, N1, database!(Accepted { .. })),
 ];
 
 /// A world in which a compare-and-set deletes a key, and the deletion is chosen. Only the open
@@ -277,31 +284,39 @@ pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transact
         !durable.database.displaced.is_empty()
     })
     .begins_after(CHOSEN_BEHIND_FENCE)
-    .always_observed(LINEARIZABLE, |seen| seen.ghost.calls.is_linearizable)
-    .always_observed(SETTLED, |seen| seen.ghost.calls.is_settled)
+    .always(observed(LINEARIZABLE), |seen| {
+        seen.ghost.calls.is_linearizable
+    })
+    .always(observed(SETTLED), |seen| seen.ghost.calls.is_settled)
     .describe("three members; a deletion is chosen during a collection, and a change displaces it")
 }
 
 /// The run after which `hidden` begins. Node 2 begins to collect its promise of a ballot, and node
 /// 1 is fenced. Then the second ballot of node 0 gets the same change chosen, and only node 0
 /// stores the change.
-const RETRIED_BEHIND_FENCE: &[&str] = &[
-    "client 0 calls n0",
-    "n2 receives from n0: Database { stage: e1 settled, message: Prepare",
-    "n0 receives from n2: Database { stage: e1 settled, message: Promised",
-    "n2's timer fires: Database(Collect)",
-    "n2's timer fires: Database(Collect)",
-    "n1 receives from n2: Database { stage: e1 settled, message: Fence",
-    "n2 receives from n1: Database { stage: e1 settled, message: Fenced",
-    "n1 receives from n0: Database { stage: e1 settled, message: Propose",
-    "n0 receives from n1: Database { stage: e1 settled, message: Preempted",
-    "n0's timer fires: Database(Retry(0))",
-    "n1 receives from n0: Database { stage: e1 settled, message: Prepare { operation: 1#0, key: \
-     \"x\", ballot: 10.1",
-    "n0 receives from n1: Database { stage: e1 settled, message: Promised",
-    "n1 receives from n0: Database { stage: e1 settled, message: Propose { operation: 1#0, key: \
-     \"x\", ballot: 10.1",
-    "n0 receives from n1: Database { stage: e1 settled, message: Accepted",
+const RETRIED_BEHIND_FENCE: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N2, database!(Prepare { .. })),
+    deliver(N2, N0, database!(Promised { .. })),
+    fire(N2, pattern!(Timer::Database(database::Timer::Collect))),
+    fire(N2, pattern!(Timer::Database(database::Timer::Collect))),
+    deliver(N2, N1, database!(Fence { .. })),
+    deliver(N1, N2, database!(Fenced { .. })),
+    deliver(N0, N1, database!(Propose { .. })),
+    deliver(N1, N0, database!(Preempted { .. })),
+    fire(N0, pattern!(Timer::Database(database::Timer::Retry(0)))),
+    deliver(
+        N0,
+        N1,
+        database!(Prepare { ballot, .. } if ballot.time.counter == 1),
+    ),
+    deliver(N1, N0, database!(Promised { .. })),
+    deliver(
+        N0,
+        N1,
+        database!(Propose { ballot, .. } if ballot.time.counter == 1),
+    ),
+    deliver(N1, N0, database!(Accepted { .. })),
 ];
 
 /// A world in which a plain write replaces the only copy of a chosen version, so that the digests
@@ -330,7 +345,7 @@ pub(super) fn hidden(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let machine = settings(&world);
     super::collecting(world)
         .begins_after(RETRIED_BEHIND_FENCE)
-        .always_without_messages(VISIBLE, move |state| {
+        .always(VISIBLE, move |state| {
             let nodes: Vec<_> = state.nodes().collect();
             is_visible(&machine, &nodes, &state.ghost.calls, &[])
         })

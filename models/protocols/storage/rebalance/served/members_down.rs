@@ -111,7 +111,7 @@ pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     };
     let proposal = Proposal::Leave { node: LEAVING };
     world(name, proposal, fate, make)
-        .sometimes_without_messages("a hint waits for the member that will leave", |state| {
+        .sometimes("a hint waits for the member that will leave", |state| {
             let mut hints =
                 (state.durable_states()).flat_map(|(_, durable)| durable.database.hints.values());
             hints.any(|hint| hint.missing.contains(LEAVING))

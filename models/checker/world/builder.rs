@@ -1,0 +1,21 @@
+//! The methods that build a [`World`](super::World), by subject.
+//!
+//! Each file has the typed methods that a user calls, followed by the methods of
+//! [`AnyWorld`](super::AnyWorld) that store and read the same settings. Most of the work is done in
+//! the latter, which are compiled only once. The modules are in the order of the documentation.
+
+// The calls and the faults that may happen.
+mod clients;
+pub(super) mod faults;
+
+// The properties that must hold.
+mod safety;
+
+mod progress;
+
+// The means to make a world finite, and then smaller.
+pub(super) mod bounds;
+pub(super) mod reductions;
+
+// The test that the properties catch a mistake.
+mod bugs;

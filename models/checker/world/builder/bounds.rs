@@ -1,0 +1,226 @@
+//! The bounds that make a world finite, and the declarations that narrow what it covers.
+
+use std::sync::Arc;
+
+use quorate_machine::{Machine, State};
+
+use crate::world::bounded::TimerBound;
+use crate::world::ghost::{AnyGhost, Ghost};
+use crate::world::prefix::PrefixStep;
+use crate::world::property::Condition;
+use crate::world::state::{Snapshot, WorldState};
+use crate::world::value::AnyValue;
+use crate::world::variant::Variant;
+use crate::world::{AnyWorld, World};
+
+/// # Bounds
+impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
+    /// Makes the world finite by letting a timer fire only if `may_fire` is true, for example while
+    /// the term is below 3. Unlike [`World::within`], this bound leaves the verdict EXHAUSTED. The
+    /// bound is lifted in recoveries.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = u64>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The durable state is the term, which each election timeout raises.
+    /// world.timers_fire_if(|state, _timer| state.durable < 3)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn timers_fire_if(
+        self,
+        may_fire: impl Fn(&State<M>, &M::Timer) -> bool + Clone + Send + Sync + 'static,
+    ) -> Self {
+        self.vary(|machine| machine.within(TimerBound(may_fire.clone())))
+            .with(|world| world.bounds_timers = true)
+    }
+}
+
+impl<M: Machine, G: Ghost<M>> World<M, G> {
+    /// Limits the number of messages in flight on each link. A protocol whose timers resend
+    /// messages again and again needs this limit to have finitely many states. The verdict can
+    /// still be EXHAUSTED, and the report names the capacity. A bug that needs more messages in
+    /// flight is missed.
+    ///
+    /// - [`Network::Ordered`]: a step waits while a link on which it sends holds `capacity`
+    ///   messages or more. No message is lost.
+    /// - [`Network::AtMostOnce`]: a link holds up to `capacity` copies of each distinct message,
+    ///   and loses further copies. With 1, a resent message is never in flight beside its original.
+    /// - [`Network::Repeating`] needs no capacity, and ignores it.
+    ///
+    /// Without a capacity, the search follows up to 4 messages on an ordered link, or up to 2
+    /// copies of a message, and the verdict is BOUNDED if the protocol can exceed that.
+    #[must_use]
+    pub fn link_capacity(self, capacity: u8) -> Self {
+        self.with(|world| world.faults.link_capacity = Some(capacity.into()))
+    }
+
+    /// Limits the search to states in which `boundary` is true. Transitions to other states are
+    /// counted, and make the verdict BOUNDED.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.within(|state| state.messages().count() <= 10)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn within(
+        self,
+        boundary: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.with(|world| world.boundary = Some(Condition::whole(boundary)))
+    }
+
+    /// Declares that a kind of transition never changes the state in this world. `kind` is its name
+    /// in the [coverage](crate::engine::TransitionCount). The check fails if this kind does change
+    /// a state. Without such a declaration, a check with recorded counts fails if some kind never
+    /// changes a state, since the world may then test less than intended.
+    ///
+    /// A [search by subsumption](crate::subsumption) may overlook a step of this kind if the step
+    /// only sends messages that other steps also send.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // One client alone causes no conflict.
+    /// world.never("deliver Conflict")
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn never(self, kind: &'static str) -> Self {
+        self.with(|world| world.never.push(kind))
+    }
+
+    /// Starts the search after a fixed sequence of [steps](crate::prefix), the *prefix*. Use this
+    /// for properties that hold only once something has happened. Other orders of these steps are
+    /// not checked. Traces print the prefix. A second call replaces the prefix of the first.
+    ///
+    /// Each step must select exactly one of the actions that are possible at that point, and that
+    /// action must change the state. Otherwise the check fails, and lists the candidates.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// use quorate_checker::prefix::{N0, N1, client_calls, crash, deliver, pattern};
+    ///
+    /// # state! { enum Message { Store { value: u8 }, Stored } }
+    /// # fn example<P: Protocol<Message = Message>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // A write reaches one other node before its coordinator crashes.
+    /// world.begins_after(&[
+    ///     client_calls(0, N0),
+    ///     deliver(N0, N1, pattern!(Message::Store { .. })),
+    ///     crash(N0),
+    /// ])
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn begins_after(self, steps: &[PrefixStep<M::Message, M::Timer>]) -> Self {
+        self.begins_after_wrapped(steps, |message| Some(message), |timer| Some(timer))
+    }
+
+    /// As [`World::begins_after`], for a machine that wraps the messages and timers which the steps
+    /// name. The two functions unwrap them. A value that they map to `None` matches no pattern.
+    #[must_use]
+    pub fn begins_after_wrapped<Message: 'static, Timer: 'static>(
+        self,
+        steps: &[PrefixStep<Message, Timer>],
+        message: fn(&M::Message) -> Option<&Message>,
+        timer: fn(&M::Timer) -> Option<&Timer>,
+    ) -> Self {
+        let mut prefix = Vec::new();
+        for step in steps {
+            prefix.push(step.erase(message, timer));
+        }
+        self.with(|world| world.prefix = prefix)
+    }
+
+    /// Assumes a condition that the properties need but no machine can enforce, such as a bound on
+    /// clock drift. `words` describes the assumption, and `holds` evaluates it on the ghost.
+    ///
+    /// Steps that would violate the assumption are not taken, except in a recovery. The verdict can
+    /// still be EXHAUSTED, so the assumption is part of the result, and traces print it. Assume
+    /// only what is needed: without the assumption, some property should be violated.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    /// # struct Clocks { drift: u8 }
+    /// # fn example<M: Machine>(world: World<M, Clocks>) -> World<M, Clocks>
+    /// # where Clocks: Ghost<M> {
+    /// // The ghost counts by how many ticks the fastest clock is ahead of the slowest.
+    /// world.assuming("clocks drift apart by at most one tick", |ghost| ghost.drift <= 1)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn assuming(
+        self,
+        words: &'static str,
+        holds: impl Fn(&G) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let holds = Arc::new(move |ghost: &AnyGhost| holds(ghost.typed::<M, G>()));
+        self.with(|world| world.assumption = Some(Assumption { words, holds }))
+    }
+
+    /// Keeps the timers for which `late` is true from firing in the search. They fire only in
+    /// recoveries, the runs that check progress once faults end.
+    ///
+    /// This removes schedules from the search. Use it only for timers at which a node resends a
+    /// message, or asks for one to be resent. The network can repeat any message anyway, so no
+    /// state of the nodes is lost.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Timer { Election, Resend } }
+    /// # fn example<P: Protocol<Timer = Timer>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // Elections start at any time, but nodes resend their messages only in recoveries.
+    /// world.fires_only_in_recovery(|timer| *timer == Timer::Resend)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn fires_only_in_recovery(
+        self,
+        late: impl Fn(&M::Timer) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.with(|world| world.late = Some(Arc::new(move |timer| late(timer.typed()))))
+    }
+}
+
+/// An assumption, as a description and as a condition on the ghost: see [`World::assuming`].
+#[derive(Clone)]
+pub(crate) struct Assumption {
+    pub(crate) words: &'static str,
+    pub(crate) holds: Arc<dyn Fn(&AnyGhost) -> bool + Send + Sync>,
+}
+
+impl AnyWorld {
+    /// True if the ghost satisfies the world's assumption, or if the world has none.
+    pub(crate) fn is_assumed(&self, ghost: &AnyGhost) -> bool {
+        let assumption = self.assumption.as_ref();
+        assumption.is_none_or(|assumption| (assumption.holds)(ghost))
+    }
+
+    /// True if some timers [fire only in recoveries](World::fires_only_in_recovery).
+    pub(crate) fn defers_timers(&self) -> bool {
+        self.late.is_some()
+    }
+
+    /// True if the timer may fire in the search itself, and not only in recoveries.
+    pub(crate) fn may_fire(&self, timer: &AnyValue) -> bool {
+        self.late.as_ref().is_none_or(|late| !late(timer))
+    }
+
+    /// True if the world has a boundary: see [`World::within`].
+    pub fn is_bounded(&self) -> bool {
+        self.boundary.is_some()
+    }
+
+    /// True if the state is within the world's boundary.
+    pub(crate) fn is_within_boundary(&self, state: &WorldState) -> bool {
+        let overflows = |longest| state.network.iter().any(|sent| longest <= sent.position);
+        if self.queue_boundary().is_some_and(overflows) {
+            return false;
+        }
+        let boundary = self.boundary.as_ref();
+        boundary.is_none_or(|boundary| boundary.holds(&state.parts()))
+    }
+}

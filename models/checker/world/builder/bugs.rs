@@ -1,0 +1,88 @@
+//! Seeds a bug into the machines of a world.
+
+use quorate_machine::Machine;
+
+use crate::world::World;
+use crate::world::ghost::Ghost;
+use crate::world::node::{downcast_machines, erase_machines};
+use crate::world::variant::{Modification, Variant};
+
+/// # Seeded bugs
+impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
+    /// Seeds a bug into every node. Traces mark the first step at which a node deviates from the
+    /// correct machine.
+    ///
+    /// [`World::drop_obsolete`] hides a bug that reacts to obsolete messages. Use
+    /// [`AnyWorld::with_obsolete`](crate::world::AnyWorld::with_obsolete) to keep those messages.
+    ///
+    /// ```
+    /// # use quorate_checker::engine::{Options, Verdict, ignore_progress, search};
+    /// # use quorate_checker::prelude::*;
+    /// use quorate_checker::variant::Modification;
+    /// use quorate_machine::Output;
+    /// # state! {
+    /// #     struct Counter;
+    /// #     struct Increment;
+    /// # }
+    /// # impl Protocol for Counter {
+    /// #     type Call = Increment;
+    /// #     type Reply = u8;
+    /// #     type Message = ();
+    /// #     type Timer = ();
+    /// #     type Durable = ();
+    /// #     type Volatile = u8;
+    /// #     fn on_call(&self, node: &mut Node<Self>, id: CallId, _: Increment) {
+    /// #         node.volatile += 1;
+    /// #         node.reply(id, node.volatile);
+    /// #     }
+    /// #     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+    /// # }
+    /// # let counter = || {
+    /// #     World::of("counter", 1, Counter)
+    /// #         .client([Increment, Increment])
+    /// #         .linearizable(|count: &mut u8, _| {
+    /// #             *count += 1;
+    /// #             *count
+    /// #         })
+    /// # };
+    /// # let verdict = |world: WorldOf<Counter>| {
+    /// #     search(&world, Options::default(), &mut ignore_progress).verdict
+    /// # };
+    ///
+    /// #[derive(Clone, Debug)]
+    /// struct ForgetsUpdates;
+    ///
+    /// impl<M: Machine> Modification<M> for ForgetsUpdates {
+    ///     fn modify_output(
+    ///         &self,
+    ///         _correct: &M,
+    ///         before: &State<M>,
+    ///         state: &mut State<M>,
+    ///         outputs: Vec<Output<M>>,
+    ///     ) -> Vec<Output<M>> {
+    ///         state.volatile = before.volatile.clone();
+    ///         outputs
+    ///     }
+    /// }
+    ///
+    /// // A client increments a counter twice. With the bug, both calls return 1.
+    /// assert_eq!(verdict(counter()), Verdict::Exhausted);
+    /// let buggy = counter().with_bug(ForgetsUpdates);
+    /// assert_eq!(verdict(buggy), Verdict::Refuted { property: LINEARIZABLE });
+    /// ```
+    #[must_use]
+    pub fn with_bug(self, bug: impl Modification<M> + Clone) -> Self {
+        let seed = |machine: Variant<M>| machine.with_bug(bug.clone());
+        // Recoveries that ran the correct code would hide a bug that only prevents progress.
+        let recovering = self.recovery_machines.as_deref().map(|machines| {
+            erase_machines(downcast_machines(machines).cloned().map(seed).collect())
+        });
+        self.vary(seed)
+            .with(|world| world.recovery_machines = recovering)
+    }
+
+    pub(super) fn vary(self, change: impl Fn(Variant<M>) -> Variant<M>) -> Self {
+        let machines = erase_machines(self.machines().cloned().map(change).collect());
+        self.with(|world| world.machines = machines)
+    }
+}

@@ -1,0 +1,242 @@
+//! A world with the types of its machine and its ghost (history variable) erased.
+//!
+//! The methods that concern one subject, such as faults, stand in that subject's file in `builder`.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use quorate_machine::{Machine, NodeId, NodeSet};
+
+use crate::reductions::signature::Permute;
+#[cfg(doc)]
+use crate::world::World;
+use crate::world::bounded::Unbounded;
+use crate::world::builder::bounds::Assumption;
+use crate::world::builder::faults::Faults;
+use crate::world::builder::reductions::{Obsolete, Steps};
+use crate::world::encoded::EncodedMachine;
+use crate::world::ghost::AnyGhost;
+use crate::world::memo::Memo;
+use crate::world::node::AnyMachine;
+use crate::world::prefix::AnyStep;
+use crate::world::property::{Condition, Kind, Property, Scope};
+use crate::world::state::{FailureKind, Parts};
+use crate::world::value::AnyValue;
+
+/// The name of a property that every world has: no handler panics, whatever its input.
+pub const NO_PANIC: &str = "no machine panics";
+/// The name of a property that every world has: [`Machine::holds`] is true of every state of every
+/// node.
+pub const INVARIANTS: &str = "local invariants hold";
+
+/// A [`World`] with the types of its machine and its ghost erased.
+pub struct AnyWorld {
+    pub(crate) name: String,
+    pub(crate) summary: String,
+    pub(crate) machines: Vec<Arc<dyn AnyMachine>>,
+    /// The nodes that a client calls, unless it has its own entry in `own_contacts`.
+    pub(super) contacts: NodeSet,
+    pub(super) own_contacts: Vec<Option<NodeSet>>,
+    pub(crate) scripts: Vec<Vec<AnyValue>>,
+    pub(crate) faults: Faults,
+    pub(crate) ghost: AnyGhost,
+    pub(crate) properties: Vec<Property>,
+    pub(crate) boundary: Option<Condition>,
+    pub(crate) obsolete: Option<Obsolete>,
+    pub(crate) steps: Steps,
+    pub(super) late: Option<Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>>,
+    /// The sets of interchangeable nodes: see [`World::symmetric`].
+    pub(crate) symmetric: Vec<NodeSet>,
+    pub(crate) permute: Option<Arc<dyn Permute>>,
+    pub(crate) never: Vec<&'static str>,
+    /// The steps that precede the initial state: see [`World::begins_after`].
+    pub(crate) prefix: Vec<AnyStep>,
+    pub(crate) assumption: Option<Assumption>,
+    pub(crate) memo: Memo,
+    /// The extra calls that recoveries make after reaching their goals, to test that the cluster
+    /// still answers: see [`Recovery::then_serves`].
+    pub(crate) probes: Vec<AnyValue>,
+    pub(super) recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
+    /// The copy of this world in which recoveries run, built on first use.
+    recovering: OnceLock<Box<Self>>,
+    /// True if this world is the copy in which recoveries run.
+    pub(crate) is_recovering: bool,
+    /// The [`Specification`](crate::world::calls::Specification), if there is one.
+    pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
+    /// True for the world of a seeded bug, whose steps and reductions are not tested against the
+    /// [rules](crate::error::Rule). A bug may break those rules on purpose, say by erasing the
+    /// disk. Skipping the tests is safe, because such a world passes only with a counterexample,
+    /// which is verified by replaying it.
+    pub(crate) expects_violation: bool,
+    /// True if [`World::timers_fire_if`] has been called.
+    pub(crate) bounds_timers: bool,
+    /// The premises that [`World::rests_on`] has added.
+    pub(crate) premises: Vec<String>,
+    /// The misuses of builder methods so far. [`AnyWorld::validate`] reports the first.
+    pub(super) mistakes: Vec<String>,
+}
+
+/// Copies the world. The copy starts with empty caches.
+impl Clone for AnyWorld {
+    fn clone(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            summary: self.summary.clone(),
+            machines: self.machines.clone(),
+            contacts: self.contacts,
+            own_contacts: self.own_contacts.clone(),
+            scripts: self.scripts.clone(),
+            faults: self.faults.clone(),
+            ghost: self.ghost.clone(),
+            properties: self.properties.clone(),
+            boundary: self.boundary.clone(),
+            obsolete: self.obsolete.clone(),
+            steps: self.steps,
+            late: self.late.clone(),
+            symmetric: self.symmetric.clone(),
+            permute: self.permute.clone(),
+            never: self.never.clone(),
+            prefix: self.prefix.clone(),
+            assumption: self.assumption.clone(),
+            probes: self.probes.clone(),
+            recovery_machines: self.recovery_machines.clone(),
+            is_recovering: self.is_recovering,
+            specification: self.specification.clone(),
+            expects_violation: self.expects_violation,
+            bounds_timers: self.bounds_timers,
+            premises: self.premises.clone(),
+            mistakes: self.mistakes.clone(),
+            recovering: OnceLock::new(),
+            memo: Memo::default(),
+        }
+    }
+}
+
+impl AnyWorld {
+    pub(super) fn new(name: &str, machines: Vec<Arc<dyn AnyMachine>>, ghost: AnyGhost) -> Self {
+        let mut world = Self {
+            name: name.into(),
+            summary: String::new(),
+            contacts: NodeSet::first(machines.len()),
+            own_contacts: Vec::new(),
+            machines,
+            scripts: Vec::new(),
+            faults: Faults::NONE,
+            ghost,
+            properties: Vec::new(),
+            boundary: None,
+            obsolete: None,
+            steps: Steps::Single,
+            late: None,
+            symmetric: Vec::new(),
+            permute: None,
+            never: Vec::new(),
+            prefix: Vec::new(),
+            assumption: None,
+            probes: Vec::new(),
+            recovery_machines: None,
+            is_recovering: false,
+            specification: None,
+            expects_violation: false,
+            bounds_timers: false,
+            premises: Vec::new(),
+            mistakes: Vec::new(),
+            recovering: OnceLock::new(),
+            memo: Memo::default(),
+        };
+        let without = |is_it: fn(&FailureKind) -> bool| {
+            let condition = move |parts: &Parts<'_>| {
+                let failure = parts.environment.failure.as_ref();
+                failure.is_none_or(|failure| !is_it(&failure.kind))
+            };
+            Condition::Of(Scope::Observed, Arc::new(condition))
+        };
+        let panics = without(|kind| matches!(kind, FailureKind::Panic(_)));
+        world.add_property(NO_PANIC, Kind::Always, panics);
+        let breaks = without(|kind| *kind == FailureKind::Invariant);
+        world.add_property(INVARIANTS, Kind::Always, breaks);
+        world
+    }
+
+    /// Clears the caches that were derived from this world, before the world is changed.
+    pub(super) fn changing(&mut self) -> &mut Self {
+        self.recovering.take();
+        self.memo = Memo::default();
+        self
+    }
+
+    /// Records a mistake for [`AnyWorld::validate`] to report.
+    pub(crate) fn note_mistake(&mut self, mistake: String) {
+        self.mistakes.push(mistake);
+    }
+
+    /// The world in which recoveries run: a copy of this world with its bounds lifted.
+    pub(crate) fn recovering(&self) -> &Self {
+        self.recovering.get_or_init(|| {
+            let machines = self.recovery_machines.as_ref().unwrap_or(&self.machines);
+            let unbounded = |machine| Arc::new(Unbounded(Arc::clone(machine))) as _;
+            Box::new(Self {
+                machines: machines.iter().map(unbounded).collect(),
+                properties: Vec::new(),
+                prefix: Vec::new(),
+                obsolete: None,
+                assumption: None,
+                is_recovering: true,
+                ..self.clone()
+            })
+        })
+    }
+
+    /// Computes every step anew, instead of caching steps by their hashes, so that a hash collision
+    /// cannot affect the result. This is slow, and meant for brute-force checks.
+    #[must_use]
+    pub(crate) fn without_memo(mut self) -> Self {
+        self.memo = Memo::disabled();
+        self
+    }
+
+    /// The name, unique within a protocol.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// A description in a sentence.
+    pub fn summary(&self) -> &str {
+        &self.summary
+    }
+
+    /// The number of nodes.
+    pub fn len(&self) -> usize {
+        self.machines.len()
+    }
+
+    /// True if there are no nodes.
+    pub fn is_empty(&self) -> bool {
+        self.machines.is_empty()
+    }
+
+    pub(crate) fn machine(&self, node: NodeId) -> Option<&dyn AnyMachine> {
+        let place = usize::try_from(node.0).ok()?;
+        self.machines.get(place).map(|machine| &**machine)
+    }
+
+    /// The machine of the first node, if it is of this type.
+    pub fn first_machine<M: Machine>(&self) -> Option<&M> {
+        (&**self.machines.first()? as &dyn Any).downcast_ref()
+    }
+
+    /// The machine of a node, for a process of `quorate-simulator` that replays a trace.
+    #[doc(hidden)]
+    pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn EncodedMachine>> {
+        self.machines
+            .get(node)
+            .map(|machine| machine.encoded_machine())
+    }
+}
+
+impl fmt::Debug for AnyWorld {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "world {}: {}", self.name, self.summary)
+    }
+}
