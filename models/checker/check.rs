@@ -592,6 +592,11 @@ impl Check {
         if outcome.verdict != Verdict::Exhausted {
             return None;
         }
+        let met: Vec<&str> = outcome.coverage.iter().map(|it| it.kind.as_str()).collect();
+        let mut declared = world.never.iter();
+        if let Some(mistake) = declared.find_map(|kind| world.kinds.mistake_in(kind, &met)) {
+            return Some(mistake);
+        }
         if self.expected != Expected::Unpinned {
             return uncovered(world, outcome);
         }

@@ -40,6 +40,7 @@ pub mod variant;
 
 // The meaning of a world: its states, its actions and their effects, and its fair schedule.
 pub mod action;
+mod kinds;
 pub(crate) mod network;
 pub mod recovery;
 pub mod state;

@@ -17,6 +17,7 @@ use crate::world::builder::faults::Faults;
 use crate::world::builder::reductions::{Obsolete, Steps};
 use crate::world::encoded::EncodedMachine;
 use crate::world::ghost::AnyGhost;
+use crate::world::kinds::Kinds;
 use crate::world::memo::Memo;
 use crate::world::node::AnyMachine;
 use crate::world::prefix::AnyStep;
@@ -50,6 +51,8 @@ pub struct AnyWorld {
     pub(crate) symmetric: Vec<NodeSet>,
     pub(crate) permute: Option<Arc<dyn Permute>>,
     pub(crate) never: Vec<&'static str>,
+    /// The kinds that `never` may name.
+    pub(crate) kinds: Kinds,
     /// The steps that precede the initial state: see [`World::begins_after`].
     pub(crate) prefix: Vec<AnyStep>,
     pub(crate) assumption: Option<Assumption>,
@@ -97,6 +100,7 @@ impl Clone for AnyWorld {
             symmetric: self.symmetric.clone(),
             permute: self.permute.clone(),
             never: self.never.clone(),
+            kinds: self.kinds,
             prefix: self.prefix.clone(),
             assumption: self.assumption.clone(),
             probes: self.probes.clone(),
@@ -132,6 +136,7 @@ impl AnyWorld {
             symmetric: Vec::new(),
             permute: None,
             never: Vec::new(),
+            kinds: Kinds::default(),
             prefix: Vec::new(),
             assumption: None,
             probes: Vec::new(),

@@ -6,6 +6,7 @@ use quorate_machine::{Machine, State};
 
 use crate::world::bounded::TimerBound;
 use crate::world::ghost::{AnyGhost, Ghost};
+use crate::world::kinds::Kinds;
 use crate::world::prefix::PrefixStep;
 use crate::world::property::Condition;
 use crate::world::state::{Snapshot, WorldState};
@@ -77,6 +78,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// a state. Without such a declaration, a check with recorded counts fails if some kind never
     /// changes a state, since the world may then test less than intended.
     ///
+    /// The check also fails if no kind can have this name: if its first word is unknown, or if its
+    /// second word is not a variant of the enum of calls, messages or timers.
+    ///
     /// A [search by subsumption](crate::subsumption) may overlook a step of this kind if the step
     /// only sends messages that other steps also send.
     ///
@@ -89,7 +93,10 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// ```
     #[must_use]
     pub fn never(self, kind: &'static str) -> Self {
-        self.with(|world| world.never.push(kind))
+        self.with(|world| {
+            world.never.push(kind);
+            world.kinds = Kinds::of::<M>();
+        })
     }
 
     /// Starts the search after a fixed sequence of [steps](crate::prefix), the *prefix*. Use this
