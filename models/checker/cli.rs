@@ -34,7 +34,7 @@ use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 use arguments::{Arguments, CheckArguments, Command, Target, with_examples};
 #[doc(hidden)]
-pub use check::hosts::set_network;
+pub use check::{hosts::set_network, order::cheapest_first};
 #[doc(hidden)]
 pub use printing::thousands;
 pub use selection::{SelectError, UnknownName, find, find_check, select};

@@ -4,6 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use quorate_checker::record;
+use serde_json::Value;
 
 use super::{between, browse, model};
 
@@ -106,4 +107,13 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
 fn the_order_of_the_events_of_one_step_breaks_no_symmetry() {
     let output = model("check swim --world two");
     assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn check_runs_the_smallest_worlds_first() {
+    let reports = model("check register --states 1 --format json").stdout;
+    let reports: Vec<Value> = serde_json::from_slice(&reports).unwrap();
+    let transitions = |report: &Value| report["expected"]["holds"]["generated"].as_u64();
+    let sizes: Vec<u64> = reports.iter().filter_map(transitions).collect();
+    assert!(sizes.len() > 3 && sizes.is_sorted(), "{sizes:?}");
 }

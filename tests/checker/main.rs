@@ -9,6 +9,7 @@ mod histories;
 mod lasting_cuts;
 mod liveness;
 mod mistakes;
+mod order;
 mod own_protocol;
 mod processes;
 mod random_walk;

@@ -28,7 +28,8 @@ pub(super) enum Command {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Search each world exhaustively, and compare the result with the expected one.
+    /// Search each world exhaustively, the smallest first, and compare the result with the expected
+    /// one.
     Check(CheckArguments),
     /// Print a counterexample, which is a shortest one unless the output says otherwise. For a
     /// world whose properties hold, print a run in which all calls return.

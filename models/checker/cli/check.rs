@@ -2,6 +2,7 @@
 
 pub(super) mod hosts;
 mod lanes;
+pub(super) mod order;
 mod table;
 
 use std::process::ExitCode;
@@ -17,7 +18,8 @@ use crate::engine::{Options, Subsumption, Workers};
 use crate::report::export::json;
 use crate::report::record::Recorder;
 use hosts::processes;
-use lanes::{Job, run_all};
+use lanes::run_all;
+use order::{Job, cheapest_first};
 use table::{Totals, print_heading, print_row};
 
 pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, String> {
@@ -87,16 +89,16 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
     )))
 }
 
-/// The checks that the arguments ask for.
+/// The checks that the arguments ask for, in the order in which they run.
 fn jobs<'a>(registry: &'a [Suite], arguments: &CheckArguments) -> Result<Vec<Job<'a>>, String> {
-    let mut jobs = Vec::new();
+    let mut protocols = Vec::new();
     for protocol in chosen(registry, &arguments.protocols)? {
         let is_wanted = |check: &&Check| check.depth == Depth::Default || arguments.deep;
         let wanted = protocol.checks().filter(is_wanted);
         let checks = named_or(protocol, arguments.world.as_deref(), wanted)?;
-        jobs.extend(checks.into_iter().map(|check| (protocol, check)));
+        protocols.push((protocol, checks));
     }
-    Ok(jobs)
+    Ok(cheapest_first(protocols))
 }
 
 fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings, String> {

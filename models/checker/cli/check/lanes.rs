@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use indicatif::ProgressBar;
 
-use crate::check::{Check, Engine, Expected, Report, Settings, Suite};
+use super::order::Job;
+use crate::check::{Engine, Expected, Report, Settings};
 use crate::cli::interrupt::unless;
 use crate::cli::progress;
 use crate::engine::Progress;
@@ -15,9 +16,6 @@ use crate::error::CheckError;
 use crate::report::growth::growing_fields;
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
-
-/// A check, and the protocol that it belongs to.
-pub(super) type Job<'a> = (&'a Suite, &'a Check);
 
 /// Runs checks in parallel, and passes their reports to `take` in the order of `jobs`.
 pub(super) fn run_all(
