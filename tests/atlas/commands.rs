@@ -1,10 +1,13 @@
 //! Commands of `cargo model` that only a process can show: the Explorer, and the record of runs.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
 
 use quorate_checker::record;
 use serde_json::Value;
+use tempfile::TempDir;
 
 use super::{between, browse, model};
 
@@ -63,17 +66,69 @@ fn the_explorer_names_the_world_and_links_to_its_violation_in_a_browser() {
     }
 }
 
+/// Runs Git in `folder`, without the user's settings, and returns its output.
+fn git(folder: &Path, arguments: &str) -> String {
+    let mut command = Command::new("git");
+    command.current_dir(folder);
+    command.env("GIT_CONFIG_GLOBAL", "/dev/null");
+    command.args(["-c", "user.name=test", "-c", "user.email=test@example.com"]);
+    let output = command.args(arguments.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// A new Git checkout whose only commit has a source file, and an empty record in a subfolder.
+fn checkout() -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("main.rs"), "").unwrap();
+    fs::create_dir(folder.path().join("deep")).unwrap();
+    fs::write(folder.path().join("deep/runs.json"), "[]").unwrap();
+    for arguments in ["init", "add .", "commit -m first"] {
+        git(folder.path(), arguments);
+    }
+    folder
+}
+
+/// Checks Raft with `--record runs.json`, in the subfolder `deep` of `root`.
+fn record_in(root: &Path, arguments: &str) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
+    command.current_dir(root.join("deep"));
+    // The temporary folder may itself be in a checkout.
+    command.env("GIT_CEILING_DIRECTORIES", root.parent().unwrap());
+    command.args(["check", "raft", "--record", "runs.json"]);
+    command.args(arguments.split(' ')).output().unwrap()
+}
+
+#[test]
+fn a_record_needs_a_commit_that_holds_the_code() {
+    let folder = checkout();
+    let root = folder.path();
+    let assert_refused = |reason: &str| {
+        let output = record_in(root, "--world pre-vote");
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert!(errors.contains(reason), "{errors}");
+        assert_eq!(output.status.code(), Some(2));
+        assert!(output.stdout.is_empty(), "nothing is searched");
+        assert_eq!(record::read(&root.join("deep/runs.json")).unwrap(), []);
+    };
+    fs::write(root.join("main.rs"), "mod new;").unwrap();
+    assert_refused("differ from that commit: main.rs. Commit or stash");
+    git(root, "add main.rs");
+    assert_refused("differ from that commit: main.rs.");
+    git(root, "commit -m second");
+    fs::write(root.join("new.rs"), "").unwrap();
+    assert_refused("differ from that commit: new.rs.");
+    fs::remove_dir_all(root.join(".git")).unwrap();
+    assert_refused("in no Git checkout");
+}
+
 #[test]
 fn a_record_keeps_the_last_successful_run_of_each_world() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("runs.json");
-    let check = |arguments: &str| {
-        let output = model(&format!(
-            "check raft {arguments} --record {}",
-            file.display()
-        ));
-        output.status.code()
-    };
+    let folder = checkout();
+    let file = folder.path().join("deep/runs.json");
+    // Neither this file nor the changes to the record count as uncommitted code.
+    fs::write(folder.path().join("search.log"), "").unwrap();
+    let check = |arguments: &str| record_in(folder.path(), arguments).status.code();
     assert_eq!(check("--world pre-vote"), Some(0));
     assert_eq!(check("--world half-elects"), Some(0));
     assert_eq!(check("--world pre-vote"), Some(0));
@@ -83,10 +138,12 @@ fn a_record_keeps_the_last_successful_run_of_each_world() {
     assert_eq!(names, ["half-elects", "pre-vote"]);
     assert_eq!((runs[1].states, runs[1].transitions), (872, 1_723));
     assert_eq!(runs[1].date.len(), "2026-12-26".len());
+    let commit = git(folder.path(), "rev-parse --short HEAD");
+    assert_eq!(runs[1].commit, commit.trim());
 
-    std::fs::write(&file, "notes").unwrap();
+    fs::write(&file, "notes").unwrap();
     assert_eq!(check("--world pre-vote"), Some(2));
-    assert_eq!(std::fs::read_to_string(&file).unwrap(), "notes");
+    assert_eq!(fs::read_to_string(&file).unwrap(), "notes");
 }
 
 #[test]

@@ -215,6 +215,7 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     trials.push(Trial::test("documents::tests/deep/README.md", move || {
         let folder = root().join("tests/deep");
         let runs = record::read(&folder.join("runs.json"))?;
+        tables::require_commits(&runs)?;
         between(&folder.join("README.md"), &tables::deep(&shared, &runs))
     }));
     for (at, protocol) in registry.iter().enumerate() {

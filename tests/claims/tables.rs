@@ -103,6 +103,19 @@ fn is_run_of(run: &Run, protocol: &Suite, check: &Check) -> bool {
         && run.properties == check.world().properties().len()
 }
 
+/// Requires each run to name a plain commit hash, as `--record` writes it. Whether the commit
+/// exists is not tested, since a shallow clone or an archive lacks the history.
+pub(super) fn require_commits(runs: &[Run]) -> Result<(), String> {
+    let is_hash = |it: &str| it.len() >= 7 && it.chars().all(|digit| digit.is_ascii_hexdigit());
+    match runs.iter().find(|run| !is_hash(&run.commit)) {
+        Some(run) => Err(format!(
+            "the run of {}/{} names {:?}, which nobody can check out: record it again",
+            run.protocol, run.world, run.commit
+        )),
+        None => Ok(()),
+    }
+}
+
 /// The deep checks: those with a recorded run, with its figures, and the others, without any.
 pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
     let mut recorded = String::from(
@@ -121,7 +134,7 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
                     searched(size_of_run(run)),
                     run.seconds,
                     run.workers,
-                    run.commit.as_deref().unwrap_or("unknown"),
+                    run.commit,
                     run.date
                 ),
                 None => writeln!(unrecorded, "| {head} |"),

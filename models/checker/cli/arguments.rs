@@ -171,6 +171,7 @@ pub(super) struct CheckArguments {
     #[arg(long, value_enum, default_value_t = Engine::Quorate)]
     pub(super) engine: Engine,
     /// Record the Git commit, date, counts and time of each successful search in this JSON file.
+    /// Needs a Git checkout without uncommitted changes, apart from that file.
     #[arg(long, value_name = "FILE", conflicts_with = "engine")]
     pub(super) record: Option<PathBuf>,
     /// Print how often each kind of action changed something.

@@ -1,7 +1,7 @@
 //! The file that `check --record` writes: the last successful run of each world.
 //!
 //! For a world that is too large to be searched in every test run, this record is the only
-//! evidence.
+//! evidence. So each run names a commit, which must hold the code that was searched.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -22,9 +22,8 @@ pub struct Run {
     pub world: String,
     /// EXHAUSTED for a world, REFUTED for a seeded bug.
     pub verdict: String,
-    /// The Git commit of the current folder when the command began, with the suffix `-dirty` if
-    /// files were changed. `None` outside a repository.
-    pub commit: Option<String>,
+    /// The Git commit of the current folder when the command began, as an abbreviated hash.
+    pub commit: String,
     /// The day in UTC on which the search ended, such as `2026-12-26`.
     pub date: String,
     /// For a search by subsumption, the number of distinct cores: states without their messages
@@ -58,20 +57,59 @@ pub fn read(file: &Path) -> io::Result<Vec<Run>> {
     }
 }
 
+/// The reason why runs cannot be recorded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error(
+        "cannot record runs in {}: {error}; name a new file or an earlier record",
+        file.display()
+    )]
+    File { file: PathBuf, error: io::Error },
+    #[error("--record names the commit of each run, but cannot run `git`: {0}")]
+    NoGit(io::Error),
+    #[error(
+        "--record names the commit of each run, but the current folder is in no Git checkout with \
+         a commit ({0}): run it in the checkout that this program was built from"
+    )]
+    NoCommit(String),
+    #[error(
+        "--record names the commit of each run, but these files differ from that commit: {}. \
+         Commit or stash them, or leave out --record",
+        first_few(.0)
+    )]
+    Uncommitted(Vec<String>),
+}
+
+fn first_few(files: &[String]) -> String {
+    match files.split_at_checked(5) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        Some(_) | None => files.join(", "),
+    }
+}
+
+/// Lets a function that returns `Result<_, String>` use `?` on this error.
+impl From<RecordError> for String {
+    fn from(error: RecordError) -> Self {
+        error.to_string()
+    }
+}
+
 /// Adds runs to a file.
 pub(crate) struct Recorder {
     file: PathBuf,
-    commit: Option<String>,
+    commit: String,
     workers: usize,
 }
 
 impl Recorder {
-    /// Opens the record, and rewrites the file unchanged, so that an invalid or unwritable file is
-    /// reported before a search of several hours.
-    pub(crate) fn open(file: &Path, workers: usize) -> Result<Self, String> {
+    /// Opens the record, and rewrites the file unchanged, so that uncommitted changes and an
+    /// invalid or unwritable file are reported before a search of several hours.
+    pub(crate) fn open(file: &Path, workers: usize) -> Result<Self, RecordError> {
         let recorder = Self {
             file: file.to_owned(),
-            commit: commit(),
+            commit: clean_commit(file)?,
             workers,
         };
         recorder.update(|_| {})?;
@@ -86,7 +124,7 @@ impl Recorder {
         protocol: &str,
         world: &str,
         result: &Result<Report, CheckError>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RecordError> {
         let run = match result {
             Ok(report) if report.mismatch.is_none() => Some(self.run(report)),
             Ok(Report { refuted: None, .. }) | Err(CheckError::Search(_)) => return Ok(()),
@@ -118,7 +156,7 @@ impl Recorder {
 
     /// Applies `change` to the runs in the file. The file is replaced by a rename, so that an
     /// interruption loses nothing.
-    fn update(&self, change: impl FnOnce(&mut Vec<Run>)) -> Result<(), String> {
+    fn update(&self, change: impl FnOnce(&mut Vec<Run>)) -> Result<(), RecordError> {
         let update = || {
             let mut runs = read(&self.file)?;
             change(&mut runs);
@@ -128,19 +166,53 @@ impl Recorder {
             file.sync_all()?;
             std::fs::rename(next, &self.file)
         };
-        update().map_err(|error: io::Error| {
-            let file = self.file.display();
-            format!("cannot record runs in {file}: {error}; name a new file or an earlier record")
+        update().map_err(|error| RecordError::File {
+            file: self.file.clone(),
+            error,
         })
     }
 }
 
-fn commit() -> Option<String> {
-    let mut git = Command::new("git");
-    let output = git
-        .args(["describe", "--always", "--dirty"])
+/// The commit of the current folder, provided that no tracked file differs from it and no Rust file
+/// is untracked. The `record` itself may differ, so that one command can follow another. Other
+/// untracked files, such as logs and checkpoints, do not count.
+fn clean_commit(record: &Path) -> Result<String, RecordError> {
+    let commit = git(&["rev-parse", "--short", "HEAD"])?;
+    let root = PathBuf::from(git(&["rev-parse", "--show-toplevel"])?);
+    let record = record.canonicalize().ok();
+    let is_record = |path: &str| record.is_some() && root.join(path).canonicalize().ok() == record;
+    let status = git(&[
+        "status",
+        "--porcelain",
+        "-z",
+        "--no-renames",
+        "--untracked-files=all",
+    ])?;
+    let mut uncommitted = Vec::new();
+    // An entry is two letters, a space, and a path from the root of the checkout.
+    for (state, path) in status.split('\0').filter_map(|it| it.split_at_checked(3)) {
+        let is_rust = Path::new(path).extension().is_some_and(|it| it == "rs");
+        if (state != "?? " || is_rust) && !is_record(path) {
+            uncommitted.push(path.to_owned());
+        }
+    }
+    if uncommitted.is_empty() {
+        Ok(commit)
+    } else {
+        Err(RecordError::Uncommitted(uncommitted))
+    }
+}
+
+/// Runs Git in the current folder, and returns its output without the final line break.
+fn git(arguments: &[&str]) -> Result<String, RecordError> {
+    let output = Command::new("git")
+        .args(arguments)
         .output()
-        .ok()?;
-    let name = String::from_utf8(output.stdout).ok()?;
-    output.status.success().then(|| name.trim().to_owned())
+        .map_err(RecordError::NoGit)?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(RecordError::NoCommit(text(&output.stderr)))
+    }
 }
