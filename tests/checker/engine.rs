@@ -19,30 +19,15 @@ use quorate_models::register;
 use quorate_reference_models::{Stage, two_phase};
 use stateright::{Checker, Model as _};
 
-use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, plan};
-
-/// The counts of brute force, unless the world has too many states for it.
-pub(crate) fn counts(plan: &Plan) -> Option<Counts> {
-    let few = Options {
-        states_max: Some(4_000),
-        ..Options::default()
-    };
-    let outcome = search(&plan.world(), few, &mut ignore_progress);
-    (outcome.unique < 4_000).then(|| count(plan.world()))
-}
+use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, comparing, plan};
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 1_000,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(comparing(750))]
 
     #[test]
     fn the_engine_counts_what_brute_force_counts(plan in plan()) {
-        let Some(expected) = counts(&plan) else {
-            return Ok(());
-        };
+        prop_assume!(plan.is_small());
+        let expected = count(plan.world());
         let world = plan.world();
         for exact in [false, true] {
             let options = Options { exact, ..Options::default() };
@@ -59,9 +44,7 @@ proptest! {
 
     #[test]
     fn a_trace_is_a_shortest_one_and_only_its_end_decides_the_property(plan in plan()) {
-        if counts(&plan).is_none() {
-            return Ok(());
-        }
+        prop_assume!(plan.is_small());
         let world = plan.world();
         let outcome = search(&world, Options::default(), &mut ignore_progress);
         for finding in outcome.findings {
@@ -83,17 +66,11 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 200,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(comparing(150))]
 
     #[test]
     fn several_workers_find_what_one_finds(plan in plan(), threads in 2..5_usize) {
-        if counts(&plan).is_none() {
-            return Ok(());
-        }
+        prop_assume!(plan.is_small());
         let world = AnyWorld::from(plan.world());
         for (exact, stop) in [
             (false, Stop::Never),

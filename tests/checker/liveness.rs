@@ -18,6 +18,8 @@ use quorate_checker::world::World;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
+use crate::random_worlds::comparing;
+
 /// One of two nodes whose behaviour is a hash of its seed, its state and its input.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct RandomMachine {
@@ -226,11 +228,7 @@ fn neglected(world: &RandomWorld, repeated: &[(WorldState, Option<Action>)]) -> 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 200,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(comparing(200))]
 
     /// Both algorithms agree, and each counterexample is a fair run that misses the goal.
     #[test]
@@ -241,7 +239,7 @@ proptest! {
     ) {
         let world = random_world(seed, crashes, cuts);
         let Some((states, edges)) = graph(&world) else {
-            return Ok(());
+            return Err(TestCaseError::reject("the world is too large"));
         };
         let outcome = search(&world, Options::default(), &mut ignore_progress);
         prop_assert_eq!(outcome.unique, states.len());

@@ -11,8 +11,8 @@ use quorate_checker::engine::{
 };
 use quorate_checker::world::AnyWorld;
 
-use crate::engine::{counts, facts};
-use crate::random_worlds::plan;
+use crate::engine::facts;
+use crate::random_worlds::{comparing, plan};
 
 struct Port {
     deliver: Deliver,
@@ -82,11 +82,7 @@ fn together(world: &AnyWorld, options: Options, count: usize, threads: usize) ->
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 100,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(comparing(75))]
 
     #[test]
     fn several_processes_find_what_one_finds(
@@ -94,9 +90,7 @@ proptest! {
         count in 2..4_usize,
         threads in 1..3_usize,
     ) {
-        if counts(&plan).is_none() {
-            return Ok(());
-        }
+        prop_assume!(plan.is_small());
         let world = AnyWorld::from(plan.world());
         for stop in [Stop::Never, Stop::AtViolation] {
             let options = Options { stop, ..Options::default() };

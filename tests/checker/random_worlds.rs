@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use quorate_checker::action::Cut;
+use quorate_checker::brute_force::states_up_to;
 use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_clients, of_nodes};
 use quorate_checker::state::{Envelope, Snapshot, nobody_waits};
 use quorate_checker::value::fingerprint;
-use quorate_checker::world::{Byzantine, DiskModel, World};
+use quorate_checker::world::{AnyWorld, Byzantine, DiskModel, World};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
@@ -228,7 +229,30 @@ pub(crate) fn plan() -> impl Strategy<Value = Plan> {
     )
 }
 
+/// The settings of a test that must compare `cases` random worlds. The test discards a world with
+/// `prop_assume!` if brute force finds it too large. Such a world does not count as a case, and the
+/// test fails if it discards several times as many worlds as it has to compare.
+pub(crate) fn comparing(cases: u32) -> ProptestConfig {
+    ProptestConfig {
+        cases,
+        max_global_rejects: 3 * cases,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    }
+}
+
+/// True if brute force finds at most `states_max` states. The engine has no say in this, so that it
+/// cannot escape a comparison by counting too many.
+pub(crate) fn is_within(world: &AnyWorld, states_max: usize) -> bool {
+    states_up_to(world, states_max).is_some()
+}
+
 impl Plan {
+    /// True if [`Plan::world`] is small enough to be compared with brute force.
+    pub(crate) fn is_small(&self) -> bool {
+        is_within(&self.world(), 4_000)
+    }
+
     /// The world without properties of its own, and without a boundary.
     fn bare(&self, is_forger_monotone: bool) -> World<RandomMachine, Digest> {
         let Self { seed, nodes, .. } = *self;

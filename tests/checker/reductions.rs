@@ -24,7 +24,7 @@ use quorate_reference_models::paxos::{
     AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, paxos,
 };
 
-use crate::random_worlds::{Plan, plan};
+use crate::random_worlds::{Plan, comparing, is_within, plan};
 
 fn search_all(world: &AnyWorld) -> Outcome {
     search(world, Options::default(), &mut ignore_progress)
@@ -39,21 +39,11 @@ fn decided(outcome: &Outcome) -> Vec<(&'static str, bool)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 1_000,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(comparing(550))]
 
     #[test]
     fn fused_steps_keep_every_environment(plan in plan()) {
-        let few = Options {
-            states_max: Some(1_500),
-            ..Options::default()
-        };
-        if search(&plan.observed(), few, &mut ignore_progress).unique >= 1_500 {
-            return Ok(());
-        }
+        prop_assume!(is_within(&plan.observed(), 1_500));
         let fused = || plan.observed().fuse_invisible_steps();
         let discharged = fusion::obligations(fused)?;
         prop_assert!(discharged.reduced <= discharged.states);
@@ -76,11 +66,7 @@ fn the_audit_refutes_what_brute_force_refutes() {
     let mut verdicts = [0; 2];
     for _ in 0..4_000 {
         let plan = plan().new_tree(&mut runner).unwrap().current();
-        let few = Options {
-            states_max: Some(300),
-            ..Options::default()
-        };
-        if plan.has_assumption || search(&plan.observed(), few, &mut ignore_progress).waiting > 0 {
+        if plan.has_assumption || !is_within(&plan.observed(), 300) {
             continue;
         }
         let is_chosen = move |sent: &Envelope<'_, u64>, _: &_| {

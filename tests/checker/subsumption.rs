@@ -21,7 +21,7 @@ use quorate_models::{raft, register};
 use quorate_reference_models::paxos::{AGREEMENT, Proposers, paxos};
 use quorate_reference_models::{Stage, two_phase};
 
-use crate::random_worlds::{Plan, plan};
+use crate::random_worlds::{Plan, comparing, is_within, plan};
 
 fn subsuming() -> Options {
     Options {
@@ -36,14 +36,8 @@ fn subsume(world: &AnyWorld) -> Outcome {
 
 /// The world of a plan, unless it has too many states for the oracle.
 fn small(plan: &Plan) -> Option<AnyWorld> {
-    let few = Options {
-        states_max: Some(1_500),
-        without_trace: true,
-        ..Options::default()
-    };
     let world = AnyWorld::from(plan.monotone());
-    let outcome = search(&world.clone().only(&[]), few, &mut ignore_progress);
-    (outcome.waiting == 0).then_some(world)
+    is_within(&world, 1_500).then_some(world)
 }
 
 /// The same plans in every run.
@@ -53,30 +47,22 @@ fn plans() -> impl Iterator<Item = Plan> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 600,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(comparing(400))]
 
     #[test]
     fn subsumption_finds_the_same_cores_and_verdicts(plan in plan(), threads in 1..4_usize) {
-        if let Some(world) = small(&plan) {
-            let compared = compare(&world, Subsumption::Always, threads);
-            prop_assert!(compared?.is_some());
-        }
+        prop_assume!(small(&plan).is_some());
+        prop_assert!(compare(&plan.monotone(), Subsumption::Always, threads)?.is_some());
     }
 
     #[test]
     fn a_violation_has_the_trace_of_the_search_of_every_state(plan in plan()) {
-        if let Some(world) = small(&plan).map(AnyWorld::without_progress) {
-            for stop in [Stop::AtViolation, Stop::Never] {
-                let all =
-                    search(&world, Options { stop, ..Options::default() }, &mut ignore_progress);
-                let subsumed =
-                    search(&world, Options { stop, ..subsuming() }, &mut ignore_progress);
-                prop_assert_eq!(subsumed.trace, all.trace);
-            }
+        prop_assume!(small(&plan).is_some());
+        let world = AnyWorld::from(plan.monotone()).without_progress();
+        for stop in [Stop::AtViolation, Stop::Never] {
+            let all = search(&world, Options { stop, ..Options::default() }, &mut ignore_progress);
+            let subsumed = search(&world, Options { stop, ..subsuming() }, &mut ignore_progress);
+            prop_assert_eq!(subsumed.trace, all.trace);
         }
     }
 }

@@ -19,6 +19,8 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_reference_models::two_phase;
 use serde::{Deserialize, Serialize};
 
+use crate::random_worlds::{comparing, is_within};
+
 /// A machine whose behaviour is a hash of its seed, its input and the numbers of nodes that it
 /// knows, never of their ids: unless it is biased, nodes are symmetric.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -223,14 +225,9 @@ impl Plan {
         AnyWorld::from(self.world()).without_symmetry()
     }
 
-    /// The counts of brute force, unless the world has too many states for it.
-    fn counts(&self) -> Option<Counts> {
-        let few = Options {
-            states_max: Some(1_500),
-            ..Options::default()
-        };
-        let outcome = search(&self.whole(), few, &mut ignore_progress);
-        (outcome.unique < 1_500).then(|| count(self.world()))
+    /// True if the world is small enough to be compared with brute force.
+    fn is_small(&self) -> bool {
+        is_within(&self.whole(), 1_500)
     }
 }
 
@@ -239,17 +236,12 @@ fn favourite(node: &NodeState<Unbiased>) -> Option<NodeId> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 300,
-        failure_persistence: None,
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(comparing(220))]
 
     #[test]
     fn the_engine_counts_one_state_of_each_class_of_permutations(plan in plan()) {
-        let Some(expected) = plan.counts() else {
-            return Ok(());
-        };
+        prop_assume!(plan.is_small());
+        let expected = count(plan.world());
         let world = plan.world();
         for exact in [false, true] {
             let options = Options { exact, ..Options::default() };
@@ -266,9 +258,7 @@ proptest! {
 
     #[test]
     fn a_trace_of_a_symmetric_world_is_a_path_of_the_whole_world(plan in plan()) {
-        if plan.counts().is_none() {
-            return Ok(());
-        }
+        prop_assume!(plan.is_small());
         let world = plan.world();
         for property in world.properties() {
             let Some(path) = example(&world, property.name) else {

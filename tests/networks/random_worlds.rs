@@ -1,6 +1,7 @@
 //! The engine against the other searches, on random protocols with random faults.
 
 use fastrand::Rng;
+use quorate_checker::action::Action;
 use quorate_checker::brute_force::{self, Counts};
 use quorate_checker::check::Settings;
 use quorate_checker::engine::{
@@ -8,6 +9,7 @@ use quorate_checker::engine::{
 };
 use quorate_checker::prelude::*;
 use quorate_checker::value::fingerprint;
+use quorate_checker::world::AnyWorld;
 use quorate_checker::{subsumption, symmetry, trace};
 
 use crate::{RELIABLE, RESETTING, exhaust, oracle};
@@ -115,6 +117,11 @@ impl Case {
         }
     }
 
+    /// True if the network has queues, and yet more messages in flight disable no step.
+    fn is_monotone(&self) -> bool {
+        self.network == Network::AtMostOnce && self.capacity.is_some()
+    }
+
     fn mutings(&self) -> Vec<Cut> {
         let mute = |node| Cut::Mute(NodeSet::from_iter([node]));
         self.nodes.iter().map(mute).collect()
@@ -154,18 +161,28 @@ fn up_to(states_max: usize) -> Options {
     }
 }
 
-/// The first `count` cases on each network whose worlds are small and have messages that matter.
+/// True if the world is small, and has messages that matter. Brute force decides this, so that the
+/// engine cannot escape a comparison by counting too many states or too few.
+fn is_suitable(world: &AnyWorld) -> bool {
+    if brute_force::states_up_to(world, 1_000).is_none_or(|states| states < 20) {
+        return false;
+    }
+    let stop_at_delivery = |_: &_, steps: &[(Action, _)]| {
+        let delivers = (steps.iter()).any(|(action, _)| matches!(action, Action::Deliver(_)));
+        if delivers { Err(()) } else { Ok(()) }
+    };
+    brute_force::visit(world, stop_at_delivery).is_err()
+}
+
+/// The first `count` suitable cases on each network.
 fn cases(networks: &[Network], count: usize, make: fn(&Case) -> WorldOf<Dice>) -> Vec<Case> {
-    let is_suitable = |case: &Case| {
-        let outcome = search(&make(case).only(&[]), up_to(1_000), &mut ignore_progress);
-        let delivers = (outcome.coverage.iter()).any(|it| it.kind == "deliver" && it.times > 0);
-        delivers && outcome.waiting == 0 && outcome.unique >= 20
-    };
     let of_network = |&network| {
-        let all = (0..).map(move |seed| Case::new(seed, network));
-        all.filter(is_suitable).take(count)
+        let all = (0..2_000).map(move |seed| Case::new(seed, network));
+        all.filter(|case| is_suitable(&make(case))).take(count)
     };
-    networks.iter().flat_map(of_network).collect()
+    let cases: Vec<Case> = networks.iter().flat_map(of_network).collect();
+    assert_eq!(cases.len(), networks.len() * count, "too few are suitable");
+    cases
 }
 
 #[track_caller]
@@ -211,7 +228,8 @@ fn byzantine_nodes_and_assumptions_agree_with_brute_force() {
     };
     for case in cases(&NETWORKS[1..], 20, make) {
         assert_equals_brute_force(&case, make(&case));
-        subsumption::compare(&make(&case), Subsumption::Always, 1).unwrap();
+        let counts = subsumption::compare(&make(&case), Subsumption::Always, 1).unwrap();
+        assert_eq!(counts.is_some(), case.is_monotone(), "{case:?}");
     }
 }
 
@@ -233,10 +251,9 @@ fn symmetry_meets_its_obligations() {
 #[test]
 fn subsumption_is_used_only_where_more_messages_allow_more() {
     for case in cases(&NETWORKS[1..], 30, Case::with_safety) {
-        let is_monotone = case.network == Network::AtMostOnce && case.capacity.is_some();
         for world in [case.with_safety(), case.with_safety().symmetric(case.nodes)] {
             let counts = subsumption::compare(&world, Subsumption::Always, 1).unwrap();
-            assert_eq!(counts.is_some(), is_monotone, "{case:?}");
+            assert_eq!(counts.is_some(), case.is_monotone(), "{case:?}");
         }
     }
 }

@@ -1,76 +1,124 @@
 //! The search by subsumption against the search of every state.
 //!
 //! - In each small world both must reach the same cores and decide the same properties, and the
-//!   maximal states must be those of the definition.
-//! - A search by subsumption must find each seeded bug of the default checks, that is, refute some
-//!   property. It gets a small budget of states. If the budget ends first, the test has shown
-//!   nothing, and is reported as ignored. With `DEEP=1` the budget is large, and the test fails
-//!   instead. The pinned traces come from the search of every state, which is breadth first.
+//!   maximal states must be those of the definition. In the worlds that `obstacles.txt` lists, the
+//!   engine must refuse to use subsumption instead.
+//! - A search by subsumption must find each seeded bug of the default checks within a budget, that
+//!   is, refute some property. The bugs that `costly_bugs.txt` lists are searched only with
+//!   `DEEP=1`, which raises the budget. If the world of a bug has an obstacle, the engine searches
+//!   every state.
 //!
-//! The engine cannot use subsumption in some worlds, such as those with fused steps. There, the
-//! comparison is reported as ignored, and a seeded bug is found by the search of every state.
+//! Pinned counts and those two lists decide which tests run. The engine has no say in that, so a
+//! defect that makes a search larger fails a test, and does not turn it off.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use libtest_mimic::{Completion, Failed, Trial};
+use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::engine::{
     Options, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
 };
 use quorate_checker::subsumption::compare;
 
+const COSTLY_BUGS: &str = include_str!("costly_bugs.txt");
+const OBSTACLES: &str = include_str!("obstacles.txt");
+
+/// The most transitions, without symmetry, of a world in which the searches are compared.
+const TRANSITIONS_MAX: usize = 200_000;
+const DEEP_TRANSITIONS_MAX: usize = 3_000_000;
+
+/// The number of states within which a search must find a seeded bug.
+const STATES_MAX: usize = 30_000;
+const DEEP_STATES_MAX: usize = 20_000_000;
+
 fn is_deep() -> bool {
     std::env::var_os("DEEP").is_some()
 }
 
+/// The names in a list, such as `raft/crash`.
+fn names(list: &str) -> BTreeSet<&str> {
+    list.lines().filter(|line| !line.starts_with('#')).collect()
+}
+
 pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
-    // A bound on the transitions of a world without its symmetry.
-    let transitions_max = if is_deep() { 3_000_000 } else { 200_000 };
+    let transitions_max = if is_deep() {
+        DEEP_TRANSITIONS_MAX
+    } else {
+        TRANSITIONS_MAX
+    };
+    // Each name is removed when its check is met, so that only the stale names remain.
+    let mut costly_bugs = names(COSTLY_BUGS);
+    let mut obstacles = names(OBSTACLES);
     let mut trials = Vec::new();
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
+            let listed = format!("{}/{}", protocol.name, check.name());
+            let is_costly = costly_bugs.remove(listed.as_str());
+            let has_obstacle = obstacles.remove(listed.as_str());
             let transitions = check.transitions_for_stateright();
+            let is_small = transitions.is_some_and(|count| count <= transitions_max);
             let is_bug = matches!(check.expected, Expected::Violates { .. });
-            let (kind, test): (_, fn(&Check) -> _) = if is_bug && check.depth == Depth::Default {
+            let is_wanted = check.depth == Depth::Default && (is_deep() || !is_costly);
+            let (kind, test): (_, fn(&Check) -> _) = if is_bug && is_wanted {
                 ("finds", finds_bug)
-            } else if transitions.is_some_and(|count| count <= transitions_max) {
+            } else if is_small && has_obstacle {
+                ("refuses", refuses)
+            } else if is_small {
                 ("agrees", agrees)
             } else {
                 continue;
             };
             let name = format!("subsumption::{kind}::{}::{}", protocol.name, check.name());
             let shared = Arc::clone(registry);
-            trials.push(Trial::ignorable_test(name, move || {
+            trials.push(Trial::test(name, move || {
                 test(shared[at].checks().nth(place).ok_or("a check")?)
             }));
         }
     }
+    let stale: Vec<&str> = costly_bugs.into_iter().chain(obstacles).collect();
+    trials.push(Trial::test("subsumption::listed checks exist", move || {
+        assert!(stale.is_empty(), "remove {stale:?} from the lists");
+        Ok(())
+    }));
     trials
 }
 
-fn agrees(check: &Check) -> Result<Completion, Failed> {
+fn agrees(check: &Check) -> Result<(), Failed> {
+    let counts = compare(&check.world(), Subsumption::Always, 1)?;
+    counts.ok_or("subsumption does not apply; if that is right, add the world to obstacles.txt")?;
+    Ok(())
+}
+
+fn refuses(check: &Check) -> Result<(), Failed> {
     match compare(&check.world(), Subsumption::Always, 1)? {
-        Some(_) => Ok(Completion::Completed),
-        None => Ok(Completion::ignored_with("subsumption does not apply")),
+        Some(_) => Err("subsumption applies: remove the world from obstacles.txt".into()),
+        None => Ok(()),
     }
 }
 
-/// The search is not breadth first, so it may use up its budget before it meets the bug.
-fn finds_bug(check: &Check) -> Result<Completion, Failed> {
+fn finds_bug(check: &Check) -> Result<(), Failed> {
+    let states_max = if is_deep() {
+        DEEP_STATES_MAX
+    } else {
+        STATES_MAX
+    };
     let options = Options {
         subsumption: Subsumption::Always,
         stop: Stop::AtViolation,
-        states_max: Some(if is_deep() { 20_000_000 } else { 3_000 }),
+        states_max: Some(states_max),
         without_trace: true,
         ..Options::default()
     };
     let workers = Workers::default();
     let outcome = search_with(&check.world(), options, &workers, &mut ignore_progress)?;
     match outcome.verdict {
-        Verdict::Refuted { .. } => Ok(Completion::Completed),
-        Verdict::Bounded { waiting: 1.., .. } if !is_deep() => {
-            Ok(Completion::ignored_with("needs the budget of DEEP=1"))
-        }
+        Verdict::Refuted { .. } => Ok(()),
+        Verdict::Bounded { waiting: 1.., .. } => Err(format!(
+            "the bug is not found within {states_max} states; if the bug or its world is new or \
+             has changed, add it to costly_bugs.txt"
+        )
+        .into()),
         Verdict::Exhausted | Verdict::Bounded { .. } => Err("the bug is not found".into()),
     }
 }

@@ -2,6 +2,8 @@
 //! without the engine's optimizations. Tests compare the counts of the engine, which is the
 //! optimized search, with these.
 
+use std::collections::VecDeque;
+
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 
@@ -59,6 +61,26 @@ pub fn count(world: impl Into<AnyWorld>) -> Counts {
         level = next_level;
     }
     visited.counts
+}
+
+/// The number of reachable states, without symmetry, or `None` if there are more than `limit`.
+///
+/// Tests use this to choose random worlds that are small enough. If the engine chose them, a defect
+/// that inflates its counts would rule out the very worlds that show the defect.
+pub fn states_up_to(world: &AnyWorld, limit: usize) -> Option<usize> {
+    let mut seen = States::from_iter([world.initial()]);
+    let mut waiting = VecDeque::from([world.initial()]);
+    while let Some(last) = waiting.pop_front() {
+        for (_, next) in successors(world, &last) {
+            if world.is_within_boundary(&next) && seen.insert(next.clone()) {
+                waiting.push_back(next);
+            }
+        }
+        if seen.len() > limit {
+            return None;
+        }
+    }
+    Some(seen.len())
 }
 
 /// States, compared by full equality.
