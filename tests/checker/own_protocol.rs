@@ -280,7 +280,7 @@ fn a_mistake_in_a_world_gets_one_sentence() {
         ),
         (
             (0..64).fold(of(2), |world, n| {
-                world.always(n.to_string().leak(), |_| true)
+                world.always(&*n.to_string().leak(), |_| true)
             }),
             "keep at most 64",
         ),

@@ -17,8 +17,7 @@ use quorate_checker::trace::{Source, page, replay};
 use quorate_checker::value::{AnyValue, fingerprint};
 use quorate_checker::world::{AnyWorld, Byzantine, DiskModel, NO_PANIC, World};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
-use quorate_models::reference_models::{Message, Timer};
-use quorate_reference_models::{Stage, TwoPhase, two_phase};
+use quorate_reference_models::{Message, Stage, Timer, TwoPhase, two_phase};
 use serde::{Deserialize, Serialize};
 use stateright::{Checker as _, Model as _};
 
@@ -132,7 +131,7 @@ fn no_message_crosses_a_cut_until_it_heals() {
     let world = two_phase(2).cuts(vec![Cut::Isolate(NodeId(2))], 1);
     let prepare = Action::Fire {
         node: NodeId(0),
-        timer: AnyValue::new(quorate_reference_models::Timer::Prepare),
+        timer: AnyValue::new(Timer::Prepare),
     };
     let prepared = world.apply(&world.initial(), &prepare);
     let prepared = prepared.expect("a timer that is set can fire");

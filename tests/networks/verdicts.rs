@@ -8,7 +8,7 @@ use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::random_walk::{Walks, walk};
 use quorate_checker::world::AnyWorld;
-use quorate_checker::{replay, trace};
+use quorate_checker::{replay, stored};
 use serde_json::json;
 
 use crate::{RELIABLE, RESETTING, exhaust};
@@ -200,9 +200,9 @@ It runs on ordered links with a budget of 1 reset.
  4  n1 receives from n0: 2
 ";
     assert!(text.contains(steps), "{text}");
-    let path = trace::parse("stream", &world(), "no gap", text).unwrap();
+    let path = stored::parse("stream", &world(), "no gap", text).unwrap();
     assert_eq!(replay::script(&world(), &path).lines.len(), 2 + 4);
-    assert!(trace::parse("stream", &world().network(RELIABLE), "no gap", text).is_none());
+    assert!(stored::parse("stream", &world().network(RELIABLE), "no gap", text).is_none());
     let data = json!(report);
     assert_eq!(data["network"], json!({ "kind": "ordered", "resets": 1 }));
     assert_eq!(data["counterexample"]["network"], data["network"]);
