@@ -16,6 +16,7 @@ mod random_walk;
 mod random_worlds;
 mod reductions;
 mod storage;
+mod stored;
 mod subsumption;
 mod symmetry;
 mod world;

@@ -96,6 +96,7 @@ impl<M: Machine> Trial<M> {
     }
 
     /// A copy of this node with the same state and different settings.
+    #[must_use]
     pub fn with_machine(&self, machine: M) -> Self {
         Self {
             machine: self.machine.seeded_in(machine),
@@ -104,6 +105,7 @@ impl<M: Machine> Trial<M> {
     }
 
     /// The node after a crash and a restart.
+    #[must_use]
     pub fn restarted(&self) -> Self {
         let mut durable = self.state.durable.clone();
         let mut out = Outbox::default();

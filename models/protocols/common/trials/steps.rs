@@ -63,6 +63,7 @@ impl<'a, M: Machine> Step<'a, M> {
     }
 
     /// The step that the same node takes next, if it gets this input.
+    #[must_use]
     pub fn then(&self, input: Input<Variant<M>>) -> Self {
         let timers: Vec<M::Timer> = self.timers.iter().cloned().collect();
         Self::take(self.variant, &self.after, &timers, input)

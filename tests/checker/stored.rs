@@ -1,0 +1,119 @@
+//! The results of a check that a repository stores: its counts, and the text of its trace.
+
+use quorate_checker::action::Action;
+use quorate_checker::check::{Counts, Settings};
+use quorate_checker::engine::ignore_progress;
+use quorate_checker::prelude::*;
+use quorate_checker::stored::{follow, parse};
+use quorate_checker::trace::{Source, page};
+use quorate_checker::world::AnyWorld;
+
+const ONE_AT_MOST: &str = "at most one node has the token";
+
+state! {
+    /// n0 sends a token and some noise to n1 and n2. With `forgets`, those ignore the token.
+    #[derive(Copy)]
+    struct Tokens { forgets: bool }
+    enum Message { Noise { round: u8 }, Token { round: u8 } }
+}
+
+impl Protocol for Tokens {
+    type Call = ();
+    type Reply = ();
+    type Message = Message;
+    type Timer = ();
+    type Durable = ();
+    type Volatile = bool;
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        if node.id == NodeId(0) {
+            for to in [NodeId(1), NodeId(2)] {
+                node.send(to, Message::Noise { round: 1 });
+                node.send(to, Message::Token { round: 1 });
+            }
+        }
+    }
+
+    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+    fn on_message(&self, node: &mut Node<Self>, _: NodeId, message: Message) {
+        node.volatile |= matches!(message, Message::Token { .. }) && !self.forgets;
+    }
+}
+
+fn holders(state: &Snapshot<'_, Member<Tokens>, impl Ghost<Member<Tokens>>>) -> usize {
+    state.running().filter(|(_, node)| node.volatile).count()
+}
+
+fn world(forgets: bool) -> WorldOf<Tokens> {
+    World::of("tokens", 3, Tokens { forgets }).always(ONE_AT_MOST, |state| holders(state) <= 1)
+}
+
+/// The two shortest counterexamples, each with its text: n1 gets its token first, or n2 does.
+fn both_orders(world: &AnyWorld) -> [(Vec<Action>, String); 2] {
+    let initial = world.initial();
+    let mut forwards = world.actions(&initial);
+    forwards.retain(|action| world.apply(&initial, action).is_some());
+    let backwards = forwards.iter().rev().cloned().collect();
+    assert_eq!(forwards.len(), 2);
+    [forwards, backwards].map(|path: Vec<Action>| {
+        let text = page("tokens", world, ONE_AT_MOST, &path, Source::Search);
+        (path, text)
+    })
+}
+
+#[test]
+fn a_stored_trace_is_followed_whichever_one_the_search_finds() {
+    let world = world(false).into();
+    for (path, text) in both_orders(&world) {
+        assert_eq!(follow(&world, ONE_AT_MOST, &text).as_ref(), Some(&path));
+        assert_eq!(parse("tokens", &world, ONE_AT_MOST, &text), Some(path));
+    }
+}
+
+#[test]
+fn a_stored_trace_keeps_its_steps_when_a_message_prints_differently() {
+    let world = world(false).into();
+    for (path, text) in both_orders(&world) {
+        for older in ["Token", "Token { term: 1 }", "Lease { round: 1 }"] {
+            let text = text.replace("Token { round: 1 }", older);
+            assert_eq!(follow(&world, ONE_AT_MOST, &text).as_ref(), Some(&path));
+            assert_eq!(parse("tokens", &world, ONE_AT_MOST, &text), None);
+        }
+    }
+}
+
+#[test]
+fn a_stored_trace_is_dropped_once_it_is_no_counterexample() {
+    let [(_, text), _] = both_orders(&world(false).into());
+    let mended = world(true).into();
+    assert_eq!(follow(&mended, ONE_AT_MOST, &text), None);
+    let bounded = world(false).within(|state| holders(state) == 0).into();
+    assert_eq!(follow(&bounded, ONE_AT_MOST, &text), None);
+    let (first_step, _) = text.split_once("\n 2  ").unwrap();
+    for damaged in [first_step, "", "\n 1  "] {
+        assert_eq!(follow(&world(false).into(), ONE_AT_MOST, damaged), None);
+    }
+}
+
+#[test]
+fn other_counts_fail_a_check_and_a_recount_gives_the_right_ones() {
+    let holds = || World::of("tokens", 3, Tokens { forgets: false });
+    let states = |states, transitions| Counts::States { states, transitions };
+    let subsumed = |cores, maximal| Counts::Subsumed { cores, maximal };
+    let steps = |steps| Counts::Trace { steps };
+    let cases = [
+        (Check::holds(holds), states(4, 6), states(4, 5)),
+        (Check::holds_by_subsumption(holds), subsumed(4, 5), subsumed(4, 4)),
+        (Check::violates(ONE_AT_MOST, || world(false)), steps(3), steps(2)),
+    ];
+    let settings = Settings::default();
+    let run = |check: &Check| check.run("tokens", &settings, &mut ignore_progress).unwrap();
+    for (check, wrong, right) in cases {
+        let check = check.pinned(wrong);
+        assert!(run(&check).mismatch.is_some(), "{wrong:?}");
+        let (report, found) = check.recount("tokens", &settings).unwrap();
+        assert_eq!((report.mismatch, found), (None, right));
+        assert_eq!(run(&check.pinned(found)).mismatch, None);
+    }
+}
