@@ -262,8 +262,8 @@ impl Default for Settings {
 }
 
 impl Check {
-    /// Expects every property to hold. Until its counts are [pinned](Self::pinned), a large world is
-    /// searched by subsumption if it can be. Pinned counts are those of all states.
+    /// Expects every property to hold. Until its counts are [pinned](Self::pinned), a large world
+    /// is searched by subsumption if it can be. Pinned counts are those of all states.
     pub fn holds<W: Into<AnyWorld> + 'static>(
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {

@@ -1,7 +1,7 @@
 //! The file `counts.json`: the size of each world, and the length of each seeded bug's trace.
 //!
-//! `BLESS=1 cargo test --test claims` writes the file, with one line for each check. Nobody edits it
-//! by hand, but whoever commits a changed line should be able to say why it changed.
+//! `BLESS=1 cargo test --test claims` writes the file, with one line for each check. Nobody edits
+//! it by hand, but whoever commits a changed line should be able to say why it changed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,7 +30,8 @@ pub fn name(protocol: &str, check: &Check) -> String {
 
 impl Table {
     /// The table as it was when this crate was compiled. If the file was damaged, for example by a
-    /// merge, this prints a warning and returns an empty table, so that worlds can still be checked.
+    /// merge, this prints a warning and returns an empty table, so that worlds can still be
+    /// checked.
     pub fn built_in() -> &'static Self {
         static TABLE: LazyLock<Table> = LazyLock::new(|| {
             include_str!("counts.json").parse().unwrap_or_else(|error| {

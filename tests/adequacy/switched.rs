@@ -122,8 +122,8 @@ fn write_protocols(
             Some(place) => rewritten[place].text.clone(),
             None => fs::read_to_string(crate::protocols().join(&file))?,
         };
-        // Text is only appended, so that the offsets of the switches stay right. All families depend
-        // on the crate of the values, which therefore holds the switches.
+        // Text is only appended, so that the offsets of the switches stay right. All families
+        // depend on the crate of the values, which therefore holds the switches.
         if file == "values/lib.rs" {
             text += "pub mod switch;\n";
         } else if file.ends_with("/lib.rs") {

@@ -2,8 +2,8 @@
 //!
 //! - A world must be exhausted with every property kept, in exactly the number of states that
 //!   `models/protocols/counts.json` gives.
-//! - A seeded bug must violate its property in exactly the number of steps given there, and its file
-//!   in `traces/` must be such a trace.
+//! - A seeded bug must violate its property in exactly the number of steps given there, and its
+//!   file in `traces/` must be such a trace.
 //! - The reductions that the worlds use must discharge their obligations, and pass an audit in each
 //!   world.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].

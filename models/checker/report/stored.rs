@@ -1,4 +1,5 @@
-//! Stored traces: from the text of a [trace](crate::trace::page) back to its path, without a search.
+//! Stored traces: from the text of a [trace](crate::trace::page) back to its path, without a
+//! search.
 //!
 //! A world usually has many shortest counterexamples, and which one a search finds depends on the
 //! order of messages and states. An unrelated change of the protocol can alter that order. So a
@@ -30,7 +31,8 @@ pub fn parse(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Op
 /// steps resemble those of the text most. Unlike [`parse`], this still succeeds after a message has
 /// gained a field or a new name.
 ///
-/// Returns `None` for an `eventually` property, because only a search can tell that a cycle is fair.
+/// Returns `None` for an `eventually` property, because only a search can tell that a cycle is
+/// fair.
 pub fn follow(world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action>> {
     let mut properties = world.properties().iter();
     if properties.any(|it| it.name == property && it.kind == Kind::Eventually) {
@@ -39,8 +41,8 @@ pub fn follow(world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action
     violation(world, property, text, |_| true)
 }
 
-/// Tries the paths that resemble the text, depth first and the closest step first. Returns the first
-/// one that violates the property and is `accepted`.
+/// Tries the paths that resemble the text, depth first and the closest step first. Returns the
+/// first one that violates the property and is `accepted`.
 fn violation(
     world: &AnyWorld,
     property: &str,

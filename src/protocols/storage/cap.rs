@@ -15,9 +15,9 @@
 //!
 //! A command with a request id ([`Call::Command`]) takes effect at most once, however often it is
 //! retried and whichever node leads. Its reply is stored in the key's version as a *completion
-//! record* ([`quorate_values::kv::Records`]), and later writes carry that record along. So a key can
-//! safely be a counter. A leader queries a key before each write, so that it finds out whether it
-//! has been deposed before it has stored anything.
+//! record* ([`quorate_values::kv::Records`]), and later writes carry that record along. So a key
+//! can safely be a counter. A leader queries a key before each write, so that it finds out whether
+//! it has been deposed before it has stored anything.
 //!
 //! **AP** ([`Setting::AP`]). Every node answers at once from its own copy. Anti-entropy later sends
 //! the copy to the other nodes, a batch at a time. Of two versions of a key the later wins, by

@@ -1061,7 +1061,6 @@ fn seeded<G: Ghost<Variant<Database>>>(
     })
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         seeded(Bug::ConditionIgnored, AS_ONE_MAP, commands),
