@@ -4,10 +4,10 @@
 //! | fault | the adversary may |
 //! |---|---|
 //! | interleaving | delay messages; fire any timer at any time; choose the node of every call |
-//! | network | lose, repeat and reorder messages, unless the world has a kinder [`Network`] |
+//! | network | lose, repeat and reorder messages, unless the world has a kinder [`Network`](crate::Network) |
 //! | crash | stop nodes and restart them from their disks; a budget over all nodes and time |
 //! | amnesia | lose any number of the last acknowledged writes at a restart |
-//! | partition | cut links and heal them: [`Cut`] |
+//! | partition | cut links and heal them: [`Cut`](action::Cut) |
 //! | Byzantine | control some nodes, which send whatever their [`Byzantine`] can forge, to whomever |
 //!
 //! Two terms recur below. A *ghost* is a history variable: a record of past calls and events that

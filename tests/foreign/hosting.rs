@@ -76,7 +76,7 @@ fn shows_exactly(cluster: Cluster<Scripted>, numbers: &'static [usize]) -> Libra
             views(state).all(|(_, shown)| numbers.contains(shown))
         });
     for number in numbers {
-        let name = format!("shows {number}").leak();
+        let name: &str = format!("shows {number}").leak();
         world = world.sometimes(name, move |state| views(state).any(|(_, it)| it == number));
     }
     world

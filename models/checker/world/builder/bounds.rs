@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use quorate_machine::{Machine, State};
 
+#[cfg(doc)]
+use crate::Network;
 use crate::world::bounded::TimerBound;
 use crate::world::ghost::{AnyGhost, Ghost};
 use crate::world::kinds::Kinds;

@@ -79,7 +79,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// within the bound, although one of `cuts` begins in that state and never heals. Each cut is
     /// tried, whatever the budget of faults. During that schedule all nodes run, the messages that
     /// were in flight are lost, and the clients make no further scripted calls. [Ordered
-    /// links](Network::Ordered) lose only the messages that the cut blocks.
+    /// links](crate::Network::Ordered) lose only the messages that the cut blocks.
     ///
     /// The functions `goal` and `options` receive the cut, so that they can require progress only
     /// where it is possible, such as at the nodes that are [well connected](Cut::well_connected).
