@@ -1,12 +1,16 @@
 //! The results of a check that a repository stores: its counts, and the text of its trace.
 
 use quorate_checker::action::Action;
+use quorate_checker::calls::Calls;
 use quorate_checker::check::{Counts, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
+use quorate_checker::state::Snapshot;
 use quorate_checker::stored::{follow, parse};
 use quorate_checker::trace::{Source, page};
+use quorate_checker::variant::Variant;
 use quorate_checker::world::AnyWorld;
+use quorate_machine::protocol::Member;
 
 const ONE_AT_MOST: &str = "at most one node has the token";
 
@@ -41,7 +45,7 @@ impl Protocol for Tokens {
     }
 }
 
-fn holders(state: &Snapshot<'_, Member<Tokens>, impl Ghost<Member<Tokens>>>) -> usize {
+fn holders(state: &Snapshot<'_, Variant<Member<Tokens>>, Calls<Tokens>>) -> usize {
     state.running().filter(|(_, node)| node.volatile).count()
 }
 
@@ -98,17 +102,32 @@ fn a_stored_trace_is_dropped_once_it_is_no_counterexample() {
 
 #[test]
 fn other_counts_fail_a_check_and_a_recount_gives_the_right_ones() {
-    let holds = || World::of("tokens", 3, Tokens { forgets: false });
-    let states = |states, transitions| Counts::States { states, transitions };
+    let holds = || World::of("tokens", 3, Tokens { forgets: false }).never("deliver Noise");
+    let states = |states, transitions| Counts::States {
+        states,
+        transitions,
+    };
     let subsumed = |cores, maximal| Counts::Subsumed { cores, maximal };
     let steps = |steps| Counts::Trace { steps };
     let cases = [
         (Check::holds(holds), states(4, 6), states(4, 5)),
-        (Check::holds_by_subsumption(holds), subsumed(4, 5), subsumed(4, 4)),
-        (Check::violates(ONE_AT_MOST, || world(false)), steps(3), steps(2)),
+        (
+            Check::holds_by_subsumption(holds),
+            subsumed(4, 5),
+            subsumed(4, 4),
+        ),
+        (
+            Check::violates(ONE_AT_MOST, || world(false)),
+            steps(3),
+            steps(2),
+        ),
     ];
     let settings = Settings::default();
-    let run = |check: &Check| check.run("tokens", &settings, &mut ignore_progress).unwrap();
+    let run = |check: &Check| {
+        check
+            .run("tokens", &settings, &mut ignore_progress)
+            .unwrap()
+    };
     for (check, wrong, right) in cases {
         let check = check.pinned(wrong);
         assert!(run(&check).mismatch.is_some(), "{wrong:?}");
