@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::cluster::{self, Bug};
+use crate::cluster::{self, Bug, Subject};
+use crate::recordings::Protocols;
 use crate::trace_replay::{self, NodeArguments};
 use crate::{nemesis, recordings};
-use clap::{Args, Subcommand};
+use clap::{Arg, Args, Subcommand};
 use quorate_checker::check;
 use quorate_checker::cli::{program, select};
-use quorate_server::configuration::ServedProtocol;
+use quorate_server::command::protocol_parser;
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
@@ -96,8 +97,7 @@ pub enum Command {
 #[derive(Args)]
 pub struct SimulateArguments {
     /// The protocols, as in `quorate serve --protocol` [default: all]
-    #[arg(value_parser = ServedProtocol::from_name)]
-    protocols: Vec<ServedProtocol>,
+    protocols: Vec<String>,
     /// The number of seeds [default: 1000; with --members, 3]
     #[arg(long)]
     seeds: Option<u64>,
@@ -121,17 +121,13 @@ pub struct SimulateArguments {
 #[derive(Args)]
 pub struct NemesisArguments {
     /// The protocol, as in `quorate serve --protocol`.
-    #[arg(
-        value_parser = ServedProtocol::from_name,
-        default_value = ServedProtocol::default().name()
-    )]
-    protocol: ServedProtocol,
+    protocol: Option<String>,
     /// Begin no round after this many minutes.
     #[arg(long, default_value_t = 1.0)]
     minutes: f64,
     /// The number of members.
     #[arg(long,
-        default_value_t = ServedProtocol::registered().next().map_or(5, ServedProtocol::usual_size),
+        default_value_t = 5,
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: usize,
     /// The number of clients of a built-in protocol. A member accepts up to 64 clients.
@@ -159,8 +155,7 @@ pub struct NemesisArguments {
 #[derive(Args)]
 pub struct CutArguments {
     /// The protocol, as in `quorate serve --protocol`.
-    #[arg(value_parser = ServedProtocol::from_name)]
-    protocol: ServedProtocol,
+    protocol: String,
     /// The number of members [default: 3; for pbft 4; for membership 5]
     #[arg(long, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: Option<usize>,
@@ -179,18 +174,43 @@ pub struct CutArguments {
 }
 
 impl Command {
+    /// Tells a parser that has these subcommands which protocols the program can test. Its help
+    /// then shows the defaults, and it refuses any other name.
+    pub fn offer(parser: clap::Command, protocols: &Protocols) -> clap::Command {
+        let names = |argument: Arg| match argument.get_id().as_str() {
+            "protocol" | "protocols" => {
+                argument.value_parser(protocol_parser(&protocols.profiles()))
+            }
+            _ => argument,
+        };
+        let first = protocols.subjects().next();
+        let defaults = |argument: Arg| match (argument.get_id().as_str(), first) {
+            ("protocol", Some(first)) => argument.default_value(first.name()),
+            ("members", Some(own @ Subject::Own(_))) => {
+                // Without its feature `string`, clap takes only static text.
+                argument.default_value(&*own.profile().usual_size.to_string().leak())
+            }
+            _ => argument,
+        };
+        parser.mut_subcommands(|command| match command.get_name() {
+            "nemesis" => command.mut_args(names).mut_args(defaults),
+            "simulate-cluster" | "lasting-cuts" => command.mut_args(names),
+            _ => command,
+        })
+    }
+
     /// Runs the command. `registry` lists the protocols and seeded bugs whose counterexamples
     /// `replay --live` can replay.
     ///
     /// Exit codes: 0 for success, 1 for a violation, 2 for anything else that went wrong.
     /// `check-history` has its own exit codes, which its help lists.
-    pub fn run(self, registry: &[check::Suite]) -> ExitCode {
+    pub fn run(self, registry: &[check::Suite], protocols: &Protocols) -> ExitCode {
         // Exit quietly when the reader of a pipe is gone, where Rust would panic. Commands that
         // kill members keep ignoring SIGPIPE, because they write to the sockets of those members.
         if !self.kills_members() {
             let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
         }
-        run(self, registry).unwrap_or_else(|problem| {
+        run(self, registry, protocols).unwrap_or_else(|problem| {
             eprintln!("{}: {problem}", program());
             ExitCode::from(2)
         })
@@ -205,17 +225,36 @@ impl Command {
     }
 }
 
-fn run(command: Command, registry: &[check::Suite]) -> Result<ExitCode, String> {
+fn run(
+    command: Command,
+    registry: &[check::Suite],
+    protocols: &Protocols,
+) -> Result<ExitCode, String> {
     match command {
         Command::SimulateCluster(arguments) => {
+            let names = arguments.protocols.iter();
+            let chosen = names.map(|name| subject(protocols, Some(name)));
+            let chosen: Vec<Subject> = chosen.collect::<Result<_, _>>()?;
+            #[cfg(not(feature = "built-in"))]
+            if let Some(protocol) = chosen.iter().find_map(Subject::built_in) {
+                return Err(format!(
+                    "only `cargo simulator` simulates {}",
+                    protocol.name()
+                ));
+            }
             #[cfg(feature = "built-in")]
             if let Some(members) = arguments.many.members {
                 let seeds =
                     arguments.from..arguments.from.saturating_add(arguments.seeds.unwrap_or(3));
-                let has_reached_all = arguments.many.run(&arguments.protocols, members, seeds)?;
+                let has_reached_all = arguments.many.run(&chosen, members, seeds)?;
                 return Ok(ExitCode::from(u8::from(!has_reached_all)));
             }
-            return Ok(simulate(arguments));
+            let chosen = if chosen.is_empty() {
+                all(protocols)
+            } else {
+                chosen
+            };
+            return Ok(simulate(&chosen, arguments));
         }
         #[cfg(feature = "built-in")]
         Command::Scenario {
@@ -223,9 +262,9 @@ fn run(command: Command, registry: &[check::Suite]) -> Result<ExitCode, String> 
             seed,
             log,
         } => return Ok(run_scenarios(scenarios, seed, log)),
-        Command::Nemesis(arguments) => return run_nemesis(arguments),
+        Command::Nemesis(arguments) => return run_nemesis(arguments, protocols),
         #[cfg(feature = "built-in")]
-        Command::LastingCuts(arguments) => return run_lasting_cuts(arguments),
+        Command::LastingCuts(arguments) => return run_lasting_cuts(arguments, protocols),
         Command::Replay { files, live: true } => {
             (files.iter()).try_for_each(|trace| replay_trace(registry, trace))?;
         }
@@ -233,12 +272,12 @@ fn run(command: Command, registry: &[check::Suite]) -> Result<ExitCode, String> 
             for file in files {
                 println!(
                     "{}",
-                    recordings::replay(&file).map_err(|error| error.to_string())?
+                    recordings::replay(&file, protocols).map_err(|error| error.to_string())?
                 );
             }
         }
         Command::CheckHistory { files, clock_error } => {
-            return check_recordings(&files, clock_error);
+            return check_recordings(&files, clock_error, protocols);
         }
         Command::RunNode {
             protocol,
@@ -263,8 +302,26 @@ fn run(command: Command, registry: &[check::Suite]) -> Result<ExitCode, String> 
     Ok(ExitCode::SUCCESS)
 }
 
-fn check_recordings(files: &[PathBuf], clock_error_us: u64) -> Result<ExitCode, String> {
-    let checked = recordings::examine(files, clock_error_us).map_err(|error| error.to_string())?;
+fn subject(protocols: &Protocols, name: Option<&str>) -> Result<Subject, String> {
+    protocols.select(name).map_err(|error| error.to_string())
+}
+
+/// The program's own protocols or, if it has none, the built-in ones.
+fn all(protocols: &Protocols) -> Vec<Subject> {
+    let (built_in, own): (Vec<_>, Vec<_>) = protocols
+        .subjects()
+        .cloned()
+        .partition(|it| it.built_in().is_some());
+    if own.is_empty() { built_in } else { own }
+}
+
+fn check_recordings(
+    files: &[PathBuf],
+    clock_error_us: u64,
+    protocols: &Protocols,
+) -> Result<ExitCode, String> {
+    let checked =
+        recordings::examine(files, clock_error_us, protocols).map_err(|error| error.to_string())?;
     println!("{}", checked.report);
     if checked.is_vacuous {
         println!("unknown: nothing to check, since no reply could have shown a violation");
@@ -273,9 +330,8 @@ fn check_recordings(files: &[PathBuf], clock_error_us: u64) -> Result<ExitCode, 
     Ok(ExitCode::SUCCESS)
 }
 
-fn simulate(arguments: SimulateArguments) -> ExitCode {
+fn simulate(protocols: &[Subject], arguments: SimulateArguments) -> ExitCode {
     let SimulateArguments {
-        mut protocols,
         seeds,
         from,
         log,
@@ -285,14 +341,8 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
     } = arguments;
     let seeds = from..from.saturating_add(seeds.unwrap_or(1_000));
 
-    if protocols.is_empty() {
-        protocols.extend(ServedProtocol::registered());
-    }
-    if protocols.is_empty() {
-        protocols.extend(ServedProtocol::ALL);
-    }
     if bugs {
-        print!("{}", cluster::bug_table(&protocols, &seeds));
+        print!("{}", cluster::bug_table(protocols, &seeds));
         return ExitCode::SUCCESS;
     }
     let mut status = ExitCode::SUCCESS;
@@ -315,7 +365,7 @@ fn simulate(arguments: SimulateArguments) -> ExitCode {
         }
         if log {
             let outcome = cluster::run(cluster::Plan {
-                protocol,
+                protocol: protocol.clone(),
                 seed: seeds.start,
                 bug,
                 log,
@@ -347,9 +397,9 @@ fn run_scenarios(mut scenarios: Vec<cluster::Scenario>, seed: u64, log: bool) ->
 
 /// The program that the members run. Unless one is given, this is the `quorate` beside the running
 /// program for a built-in protocol, and the running program itself for any other.
-fn members_program(protocol: ServedProtocol, given: Option<PathBuf>) -> Result<PathBuf, String> {
+fn members_program(protocol: &Subject, given: Option<PathBuf>) -> Result<PathBuf, String> {
     let here = std::env::current_exe().map_err(|error| error.to_string())?;
-    let beside = if ServedProtocol::ALL.contains(&protocol) {
+    let beside = if protocol.built_in().is_some() {
         here.with_file_name("quorate")
     } else {
         here
@@ -360,11 +410,12 @@ fn members_program(protocol: ServedProtocol, given: Option<PathBuf>) -> Result<P
 }
 
 #[cfg(feature = "built-in")]
-fn run_lasting_cuts(arguments: CutArguments) -> Result<ExitCode, String> {
-    let CutArguments { protocol, cut, .. } = arguments;
+fn run_lasting_cuts(arguments: CutArguments, protocols: &Protocols) -> Result<ExitCode, String> {
+    let protocol = &subject(protocols, Some(&arguments.protocol))?;
+    let cut = arguments.cut;
     let program = members_program(protocol, arguments.program)?;
     let mut plan = nemesis::Plan {
-        protocol,
+        protocol: protocol.clone(),
         members: arguments.members.unwrap_or(cluster::size(protocol)),
         clients: 1,
         pause: Duration::ZERO,
@@ -373,7 +424,7 @@ fn run_lasting_cuts(arguments: CutArguments) -> Result<ExitCode, String> {
         lose_journals: false,
         namespaces: arguments.namespaces,
     };
-    let least = crate::lasting_cuts::members_min(protocol);
+    let least = crate::lasting_cuts::members_min(protocol.built_in());
     if plan.members < least {
         let name = protocol.name();
         return Err(format!(
@@ -404,10 +455,11 @@ fn run_lasting_cuts(arguments: CutArguments) -> Result<ExitCode, String> {
 /// The length of a round's fault phase.
 const FAULT_PHASE: Duration = Duration::from_secs(12);
 
-fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
+fn run_nemesis(arguments: NemesisArguments, protocols: &Protocols) -> Result<ExitCode, String> {
     let time = Duration::try_from_secs_f64(arguments.minutes * 60.0)
         .map_err(|_| "--minutes takes a number such as 10 or 0.5".to_owned())?;
-    let program = members_program(arguments.protocol, arguments.program)?;
+    let protocol = subject(protocols, arguments.protocol.as_deref())?;
+    let program = members_program(&protocol, arguments.program)?;
     // The first Ctrl-C ends after the current round, the second one at once.
     let stopped = Arc::new(AtomicBool::new(false));
     (flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&stopped)))
@@ -418,7 +470,7 @@ fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
     let mut rounds = 0;
     while started.elapsed() < time && !stopped.load(Ordering::Relaxed) {
         let plan = nemesis::Plan {
-            protocol: arguments.protocol,
+            protocol: protocol.clone(),
             members: arguments.members,
             seed: arguments.seed + rounds,
             clients: arguments.clients.get(),
@@ -427,7 +479,7 @@ fn run_nemesis(arguments: NemesisArguments) -> Result<ExitCode, String> {
             lose_journals: arguments.lose_journals,
             namespaces: arguments.namespaces,
         };
-        match nemesis::round(&program, &plan) {
+        match nemesis::round(&program, &plan, protocols) {
             Ok(tally) => total.add(&tally),
             Err(nemesis::Failure::Violation(why)) => {
                 println!(

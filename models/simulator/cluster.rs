@@ -34,10 +34,10 @@ use fastrand::Rng;
 use quorate_checker::value::fingerprint;
 use quorate_machine::NodeId;
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_server::configuration::{Cluster, Member as MemberSettings, ServedProtocol, Settings};
 use quorate_server::member::Member;
-use quorate_server::requests::{self, Request};
-use quorate_server::served::{Command, Served, ServedVisitor};
+use quorate_server::member::requests::{self, Request};
+use quorate_server::served::{BuiltIn, Command, Factory, FromSettings, Served, Visitor};
+use quorate_server::settings::{Cluster, Member as MemberSettings, Settings};
 
 mod bug;
 mod clients;
@@ -52,11 +52,13 @@ mod nodes;
 mod report;
 #[cfg(feature = "built-in")]
 mod scenarios;
+mod subject;
 
 pub use bug::Bug;
 pub use report::{Report, bug_table, run_seeds};
 #[cfg(feature = "built-in")]
 pub use scenarios::Scenario;
+pub use subject::{Own, Subject};
 
 use crate::history::{ClientHistory, Effect};
 use crate::workload::Workload;
@@ -82,15 +84,15 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 const COUNTER: &str = "n";
 /// The key that a member is asked to write while it runs alone.
 const ALONE: &str = "alone";
-/// The key that clients of [`ServedProtocol::Membership`] write, through the member that holds the
+/// The key that clients of [`BuiltIn::Membership`] write, through the member that holds the
 /// lease.
 const SERVICE: &str = "service";
 
 /// The parameters of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Plan {
     /// The protocol that the members run.
-    pub protocol: ServedProtocol,
+    pub protocol: Subject,
     /// The seed of every choice.
     pub seed: u64,
     /// A bug to seed into the runtime.
@@ -281,7 +283,8 @@ struct Scheduled {
 
 struct Simulation<M: Served> {
     plan: Plan,
-    workload: Option<&'static Workload>,
+    factory: Factory<M>,
+    workload: Option<Arc<Workload>>,
     settings: Settings,
     cluster: Cluster,
     rates: FaultRates,
@@ -310,44 +313,52 @@ struct Simulation<M: Served> {
 }
 
 /// Runs a cluster through a fault phase and a recovery.
+///
+/// # Panics
+///
+/// If the protocol is built in, and this crate lacks its feature `built-in`.
 pub fn run(plan: Plan) -> Outcome {
-    #[cfg(feature = "built-in")]
-    if ServedProtocol::ALL.contains(&plan.protocol) {
-        return visit_simulated(plan.protocol, Runner)(plan);
+    match plan.protocol.clone() {
+        #[cfg(feature = "built-in")]
+        Subject::BuiltIn(protocol) => visit_simulated(protocol, Run(plan)),
+        #[cfg(not(feature = "built-in"))]
+        Subject::BuiltIn(protocol) => panic!("this program cannot simulate {}", protocol.name()),
+        Subject::Own(own) => (own.simulate)(plan),
     }
-    let run = plan.protocol.attachment::<fn(Plan) -> Outcome>();
-    run.expect("the protocol was registered with the simulator")(plan)
 }
 
 /// Calls `visitor` with the type of state machine that simulated members of a built-in protocol
 /// run. This is the deployed type, except that simulated PBFT signs with hashes instead of real
 /// keys.
 #[cfg(feature = "built-in")]
-pub fn visit_simulated<V: ServedVisitor>(protocol: ServedProtocol, visitor: V) -> V::Output {
-    if protocol == ServedProtocol::Pbft {
-        visitor.visit::<quorate_protocols::consensus::pbft::Pbft<keys::HashKeys>>()
+pub fn visit_simulated<V: Visitor>(protocol: BuiltIn, visitor: V) -> V::Output {
+    if protocol == BuiltIn::Pbft {
+        let factory = Factory::new(protocol.profile());
+        visitor.visit::<quorate_protocols::consensus::pbft::Pbft<keys::HashKeys>>(factory)
     } else {
-        quorate_server::served::visit(protocol, visitor)
+        protocol.visit(visitor)
     }
 }
 
-pub(crate) struct Runner;
+struct Run(Plan);
 
-impl ServedVisitor for Runner {
-    type Output = fn(Plan) -> Outcome;
+impl Visitor for Run {
+    type Output = Outcome;
 
-    fn visit<M: Served>(self) -> Self::Output {
-        |plan| {
-            let settings = settings(plan.protocol, size(plan.protocol));
-            Simulation::<M>::new(plan, settings).run(Simulation::survive_faults)
-        }
+    fn visit<M: FromSettings>(self, factory: Factory<M>) -> Outcome {
+        simulate(factory, self.0)
     }
+}
+
+fn simulate<M: Served>(factory: Factory<M>, plan: Plan) -> Outcome {
+    let settings = settings(&plan.protocol, size(&plan.protocol));
+    Simulation::new(factory, plan, settings).run(Simulation::survive_faults)
 }
 
 /// The number of members of a simulated cluster.
-pub(crate) fn size(protocol: ServedProtocol) -> usize {
+pub(crate) fn size(protocol: &Subject) -> usize {
     // Three candidates for the service, beside the lease authority and the resource.
-    protocol.usual_size() + 2 * usize::from(protocol == ServedProtocol::Membership)
+    protocol.profile().usual_size + 2 * usize::from(*protocol == BuiltIn::Membership)
 }
 
 fn address(node: usize) -> SocketAddr {
@@ -359,7 +370,7 @@ fn id(node: usize) -> NodeId {
     NodeId(node as u64)
 }
 
-fn settings(protocol: ServedProtocol, size: usize) -> Settings {
+fn settings(protocol: &Subject, size: usize) -> Settings {
     let members = (0..size).map(|node| MemberSettings {
         id: node as u64,
         address: address(node).to_string(),
@@ -376,14 +387,16 @@ fn settings(protocol: ServedProtocol, size: usize) -> Settings {
 }
 
 impl<M: Served> Simulation<M> {
-    fn new(plan: Plan, settings: Settings) -> Self {
-        let cluster = settings.cluster().expect("these settings are valid");
+    fn new(factory: Factory<M>, plan: Plan, settings: Settings) -> Self {
+        let cluster = settings
+            .cluster(&[factory.profile()])
+            .expect("these settings are valid");
         let size = cluster.members.len();
-        let mut rng = Rng::with_seed(fingerprint(&(plan.seed, plan.protocol)));
+        let mut rng = Rng::with_seed(fingerprint(&(plan.seed, &plan.protocol)));
         let mut rates = FaultRates::draw(&mut rng);
-        let workload = Workload::of(plan.protocol);
+        let workload = plan.protocol.workload();
         let needs_a_disk = workload.is_some_and(|it| it.dispensable.len() < size);
-        if needs_a_disk || guarantee(plan.protocol) != Guarantee::Linearizable {
+        if needs_a_disk || guarantee(&plan.protocol) != Guarantee::Linearizable {
             // An acknowledged write may still be on a single disk only, so no disk may be damaged.
             rates.weights[Fault::BitFlip as usize] = 0;
         }
@@ -405,8 +418,8 @@ impl<M: Served> Simulation<M> {
             script: VecDeque::new(),
         };
         Self {
-            plan,
-            workload,
+            factory,
+            workload: workload.cloned(),
             settings,
             cluster,
             rates,
@@ -430,6 +443,7 @@ impl<M: Served> Simulation<M> {
             violation: None,
             log: Vec::new(),
             recordings: Vec::new(),
+            plan,
         }
     }
 
@@ -483,7 +497,7 @@ impl<M: Served> Simulation<M> {
         self.serves()?;
         // The checks of the other guarantees need the last reads of all members, and one member has
         // just failed.
-        if guarantee(self.plan.protocol) == Guarantee::Linearizable {
+        if guarantee(&self.plan.protocol) == Guarantee::Linearizable {
             self.check()?;
         }
         Ok(())
@@ -531,14 +545,14 @@ impl<M: Served> Simulation<M> {
                 return Err(Violation::Stopped(why));
             }
         }
-        if let Some(workload) = self.workload {
+        if let Some(workload) = &self.workload {
             return self
                 .history
                 .fits(workload)
                 .map(drop)
                 .map_err(Violation::History);
         }
-        let checked = match guarantee(self.plan.protocol) {
+        let checked = match guarantee(&self.plan.protocol) {
             Guarantee::Linearizable => self.history.is_linearizable(),
             Guarantee::Convergent => self.history.converges_to(&self.last.values),
             Guarantee::ExactlyOnce => self.history.is_logged(&self.last.pages),
@@ -682,24 +696,26 @@ pub(crate) enum Guarantee {
     SingleService,
 }
 
-pub(crate) fn guarantee(protocol: ServedProtocol) -> Guarantee {
+pub(crate) fn guarantee(protocol: &Subject) -> Guarantee {
+    let Some(protocol) = protocol.built_in() else {
+        return Guarantee::Linearizable;
+    };
     match protocol {
-        ServedProtocol::Register
-        | ServedProtocol::Raft
-        | ServedProtocol::Pbft
-        | ServedProtocol::Store
-        | ServedProtocol::CapCp
-        | ServedProtocol::Registered(_)
+        BuiltIn::Register
+        | BuiltIn::Raft
+        | BuiltIn::Pbft
+        | BuiltIn::Store
+        | BuiltIn::CapCp
         // The database is linearizable only while the clocks are accurate, as they are here.
-        | ServedProtocol::Database => Guarantee::Linearizable,
-        ServedProtocol::CapAp
-        | ServedProtocol::Gossip
-        | ServedProtocol::Causal
-        | ServedProtocol::Cache => {
+        | BuiltIn::Database => Guarantee::Linearizable,
+        BuiltIn::CapAp
+        | BuiltIn::Gossip
+        | BuiltIn::Causal
+        | BuiltIn::Cache => {
             Guarantee::Convergent
         }
-        ServedProtocol::Log => Guarantee::ExactlyOnce,
-        ServedProtocol::Membership => Guarantee::SingleService,
+        BuiltIn::Log => Guarantee::ExactlyOnce,
+        BuiltIn::Membership => Guarantee::SingleService,
     }
 }
 

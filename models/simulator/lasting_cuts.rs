@@ -2,28 +2,25 @@
 //! the members that must still answer clients meanwhile. A *cut* is a set of links that are down.
 //! The simulated cluster and the fault injection on real processes both use this module.
 
+use quorate_server::served::BuiltIn;
 use std::ops::Range;
 
 use quorate_checker::action::Cut;
 use quorate_machine::{NodeId, NodeSet};
-use quorate_server::configuration::ServedProtocol;
 
 /// The members of a built-in protocol among which any single one may fail.
 ///
 /// The remaining members are single points of failure: the backing store in `cache`, the member
 /// that keeps the log in `log`, and the lease authority and the resource in `membership`.
-pub(crate) fn dispensable(protocol: ServedProtocol, members: usize) -> Range<usize> {
-    let first = usize::from(matches!(
-        protocol,
-        ServedProtocol::Cache | ServedProtocol::Log
-    ));
-    let last_two = 2 * usize::from(protocol == ServedProtocol::Membership);
+pub(crate) fn dispensable(protocol: Option<BuiltIn>, members: usize) -> Range<usize> {
+    let first = usize::from(matches!(protocol, Some(BuiltIn::Cache | BuiltIn::Log)));
+    let last_two = 2 * usize::from(protocol == Some(BuiltIn::Membership));
     first..members.saturating_sub(last_two)
 }
 
 /// The fewest members with which a built-in protocol tolerates the loss of one.
-pub(crate) fn members_min(protocol: ServedProtocol) -> usize {
-    if matches!(protocol, ServedProtocol::Pbft | ServedProtocol::Membership) {
+pub(crate) fn members_min(protocol: Option<BuiltIn>) -> usize {
+    if matches!(protocol, Some(BuiltIn::Pbft | BuiltIn::Membership)) {
         4
     } else {
         3
@@ -62,7 +59,7 @@ pub(crate) fn links(cut: &Cut, members: usize) -> Vec<(usize, usize)> {
 
 /// The members at which clients must be served while a cut lasts, or be referred to one that
 /// serves them.
-pub(crate) fn contacts(protocol: ServedProtocol, members: usize, cut: &Cut) -> Vec<usize> {
+pub(crate) fn contacts(protocol: Option<BuiltIn>, members: usize, cut: &Cut) -> Vec<usize> {
     let dispensable = dispensable(protocol, members);
     let well_connected = cut.well_connected(NodeSet::first(members));
     let is_replicated = dispensable.len() == members;

@@ -15,9 +15,10 @@
 //! Check the recordings of two members whose clocks differ by at most 500 microseconds:
 //!
 //! ```no_run
-//! use quorate_simulator::recordings::{RecordingsError, examine};
+//! use quorate_simulator::recordings::{Protocols, RecordingsError, examine};
 //!
-//! let checked = examine(&["n0.recording".into(), "n1.recording".into()], 500)?;
+//! let files = ["n0.recording".into(), "n1.recording".into()];
+//! let checked = examine(&files, 500, &Protocols::built_in())?;
 //! println!("{}", checked.report);
 //! # Ok::<(), RecordingsError>(())
 //! ```

@@ -2,17 +2,24 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
+use quorate_simulator::cli::Command;
+use quorate_simulator::recordings::Protocols;
 
 /// Tests the deployed runtime under faults: in simulated clusters, and with real processes.
 #[derive(Parser)]
 #[command(name = "cargo simulator", bin_name = "cargo simulator", version)]
 struct Arguments {
     #[command(subcommand)]
-    command: quorate_simulator::cli::Command,
+    command: Command,
 }
 
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo simulator");
-    Arguments::parse().command.run(&quorate_models::registry())
+    let protocols = Protocols::built_in();
+    let matches = Command::offer(Arguments::command(), &protocols).get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    arguments
+        .command
+        .run(&quorate_models::registry(), &protocols)
 }

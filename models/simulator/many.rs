@@ -1,13 +1,15 @@
 //! Measures the state machines that `quorate serve` runs for gossip and SWIM, with up to 1,000
 //! members. `models/book/internals/large-groups.md` has the results.
 
+use quorate_server::served::BuiltIn;
 use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 use quorate_protocols::membership::swim::Swim;
 use quorate_protocols::values::group::MEMBERS_MAX;
-use quorate_server::configuration::ServedProtocol;
+
+use crate::cluster::Subject;
 
 pub mod gossip;
 mod network;
@@ -66,7 +68,7 @@ impl Arguments {
     /// of a write or a death.
     pub(crate) fn run(
         &self,
-        protocols: &[ServedProtocol],
+        protocols: &[Subject],
         members: usize,
         seeds: Range<u64>,
     ) -> Result<bool, String> {
@@ -87,7 +89,7 @@ impl Arguments {
             _ if self.deaths >= Some(members) => {
                 return Err("give fewer --deaths than --members".into());
             }
-            [ServedProtocol::Gossip] if !self.skip => {
+            [Subject::BuiltIn(BuiltIn::Gossip)] if !self.skip => {
                 println!("{}", gossip::HEADER);
                 let reports = plans(10, 0).map(|plan| gossip::run(plan, seeds.clone()));
                 let reports: Vec<_> = reports.inspect(|report| println!("{report}")).collect();
@@ -97,7 +99,7 @@ impl Arguments {
                         .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
                 }
             }
-            [ServedProtocol::Membership] if self.plot.is_none() => {
+            [Subject::BuiltIn(BuiltIn::Membership)] if self.plot.is_none() => {
                 println!("{}", swim::HEADER);
                 for report in plans(0, 1).map(|plan| swim::run(plan, seeds.clone(), Swim::new)) {
                     println!("{report}");

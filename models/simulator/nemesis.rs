@@ -23,21 +23,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use quorate_machine::NodeId;
-use quorate_server::configuration::ServedProtocol;
-use quorate_server::local_cluster::LocalCluster;
-use quorate_server::loopback::free_addresses;
-use quorate_server::redis::remote::{Remote, display};
-use quorate_server::redis::resp::Value;
-use quorate_server::registry::answers_alone;
+use quorate_server::command::local_cluster::LocalCluster;
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::member::Value;
+use quorate_server::ports::redis::remote::{Remote, display};
+use quorate_server::served::BuiltIn;
 use tempfile::TempDir;
 
-use crate::recordings::check_history;
+use crate::cluster::Subject;
+use crate::recordings::{Protocols, check_history};
 use crate::workload::Workload;
 
 mod endings;
@@ -63,10 +64,10 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The parameters of a round.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Plan {
     /// The protocol that the members run.
-    pub protocol: ServedProtocol,
+    pub protocol: Subject,
     /// The number of members.
     pub members: usize,
     /// The number of clients.
@@ -156,12 +157,13 @@ impl fmt::Display for Tally {
     }
 }
 
-/// Runs one round, with `program` as the `quorate` command of the members.
+/// Runs one round, with `program` as the `quorate` command of the members. Their recordings are
+/// replayed with `protocols`.
 ///
 /// # Errors
 ///
 /// If a guarantee is violated, or the round cannot run here.
-pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
+pub fn round(program: &Path, plan: &Plan, protocols: &Protocols) -> Result<Tally, Failure> {
     let directory = TempDir::new().map_err(environment)?;
     let mut members = Members::new(program, directory.path(), plan)?;
     for id in 0..plan.members {
@@ -173,8 +175,8 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
     let mut tally = Tally::default();
     let servers = members.client_addresses.clone();
     let served = thread::scope(|scope| {
-        let workload = Workload::of(plan.protocol);
-        let keeps_last = plan.protocol == ServedProtocol::Membership;
+        let workload = plan.protocol.workload().map(Arc::as_ref);
+        let keeps_last = plan.protocol == BuiltIn::Membership;
         let clients = if keeps_last { 0 } else { plan.clients };
         for client in 0..workload.map_or(clients, |it| it.scripts.len()) {
             let servers = &servers;
@@ -187,7 +189,7 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
         let overwritten = keeps_last
             .then(|| scope.spawn(|| overwrite(&servers, plan, &answered, &failed, &stop)));
         let written =
-            (!keeps_last).then(|| scope.spawn(|| write_once(&servers, plan.protocol, &stop)));
+            (!keeps_last).then(|| scope.spawn(|| write_once(&servers, &plan.protocol, &stop)));
         let served = members
             .inject_faults(&mut tally)
             .and_then(|()| members.recover(&answered));
@@ -215,7 +217,7 @@ pub fn round(program: &Path, plan: &Plan) -> Result<Tally, Failure> {
     let recordings = members.local.recordings.take().unwrap_or_default();
     drop(members);
     let checked = served.and_then(|()| {
-        check_history(&recordings, 0)
+        check_history(&recordings, 0, protocols)
             .map(drop)
             .map_err(|error| error.to_string())
     });
@@ -253,7 +255,7 @@ fn run_client(
         }
         // In cap-cp, any member that receives a call deposes the leader. So all clients use the
         // same member, and move to the next one every three seconds.
-        let shares = plan.protocol == ServedProtocol::CapCp;
+        let shares = plan.protocol == BuiltIn::CapCp;
         if shares && turn < began.elapsed().as_secs() / 3 {
             turn += 1;
             remote = None;
@@ -273,8 +275,8 @@ fn run_client(
         let reply = remote.as_mut().map(|remote| {
             if let Some(workload) = workload {
                 remote.ask(&["CALL", workload.call(client, replies)])
-            } else if rng.bool() || plan.protocol == ServedProtocol::Log {
-                remote.ask(&write(plan.protocol, &key, &format!("{client}-{count}")))
+            } else if rng.bool() || plan.protocol == BuiltIn::Log {
+                remote.ask(&write(&plan.protocol, &key, &format!("{client}-{count}")))
             } else {
                 remote.ask(&["GET", &key])
             }
@@ -299,8 +301,8 @@ fn ask(server: SocketAddr, words: &[&str]) -> Value {
 }
 
 /// The command that writes a value. The log has no keys.
-fn write<'a>(protocol: ServedProtocol, key: &'a str, value: &'a str) -> [&'a str; 3] {
-    if protocol == ServedProtocol::Log {
+fn write<'a>(protocol: &Subject, key: &'a str, value: &'a str) -> [&'a str; 3] {
+    if *protocol == BuiltIn::Log {
         ["RPUSH", "log", value]
     } else {
         ["SET", key, value]
@@ -363,7 +365,7 @@ fn key_written_once(number: usize) -> String {
 /// write, and the writes that were acknowledged.
 fn write_once(
     servers: &[SocketAddr],
-    protocol: ServedProtocol,
+    protocol: &Subject,
     stop: &AtomicBool,
 ) -> (usize, Vec<Written>) {
     let mut attempts = 0;
@@ -427,7 +429,7 @@ impl<'a> Members<'a> {
             .zip(client_addresses.clone())
             .collect();
         let cluster_id = rng.u64(..1 << 62);
-        let protocol = plan.protocol.name();
+        let protocol = plan.protocol.profile();
         let mut local = LocalCluster::create(program, directory, cluster_id, protocol, &addresses)
             .map_err(environment)?;
         local.recordings = Some(Vec::new());
@@ -561,14 +563,14 @@ impl<'a> Members<'a> {
     fn recover(&self, answered: &AtomicUsize) -> Result<Duration, String> {
         let began = Instant::now();
         let before = answered.load(Ordering::Relaxed);
-        let workload = Workload::of(self.plan.protocol);
+        let workload = self.plan.protocol.workload();
         let wanted = workload.map_or(100, |it| {
             it.scripts.iter().map(|script| script.1.len()).sum()
         });
-        if workload.is_none() && self.plan.protocol != ServedProtocol::Membership {
+        if workload.is_none() && self.plan.protocol != BuiltIn::Membership {
             self.await_reply(
                 began,
-                &write(self.plan.protocol, "recovered", "yes"),
+                &write(&self.plan.protocol, "recovered", "yes"),
                 |reply| matches!(reply, Value::Number(_)) || display(reply) == "OK",
             )?;
         }
@@ -592,7 +594,7 @@ impl<'a> Members<'a> {
     /// disk may be gone, and are skipped.
     fn read_back(&self, mut written: Vec<Written>) -> Result<usize, String> {
         if let Some((lost, until)) = self.replaced
-            && answers_alone(self.plan.protocol)
+            && self.plan.protocol.profile().answers_alone()
         {
             written.retain(|it| it.member != lost || until < it.began);
         }

@@ -3,7 +3,6 @@
 //!
 //! A *world* is a finite model of the protocol: its nodes, clients, faults and properties.
 
-use std::ops::RangeInclusive;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,12 +11,14 @@ use quorate_checker::calls::{Specification, WorldOf};
 use quorate_checker::check::{self, Check};
 use quorate_checker::histories::{Limits, Operation};
 use quorate_checker::value::AnyValue;
-use quorate_machine::protocol::{Member, Protocol};
-use quorate_server::served::{Served, ServedVisitor as _, calls};
-use quorate_server::{cli as runtime, registry, serve};
+use quorate_machine::protocol::Protocol;
+use quorate_server::command::{self, MemberCommand, Registry};
+use quorate_server::served::{Factory, Served, own};
 
+use crate::cli;
+use crate::cluster::Subject;
+use crate::recordings::Protocols;
 use crate::workload::{HistoryError, Workload};
-use crate::{cli, cluster, recordings};
 
 /// Runs the command line on this world and on `others`, and serves the world's protocol. With the
 /// feature `deploy` of the crate `quorate`, this function is what `world.main()` calls.
@@ -25,33 +26,58 @@ pub fn main_of_world<P: Protocol>(
     world: WorldOf<P>,
     others: impl IntoIterator<Item = Check>,
 ) -> ExitCode {
-    runtime::begin(quorate_checker::cli::program());
+    command::begin(quorate_checker::cli::program());
     let workload = match world
         .validate()
         .map_err(String::from)
         .and_then(|()| workload(&world))
     {
         Ok(workload) => workload,
-        Err(mistake) => return runtime::fail(runtime::INVALID, &mistake),
+        Err(mistake) => return command::fail(command::INVALID, &mistake),
     };
     let member = world.machines().next().expect("a valid world has nodes");
-    register::<Member<P>>(world.name(), world.len()..=64, workload)
-        .attach(member.machine().protocol.deployed());
-    main(&[check::Suite::new(world.into(), others)])
+    let protocol = member.machine().protocol.deployed();
+    let members = world.len()..=64;
+    let suite = check::Suite::new(world.into(), others);
+    let factory = own::factory(suite.name, members, protocol);
+    Program::default()
+        .register(factory, workload)
+        .main(&[suite])
 }
 
-/// Registers any machine with the runtime, as [`serve::register`] does, and with the simulator.
-/// `members` is the range of cluster sizes that the machine supports. Call [`main`] afterwards.
-pub fn register<M: Served>(
-    name: &str,
-    members: RangeInclusive<usize>,
-    workload: Workload,
-) -> registry::ServedProtocol {
-    let protocol = serve::register::<M>(name, members);
-    protocol.attach(cluster::Runner.visit::<M>());
-    protocol.attach(recordings::Reader.visit::<M>());
-    protocol.attach(workload);
-    protocol
+/// A program with protocols of your own, which it serves and tests under faults.
+///
+/// Use it for a machine that implements [`Served`] itself. The default has only the built-in
+/// protocols, if the server has them.
+pub struct Program {
+    served: Registry,
+    tested: Protocols,
+}
+
+impl Default for Program {
+    fn default() -> Self {
+        Self {
+            served: Registry::built_in(),
+            tested: Protocols::built_in(),
+        }
+    }
+}
+
+impl Program {
+    /// Adds the protocol whose machines `factory` makes, and whose clients `workload` describes.
+    /// The protocol that is added last is the default of all commands.
+    #[must_use]
+    pub fn register<M: Served>(self, factory: Factory<M>, workload: Workload) -> Self {
+        Self {
+            served: self.served.with(factory.clone()),
+            tested: self.tested.with(factory, workload),
+        }
+    }
+
+    /// Runs the command line on these checks, and on the program's protocols.
+    pub fn main(&self, checks: &[check::Suite]) -> ExitCode {
+        main(checks, &self.served, &self.tested)
+    }
 }
 
 /// Derives the clients of simulated and real clusters from the clients of a world.
@@ -90,10 +116,7 @@ fn check_history<P: Protocol>(
 ) -> Result<String, HistoryError> {
     let mut values: Vec<(P::Call, _)> = Vec::new();
     for one in history {
-        values.push((
-            calls::parse(one.call)?,
-            one.reply.cloned().map(AnyValue::new),
-        ));
+        values.push((own::parse(one.call)?, one.reply.cloned().map(AnyValue::new)));
     }
     let typed = history
         .iter()
@@ -101,7 +124,7 @@ fn check_history<P: Protocol>(
         .map(|(one, (call, reply))| one.with(call, reply.as_ref()));
     // Compare replies in the JSON form that clients received, because distinct values may have the
     // same JSON.
-    let form = |reply| AnyValue::new(calls::to_json(&reply));
+    let form = |reply| AnyValue::new(own::to_json(&reply));
     let limits = Limits {
         time: Some(Duration::from_secs(60)),
         ..Limits::default()
@@ -132,9 +155,9 @@ fn check_history<P: Protocol>(
 #[derive(Subcommand)]
 enum Command {
     #[command(flatten)]
-    Member(runtime::Command),
+    Member(MemberCommand),
     /// Make a call at the first member that accepts it, and print the reply
-    Call(runtime::Call),
+    Call(command::Call),
     #[command(flatten)]
     Simulator(cli::Command),
 }
@@ -143,11 +166,10 @@ enum Command {
 const HIDDEN: &str = "protocol protocols spares read_quorum write_quorum reads \
      snapshot_entries lease_drift_ms clock_tolerance_ms quota_bytes";
 
-/// Runs the command line on these checks, and on the protocols that were [registered](register).
-pub fn main(checks: &[check::Suite]) -> ExitCode {
+fn main(checks: &[check::Suite], served: &Registry, tested: &Protocols) -> ExitCode {
     let program = quorate_checker::cli::program();
-    runtime::begin(program);
-    let workload = Workload::of(registry::ServedProtocol::default());
+    command::begin(program);
+    let workload = tested.subjects().next().and_then(Subject::workload);
     let has_no_calls = workload.is_some_and(|it| it.scripts.is_empty());
     let workload = workload.filter(|_| !has_no_calls);
     let call = format!(
@@ -155,6 +177,7 @@ pub fn main(checks: &[check::Suite]) -> ExitCode {
         workload.map_or("null", |it| it.call(0, 0))
     );
     let parser = Command::augment_subcommands(quorate_checker::cli::parser(checks));
+    let parser = cli::Command::offer(MemberCommand::offer(parser, served), tested);
     let parser = parser.mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let example = match name.as_str() {
@@ -189,17 +212,17 @@ pub fn main(checks: &[check::Suite]) -> ExitCode {
     {
         let mistake =
             format!("`{name}` judges the replies to calls: add some with `.client([..])`");
-        return runtime::fail(runtime::INVALID, &mistake);
+        return command::fail(command::INVALID, &mistake);
     }
     // The nemesis starts members with `serve`, and would only report that they have ended.
     if matches!(matches.subcommand_name(), Some("serve" | "nemesis"))
         && let Err(refusal) = (checks.iter()).try_for_each(check::Suite::require_runtime_network)
     {
-        return runtime::fail(runtime::INVALID, &refusal.to_string());
+        return command::fail(command::INVALID, &refusal.to_string());
     }
     match Command::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
-        Command::Member(command) => command.run(),
-        Command::Call(call) => call.run(),
-        Command::Simulator(command) => command.run(checks),
+        Command::Member(command) => command.run(served),
+        Command::Call(call) => call.run(served),
+        Command::Simulator(command) => command.run(checks, tested),
     }
 }

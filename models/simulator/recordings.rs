@@ -18,11 +18,15 @@ use quorate_check_history::Outcome;
 use quorate_checker::histories::Verdict;
 use quorate_machine::{CallId, NodeId, Output};
 use quorate_protocols::storage::database::Stamp;
-use quorate_server::configuration::{Cluster, LocalMember, ServedProtocol, Settings};
-use quorate_server::recording::{self, Entry, Recording};
-use quorate_server::served::{Answer, Command, Served, ServedVisitor, functions};
+use quorate_server::ParseError;
+use quorate_server::member::recording::{self, Entry, Recording};
+use quorate_server::served::{
+    Answer, Audit, BuiltIn, Command, Factory, FromSettings, Served, Visitor,
+};
+use quorate_server::settings::profile::Profile;
+use quorate_server::settings::{Cluster, LocalMember, Settings};
 
-use crate::cluster::{Guarantee, guarantee};
+use crate::cluster::{Guarantee, Subject, guarantee};
 use crate::history::{ClientHistory, check_store, effect, operation};
 use crate::workload::Workload;
 
@@ -57,8 +61,8 @@ pub enum RecordingsError {
     /// The clients' history violates the protocol's guarantee, or could not be checked.
     #[error("{reason}")]
     History {
-        /// The protocol of the recordings.
-        protocol: ServedProtocol,
+        /// The name of the recordings' protocol.
+        protocol: &'static str,
         /// A description of the offending calls, or of the obstacle to the check.
         reason: String,
     },
@@ -69,18 +73,21 @@ pub enum RecordingsError {
 /// # Errors
 ///
 /// If an output differs, or the recording cannot be used.
-pub fn replay(path: &Path) -> Result<String, RecordingsError> {
+pub fn replay(path: &Path, protocols: &Protocols) -> Result<String, RecordingsError> {
     let Opened {
         recording,
         settings,
         cluster,
-    } = open(path)?;
+    } = open(path, protocols)?;
     let replay = Replay {
         recording,
         settings,
         cluster: &cluster,
     };
-    let replayed = (functions(cluster.protocol, Reader).replay)(replay)
+    let replayed = protocols
+        .known(cluster.protocol)
+        .reader
+        .replay(replay)
         .map_err(|why| replay_failed(path, why))?;
     Ok(format!("{}: {replayed}", path.display()))
 }
@@ -100,8 +107,12 @@ pub struct Checked {
 /// # Errors
 ///
 /// As [`examine`].
-pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, RecordingsError> {
-    examine(paths, clock_error_us).map(|checked| checked.report)
+pub fn check_history(
+    paths: &[PathBuf],
+    clock_error_us: u64,
+    protocols: &Protocols,
+) -> Result<String, RecordingsError> {
+    examine(paths, clock_error_us, protocols).map(|checked| checked.report)
 }
 
 /// Replays all recordings of a cluster, checks the history of its clients, and describes both.
@@ -112,34 +123,45 @@ pub fn check_history(paths: &[PathBuf], clock_error_us: u64) -> Result<String, R
 /// # Errors
 ///
 /// If an output differs, a guarantee is violated, or a recording cannot be used.
-pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, RecordingsError> {
+pub fn examine(
+    paths: &[PathBuf],
+    clock_error_us: u64,
+    protocols: &Protocols,
+) -> Result<Checked, RecordingsError> {
     let mut report = Vec::new();
     let mut events = Vec::new();
     let mut executed = Executed::default();
-    let mut protocol: Option<ServedProtocol> = None;
+    let mut protocol: Option<Profile> = None;
+    let mut orders_writes = false;
     for (boot, path) in paths.iter().enumerate() {
-        report.push(replay(path)?);
+        report.push(replay(path, protocols)?);
         let Opened {
             recording,
             settings,
             cluster,
-        } = open(path)?;
+        } = open(path, protocols)?;
         if protocol.is_some_and(|protocol| protocol != cluster.protocol) {
             return Err(RecordingsError::MixedProtocols { path: path.clone() });
         }
         protocol = Some(cluster.protocol);
         let collect = Collect {
             recording,
+            cluster: &cluster,
             boot,
             node: settings.id.unwrap_or(0),
             clock_error_us,
             events: &mut events,
             executed: &mut executed,
         };
-        (functions(cluster.protocol, Reader).collect)(collect)
+        orders_writes = protocols
+            .known(cluster.protocol)
+            .reader
+            .collect(collect)
             .map_err(|why| replay_failed(path, why))?;
     }
-    let protocol = protocol.ok_or(RecordingsError::Empty)?;
+    let protocol = &protocols
+        .known(protocol.ok_or(RecordingsError::Empty)?)
+        .subject;
     // A request and a reply at the same time are concurrent, so requests are sorted first.
     events.sort_by_key(|event| (event.at_us, matches!(event.kind, EventKind::Reply(..))));
     if let Some((last, _)) = executed.0.last_key_value() {
@@ -148,14 +170,17 @@ pub fn examine(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked, Record
             "all members executed the same commands at {count} positions, up to {last}"
         ));
     }
-    let in_history = |reason| RecordingsError::History { protocol, reason };
+    let in_history = |reason| RecordingsError::History {
+        protocol: protocol.name(),
+        reason,
+    };
     let is_unanswered = !events.iter().any(is_answer);
-    let clients = if let Some(workload) = Workload::of(protocol) {
+    let clients = if let Some(workload) = protocol.workload() {
         Checked {
             report: client_history(events).fits(workload).map_err(in_history)?,
             is_vacuous: is_unanswered,
         }
-    } else if functions(protocol, Reader).has_ordered_writes {
+    } else if orders_writes {
         check_quorum_reads(events).map_err(in_history)?
     } else if guarantee(protocol) == Guarantee::Linearizable {
         check_linearizable(paths, clock_error_us).map_err(in_history)?
@@ -203,11 +228,11 @@ struct Opened {
     cluster: Cluster,
 }
 
-fn open(path: &Path) -> Result<Opened, RecordingsError> {
+fn open(path: &Path, protocols: &Protocols) -> Result<Opened, RecordingsError> {
     let open = || -> Result<_, Box<dyn Error + Send + Sync>> {
         let recording = Recording::open(BufReader::new(File::open(path)?))?;
         let settings = recording::settings(&recording)?;
-        let cluster = settings.cluster()?;
+        let cluster = settings.cluster(&protocols.profiles())?;
         Ok(Opened {
             recording,
             settings,
@@ -227,7 +252,7 @@ struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    fn run<M: Served>(mut self) -> Result<String, String> {
+    fn run<M: Served>(mut self, factory: &Factory<M>) -> Result<String, String> {
         let node = NodeId(self.settings.id.unwrap_or(0));
         let address = self.cluster.members.get(&node);
         let local = LocalMember {
@@ -237,7 +262,7 @@ impl Replay<'_> {
             data: PathBuf::new(),
             key: self.settings.key,
         };
-        let machine = M::configured(self.cluster, &local);
+        let machine = factory.configured(self.cluster, &local);
         let machine =
             machine.map_err(|error| format!("the recording cannot be replayed: {error}"))?;
         let replayed =
@@ -248,7 +273,7 @@ impl Replay<'_> {
         Ok(format!(
             "{node} of {}: {steps} steps gave the {outputs} recorded outputs, and {unsent} that \
              were never sent",
-            self.cluster.protocol.name(),
+            self.cluster.protocol.name,
         ))
     }
 }
@@ -304,6 +329,7 @@ enum EventKind {
 /// Collects the events of a recording.
 struct Collect<'a> {
     recording: Recording,
+    cluster: &'a Cluster,
     boot: usize,
     node: u64,
     clock_error_us: u64,
@@ -312,7 +338,7 @@ struct Collect<'a> {
 }
 
 impl Collect<'_> {
-    fn run<M: Served>(mut self) -> Result<(), String> {
+    fn run<M: Served>(mut self, audit: Option<&dyn Audit<M>>) -> Result<(), String> {
         let booted_at = self.recording.header.booted_at_us;
         let mut last = None;
         let mut keys: BTreeMap<CallId, String> = BTreeMap::new();
@@ -344,14 +370,15 @@ impl Collect<'_> {
                     (at_us, call_id, EventKind::Reply(answer, version))
                 }
                 Entry::Outputs { outputs, .. } => {
+                    let Some(audit) = audit else { continue };
                     for event in outputs.into_iter().filter_map(event::<M>) {
                         if let Some(call_id) = M::call_id(&event)
                             && let Some(key) = keys.remove(&call_id)
-                            && let Some(version) = M::version(&event, &key)
+                            && let Some(version) = audit.version(&event, &key)
                         {
                             versions.insert(call_id, version);
                         }
-                        if let Some((position, command)) = M::executed(&event) {
+                        if let Some((position, command)) = audit.executed(&event) {
                             let node = NodeId(self.node);
                             self.executed.add(node, &mut last, position, command)?;
                         }
@@ -400,26 +427,84 @@ fn check_linearizable(paths: &[PathBuf], clock_error_us: u64) -> Result<Checked,
     })
 }
 
-/// The functions that read the recordings of one protocol, with the type of its state machine
-/// erased.
-#[derive(Clone, Copy)]
-pub(crate) struct Functions {
-    replay: fn(Replay<'_>) -> Result<String, String>,
-    collect: fn(Collect<'_>) -> Result<(), String>,
-    has_ordered_writes: bool,
+/// The protocols that a program can test, each with the code that reads its recordings.
+pub struct Protocols(Vec<Known>);
+
+struct Known {
+    subject: Subject,
+    reader: Box<dyn Reader>,
 }
 
-pub(crate) struct Reader;
+impl Protocols {
+    /// The built-in protocols, if the server has its feature `built-in`.
+    pub fn built_in() -> Self {
+        let readers = BuiltIn::visit_each(Erase).into_iter();
+        let known = readers.map(|(protocol, reader)| Known {
+            subject: protocol.into(),
+            reader,
+        });
+        Self(known.collect())
+    }
 
-impl ServedVisitor for Reader {
-    type Output = Functions;
+    /// Adds a protocol of your own in front of the others, as the server's registry does.
+    #[must_use]
+    pub fn with<M: Served>(mut self, factory: Factory<M>, workload: Workload) -> Self {
+        let known = Known {
+            subject: Subject::own(factory.clone(), workload),
+            reader: Box::new(factory),
+        };
+        self.0.insert(0, known);
+        self
+    }
 
-    fn visit<M: Served>(self) -> Functions {
-        Functions {
-            replay: |replay| replay.run::<M>(),
-            collect: |collect| collect.run::<M>(),
-            has_ordered_writes: M::ORDERED,
-        }
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = &Subject> {
+        self.0.iter().map(|known| &known.subject)
+    }
+
+    pub(crate) fn profiles(&self) -> Vec<Profile> {
+        self.subjects().map(Subject::profile).collect()
+    }
+
+    /// The protocol with this name. Without a name, this is the first.
+    pub(crate) fn select(&self, name: Option<&str>) -> Result<Subject, ParseError> {
+        let profile = Profile::select(&self.profiles(), name)?;
+        Ok(self.known(profile).subject.clone())
+    }
+
+    fn known(&self, profile: Profile) -> &Known {
+        let found = self.0.iter().find(|it| it.subject.profile() == profile);
+        found.expect("the profile was selected among these")
+    }
+}
+
+/// The functions that read the recordings of one protocol, with the type of its machine erased.
+trait Reader {
+    fn replay(&self, replay: Replay<'_>) -> Result<String, String>;
+    /// Returns true if the protocol orders the writes of each key by their versions.
+    fn collect(&self, collect: Collect<'_>) -> Result<bool, String>;
+}
+
+impl<M: Served> Reader for Factory<M> {
+    fn replay(&self, replay: Replay<'_>) -> Result<String, String> {
+        replay.run(self)
+    }
+
+    fn collect(&self, collect: Collect<'_>) -> Result<bool, String> {
+        let machine = self.machine(collect.cluster, NodeId(collect.node));
+        let audit = machine.as_audit();
+        collect.run(audit)?;
+        Ok(audit.is_some_and(Audit::orders_writes))
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Erase;
+
+impl Visitor for Erase {
+    type Output = Box<dyn Reader>;
+
+    fn visit<M: FromSettings>(self, factory: Factory<M>) -> Self::Output {
+        Box::new(factory)
     }
 }
 

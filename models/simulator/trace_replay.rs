@@ -22,7 +22,7 @@ use quorate_checker::world::DiskModel;
 use quorate_machine::NodeId;
 use quorate_runtime::Identity;
 use quorate_runtime::net::{Received, Transport};
-use quorate_server::local_cluster::Process;
+use quorate_server::command::local_cluster::Process;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

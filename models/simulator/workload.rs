@@ -1,12 +1,12 @@
 //! The calls that clients make of a registered protocol, and the check of their replies. A
-//! *registered* protocol is one of your own, added with `program::register`.
+//! *registered* protocol is one of your own, added with `Program::register`.
 
 use std::error::Error;
 
 use quorate_checker::histories::{Limit, Operation};
 use quorate_machine::NodeSet;
 use quorate_server::ParseError;
-use quorate_server::configuration::ServedProtocol;
+use quorate_server::served::BuiltIn;
 
 /// The clients of a registered protocol. Calls and replies are JSON.
 pub struct Workload {
@@ -18,7 +18,8 @@ pub struct Workload {
     pub dispensable: NodeSet,
     /// Checks a history of calls and replies. If the history is valid, returns a line for the
     /// report, such as "120 calls are linearizable".
-    pub check: Box<dyn Fn(&[Operation<'_, String, String>]) -> Result<String, HistoryError> + Sync>,
+    pub check:
+        Box<dyn Fn(&[Operation<'_, String, String>]) -> Result<String, HistoryError> + Send + Sync>,
 }
 
 /// The reason why a history did not pass [`Workload::check`].
@@ -49,10 +50,6 @@ fn indented(lines: &[String]) -> String {
 }
 
 impl Workload {
-    pub(crate) fn of(protocol: ServedProtocol) -> Option<&'static Self> {
-        protocol.attachment()
-    }
-
     pub(crate) fn script(&self, client: usize) -> &[String] {
         &self.scripts[client].1
     }
@@ -69,20 +66,16 @@ impl Workload {
 }
 
 /// True if the clients of a built-in protocol can delete keys.
-pub(crate) fn has_deletes(protocol: ServedProtocol) -> bool {
-    match protocol {
-        ServedProtocol::Raft
-        | ServedProtocol::Pbft
-        | ServedProtocol::Store
-        | ServedProtocol::CapCp
-        | ServedProtocol::CapAp
-        | ServedProtocol::Gossip
-        | ServedProtocol::Causal
-        | ServedProtocol::Database => true,
-        ServedProtocol::Register
-        | ServedProtocol::Membership
-        | ServedProtocol::Cache
-        | ServedProtocol::Log
-        | ServedProtocol::Registered(_) => false,
-    }
+pub(crate) fn has_deletes(protocol: Option<BuiltIn>) -> bool {
+    protocol.is_some_and(|protocol| match protocol {
+        BuiltIn::Raft
+        | BuiltIn::Pbft
+        | BuiltIn::Store
+        | BuiltIn::CapCp
+        | BuiltIn::CapAp
+        | BuiltIn::Gossip
+        | BuiltIn::Causal
+        | BuiltIn::Database => true,
+        BuiltIn::Register | BuiltIn::Membership | BuiltIn::Cache | BuiltIn::Log => false,
+    })
 }

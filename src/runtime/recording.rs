@@ -3,7 +3,7 @@
 //! A recording covers one boot of one node. As a machine is deterministic, a replay can run the
 //! inputs through [`quorate_machine::step`] and compare the outputs. The recording also has the
 //! requests and replies of clients, with times, which form a history. This module writes
-//! recordings; `quorate_server::recording` reads and replays them.
+//! recordings; `quorate_server::member::recording` reads and replays them.
 //!
 //! | bytes | content |
 //! |---|---|

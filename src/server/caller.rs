@@ -8,11 +8,12 @@
 //!
 //! use quorate_protocols::clients::service::Tenant;
 //! use quorate_server::caller::{CallError, Caller, Policy};
-//! use quorate_server::configuration::Settings;
-//! use quorate_server::redis::resp::Value;
+//! use quorate_server::member::Value;
+//! use quorate_server::served::BuiltIn;
+//! use quorate_server::settings::Settings;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let cluster = Settings::read(Path::new("quorate.toml"))?.cluster()?;
+//! let cluster = Settings::read(Path::new("quorate.toml"))?.cluster(&BuiltIn::profiles())?;
 //! let timeout = Duration::from_secs(5);
 //! let caller = Caller::start(&cluster, Policy::of(cluster.protocol, timeout))?;
 //! let mut client = caller.client(Tenant(0))?;
@@ -49,9 +50,11 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
-use crate::configuration::{Cluster, ServedProtocol};
-use crate::redis::remote::display;
-use crate::redis::resp::{Value, reply};
+use crate::member::Value;
+use crate::ports::redis::remote::display;
+use crate::ports::redis::resp::reply;
+use crate::settings::Cluster;
+use crate::settings::profile::{Deduplication, Profile};
 use crate::{locked, random};
 use quorate_machine::{CallId, Input, NodeId};
 use quorate_protocols::clients::service::{
@@ -149,23 +152,6 @@ pub struct Policy {
     pub deduplication: Deduplication,
 }
 
-/// The retries that a cluster recognises, so that a command sent twice takes effect once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Deduplication {
-    /// The cluster recognises the retry of any command that carries a client's request id.
-    PerClient,
-    /// The cluster recognises a retry by its request id, but only if the retry goes through the
-    /// same member as the first attempt.
-    PerMember,
-    /// The cluster recognises a retry if its request id was issued for the command's key.
-    PerKey,
-    /// Like `PerKey`, but only for commands that depend on the previous value, such as increments
-    /// and compare-and-swap. Plain writes take effect each time they are sent.
-    PerAgreedKey,
-    /// The cluster recognises no retries, so only reads are retried.
-    None,
-}
-
 impl Deduplication {
     /// True if a session holds nothing but request ids, so that it can be passed on from one client
     /// to the next. In other protocols a session may also hold the versions that its client has
@@ -190,21 +176,8 @@ impl Deduplication {
 
 impl Policy {
     /// The policy for a protocol, and for calls with this timeout.
-    pub fn of(protocol: ServedProtocol, timeout: Duration) -> Self {
-        let deduplication = match protocol {
-            ServedProtocol::Raft => Deduplication::PerClient,
-            ServedProtocol::Pbft => Deduplication::PerMember,
-            ServedProtocol::Store | ServedProtocol::CapCp => Deduplication::PerKey,
-            ServedProtocol::Register
-            | ServedProtocol::CapAp
-            | ServedProtocol::Gossip
-            | ServedProtocol::Causal
-            | ServedProtocol::Membership
-            | ServedProtocol::Cache
-            | ServedProtocol::Log
-            | ServedProtocol::Registered(_) => Deduplication::None,
-            ServedProtocol::Database => Deduplication::PerAgreedKey,
-        };
+    pub fn of(protocol: Profile, timeout: Duration) -> Self {
+        let deduplication = protocol.deduplication;
         let half_ms = u64::try_from(timeout.as_millis() / 2).unwrap_or(u64::MAX);
         // If the cluster recognises no retries, there is only one attempt, so that attempt gets a
         // long timeout.

@@ -29,7 +29,7 @@ std::thread_local! {
 }
 
 /// Injects an error into this process's clock, for demonstrations and tests.
-pub(super) fn set_error(ms: i64) {
+pub(crate) fn set_error(ms: i64) {
     ERROR_MS.store(ms, Ordering::Relaxed);
 }
 
@@ -43,7 +43,7 @@ pub fn with_clock_at<T>(ms: u64, error_ms: i64, action: impl FnOnce() -> T) -> T
 }
 
 /// The node's clock, in milliseconds since 1970; 0 if it is set to an earlier time.
-pub(super) fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     let (ms, error_ms) = SIMULATED.get().unwrap_or_else(|| {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         (since.map_or(0, millis), ERROR_MS.load(Ordering::Relaxed))
@@ -51,7 +51,7 @@ pub(super) fn now() -> u64 {
     ms.saturating_add_signed(error_ms)
 }
 
-pub(super) fn millis(time: Duration) -> u64 {
+pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -67,7 +67,7 @@ fn lead() -> i128 {
 
 /// Notices steps of the clock.
 #[derive(Debug)]
-pub(super) struct StepGuard {
+pub(crate) struct StepGuard {
     /// The last [`lead`] that was accepted. A large step back is not accepted at once either, so
     /// undoing it soon afterwards does not count as a step ahead.
     believed: i128,
@@ -77,7 +77,7 @@ pub(super) struct StepGuard {
 }
 
 impl StepGuard {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             believed: lead(),
             doubted: None,
@@ -86,7 +86,7 @@ impl StepGuard {
 
     /// Reads the clock, and accepts a step that is small or has lasted for `PROBATION`. That period
     /// begins with the first reading after the step. `uptime` is the monotonic time.
-    pub(super) fn sample(&mut self, uptime: Duration) {
+    pub(crate) fn sample(&mut self, uptime: Duration) {
         let lead = lead();
         let is_near = |other: i128| (lead - other).abs() <= STEP_MS_MAX;
         self.doubted.take_if(|(doubted, _)| !is_near(*doubted));
@@ -98,7 +98,7 @@ impl StepGuard {
     }
 
     /// The reason to refuse a write, if there is one.
-    pub(super) fn refusal(&mut self, uptime: Duration) -> Option<String> {
+    pub(crate) fn refusal(&mut self, uptime: Duration) -> Option<String> {
         self.sample(uptime);
         let (lead, end) = self.doubted.filter(|(lead, _)| self.believed < *lead)?;
         let step = (lead - self.believed) / 1000;

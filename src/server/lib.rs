@@ -2,24 +2,27 @@
 //!
 //! | to do this | use |
 //! |---|---|
-//! | run a member of a cluster inside your program | [`serve::start`], with [`configuration::Settings`] |
+//! | run a member of a cluster inside your program | [`command::start`], with [`settings::Settings`] |
 //! | call a cluster, with safe retries | `caller::Caller`, which needs the feature `built-in` |
-//! | send commands to one member | [`redis::remote::Remote`] |
-//! | serve a machine of your own | [`served::Served`] and [`serve::register`] |
+//! | send commands to one member | [`ports::redis::remote::Remote`] |
+//! | serve a machine of your own | [`served::Served`] and [`command::Registry::with`] |
+//! | run a member on a simulated socket, disk and clock | [`member::Member`] |
+//! | start members as processes in a test | [`command::local_cluster`] |
 //!
-//! The members run on `quorate-runtime`. Some modules are public but hidden from the documentation.
-//! They exist for the `quorate` command, the simulator and the tests, and may change in any
-//! release. `models/book/internals/server.md` gives an order in which to read the source.
-//!
-//! Settings and the command line choose a protocol by its name:
+//! The members run on `quorate-runtime`. The modules are layers, and each uses only those before
+//! it: [`settings`], [`served`], [`member`], [`ports`], `caller`, [`operations`] and [`command`].
+//! Only [`served`] names a protocol. The others choose one by its name in the settings, and ask
+//! what it can do:
 //!
 //! ```
-//! use quorate_server::registry::ServedProtocol;
+//! use quorate_server::served::BuiltIn;
+//! use quorate_server::settings::profile::Profile;
 //!
-//! let raft = ServedProtocol::Raft;
-//! assert_eq!(raft.name(), "raft");
-//! assert!(raft.members().contains(&3));
-//! assert!(ServedProtocol::from_name("rafter").is_err());
+//! let protocols = BuiltIn::profiles();
+//! let raft = Profile::select(&protocols, Some("raft"))?;
+//! assert!(raft.members().contains(&3) && raft.has_keyspace());
+//! assert!(Profile::select(&protocols, Some("rafter")).is_err());
+//! # Ok::<(), quorate_server::ParseError>(())
 //! ```
 
 #![cfg_attr(
@@ -29,55 +32,14 @@
 
 #[cfg(feature = "built-in")]
 pub mod caller;
-pub mod configuration;
-pub mod keys;
-pub mod redis;
-pub mod registry;
-pub mod serve;
-pub mod served;
-pub mod timeouts;
-
-mod advice;
-mod changes;
-mod clock_guard;
-mod connections;
-mod parse_error;
-mod projection;
-mod signals;
-
-// The parts of the `quorate` command. They are public only because the command is another crate.
-#[doc(hidden)]
-pub mod cli;
-#[cfg(feature = "built-in")]
-#[doc(hidden)]
-pub mod demo;
-#[doc(hidden)]
-pub mod log;
-#[cfg(feature = "built-in")]
-#[doc(hidden)]
-pub mod maelstrom;
-#[doc(hidden)]
-pub mod operations;
-
-// These modules are public only for the simulator, the tests and the benchmarks of this repository.
-#[doc(hidden)]
-pub mod admin;
-#[doc(hidden)]
 pub mod clock;
-#[doc(hidden)]
-pub mod inline_disk;
-#[doc(hidden)]
-pub mod local_cluster;
-#[doc(hidden)]
-pub mod loopback;
-#[doc(hidden)]
+pub mod command;
 pub mod member;
-#[doc(hidden)]
-pub mod metrics;
-#[doc(hidden)]
-pub mod recording;
-#[doc(hidden)]
-pub mod requests;
+pub mod operations;
+mod parse_error;
+pub mod ports;
+pub mod served;
+pub mod settings;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

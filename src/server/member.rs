@@ -9,24 +9,33 @@ use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::changes::{ChangeLog, Readiness};
-use crate::clock_guard::ClockGuard;
-use crate::metrics::{self, Scrape};
-use crate::projection;
-use crate::redis::resp::Value;
-use crate::requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
-use crate::served::{Answer, Command, Served, Stored};
+use crate::served::{Answer, Command, MemberChange, Members, Served, Stored};
+use changes::{ChangeLog, Readiness};
+use clock_guard::ClockGuard;
+use metrics::Scrape;
 use quorate_machine::{NodeId, NodeSet, State};
-use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::values::transaction::{Action, Batch};
-use quorate_protocols::values::wall_clock::{Doubt, Proposal};
+use quorate_protocols::values::wall_clock::{Doubt, Proposal, Witnesses};
 use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
 use quorate_runtime::journal::Flush;
 use quorate_runtime::net::Roster;
-use quorate_runtime::net::{Chaos, MEMBERS_MAX, Socket};
+use quorate_runtime::net::{Chaos, MEMBERS_MAX, Membership, Socket};
 use quorate_runtime::{EventLoop, Io, Stop};
+use requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use std::sync::mpsc::SyncSender;
+
+mod changes;
+mod clock_guard;
+pub mod inline_disk;
+pub(crate) mod metrics;
+mod projection;
+pub mod recording;
+pub mod requests;
+mod value;
+
+pub use metrics::CommandMetrics;
+pub use value::Value;
 
 /// The size of one page, in bytes, when `FETCH` or `EXPORT` sends state to an operator. A page of
 /// `FETCH` fits in one reply even in hexadecimal.
@@ -112,12 +121,16 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     ) -> Result<Self, Stop> {
         // The boot count of a new disk starts at the current time, so that it exceeds the count of
         // any disk that this member has lost.
-        if let Some(boots @ 0) = machine.boots(&mut durable) {
+        let members = machine.as_members();
+        if let Some(boots @ 0) = members.and_then(|it| it.boots(&mut durable)) {
             *boots = crate::clock::now();
         }
         let mut event_loop = EventLoop::boot(machine, node, durable, io, seeds.timer_delays)?;
         event_loop.is_heartbeat = M::is_heartbeat;
-        let changes = ChangeLog::new(node, M::describe_members(event_loop.state()));
+        let changes = ChangeLog::new(
+            node,
+            describe_members(event_loop.machine(), event_loop.state()),
+        );
         Ok(Self {
             event_loop,
             requests: RequestTable::new(seeds.client_ids),
@@ -136,7 +149,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// log.
     pub(crate) fn comparing_clocks(mut self, tolerance_ms: u32) -> Self {
         let node = self.event_loop.node_id();
-        let witnesses = self.event_loop.machine().clock_witnesses(self.state());
+        let witnesses = self.clock_witnesses();
         self.clock_guard = witnesses.map(|it| ClockGuard::new(node, tolerance_ms, it));
         self
     }
@@ -163,7 +176,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         clock: impl Fn() -> Duration,
     ) -> Result<Option<Chaos>, Stop> {
         let exclusion = self.exclusion();
-        let membership = M::membership(self.state());
+        let membership = self.membership();
         let transport = &mut self.event_loop.io_mut().transport;
         transport.is_muted = exclusion.is_some();
         transport.is_rejected = matches!(exclusion, Some(Exclusion::Rejected(_)));
@@ -210,7 +223,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         }
         let guard = self.clock_guard.as_ref();
         let admits = |machine: &M, state: &State<M>, message: &M::Message| {
-            let proposal = machine.proposal(state, message);
+            let proposal = machine
+                .as_transactions()
+                .and_then(|it| it.proposal(state, message));
             guard
                 .zip(proposal)
                 .is_none_or(|(guard, it)| guard.admits(it))
@@ -230,7 +245,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// accepted, as happens after the clocks were set back.
     fn awaits_the_future(&self) -> bool {
         self.clock_guard.as_ref().is_some_and(|guard| {
-            let time = M::latest_awaited_time(self.state());
+            let transactions = self.event_loop.machine().as_transactions();
+            let time = transactions.and_then(|it| it.latest_awaited_time(self.state()));
             time.is_some_and(|time| !guard.admits(Proposal::Ordered(time)))
         })
     }
@@ -244,7 +260,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// Exchanges clock probes with the other members, and judges whether this member's clock can be
     /// trusted. Returns false if the member has no clock guard.
     fn compare_clocks(&mut self, uptime: impl Fn() -> Duration) -> bool {
-        let witnesses = self.event_loop.machine().clock_witnesses(self.state());
+        let witnesses = self.clock_witnesses();
         let (Some(guard), Some(witnesses)) = (&mut self.clock_guard, witnesses) else {
             return false;
         };
@@ -290,7 +306,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             self.changes.note_leadership(leadership);
         }
         if self.changes.is_sample_due(now) {
-            self.changes.note_members(M::describe_members(self.state()));
+            let members = describe_members(self.event_loop.machine(), self.state());
+            self.changes.note_members(members);
             self.changes.note_readiness(now, self.readiness());
         }
     }
@@ -370,6 +387,22 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.state()
     }
 
+    /// The keyspace, if the protocol has one.
+    pub(crate) fn keyspace(&self) -> Option<&Keyspace> {
+        let transactions = self.event_loop.machine().as_transactions()?;
+        Some(transactions.keyspace(self.state()))
+    }
+
+    fn clock_witnesses(&self) -> Option<Witnesses> {
+        let transactions = self.event_loop.machine().as_transactions()?;
+        Some(transactions.clock_witnesses(self.state()))
+    }
+
+    fn membership(&self) -> Option<Membership> {
+        let members = self.event_loop.machine().as_members()?;
+        members.membership(self.state())
+    }
+
     fn roster(&self) -> Option<&Roster> {
         self.event_loop.io().transport.roster()
     }
@@ -379,12 +412,14 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     pub(crate) fn exclusion(&self) -> Option<Exclusion> {
         let me = self.event_loop.node_id();
         let roster = self.roster()?;
-        let own = M::membership(self.state());
+        let own = self.membership();
         let reported = roster
             .reported_membership()
             .filter(|it| own.is_some_and(|own| own.index <= it.index));
         let counts = |node: &NodeId| reported.or(own).is_none_or(|it| it.nodes.contains(*node));
-        if roster.rejecting().filter(counts).count() > self.event_loop.machine().byzantine_max() {
+        let members = self.event_loop.machine().as_members();
+        let byzantine_max = members.map_or(0, Members::byzantine_max);
+        if roster.rejecting().filter(counts).count() > byzantine_max {
             return Some(Exclusion::Rejected(me));
         }
         (!reported?.nodes.contains(me)).then_some(Exclusion::Removed(me))
@@ -425,14 +460,14 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
 
     /// Returns a refusal if `command` would add a node that rejects the current journal of some
     /// member as outdated. Once the node had joined, its rejection would exclude that member. This
-    /// can only happen in a protocol with a [membership](crate::served::Operated::membership) that
+    /// can only happen in a protocol with a [membership](crate::served::Members::membership) that
     /// changes, where nodes run outside the cluster.
     fn refusal_to_add(&self, command: &Command) -> Option<Answer> {
         let Command::Members(MemberChange::AddLearner(node)) = command else {
             return None;
         };
         let roster = self.roster()?;
-        let members = M::membership(self.state())?.nodes;
+        let members = self.membership()?.nodes;
         let rejected = roster.rejected_by(*node).intersection(members);
         let silenced: NodeSet = rejected.iter().filter(|it| !roster.rejects(*it)).collect();
         (!silenced.is_empty()).then(|| {
@@ -454,16 +489,17 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
 
     fn forget(&mut self, node: NodeId) -> Value {
         let me = self.event_loop.node_id();
-        let machine = self.event_loop.machine();
+        let members = self.event_loop.machine().as_members();
         // A spare (a node outside the membership) counts no votes, so it may always forget a
         // journal. It is then like a new node that never saw the old journal.
-        let is_spare =
-            M::membership(self.state()).is_some_and(|it| it.is_committed && !it.nodes.contains(me));
-        if is_spare || machine.tolerates_empty_disk(self.state(), node) {
+        let is_spare = self
+            .membership()
+            .is_some_and(|it| it.is_committed && !it.nodes.contains(me));
+        if is_spare || members.is_some_and(|it| it.tolerates_empty_disk(self.state(), node)) {
             let forgotten = self.event_loop.io_mut().transport.forget(node, None);
             return done(forgotten.map_err(|error| format!("cannot write the roster: {error}")));
         }
-        Value::Error(match M::membership(self.state()) {
+        Value::Error(match self.membership() {
             Some(_) => format!("BUSY the removal of {node} is not committed here"),
             None => format!(
                 "ERR {} cannot take {node} back with an empty disk: see \"A lost disk\" in \
@@ -509,6 +545,15 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.fetch(connection, &(mark, self.state().durable.clone()))
     }
 
+    fn fetch_requests(&mut self, connection: u64) -> Value {
+        let Some(state) = self.exports.get(&connection) else {
+            return done(Err("begin with EXPORT without a key".into()));
+        };
+        let ids = self.event_loop.machine().as_request_ids();
+        let requests = ids.map(|it| it.remembered(state)).unwrap_or_default();
+        self.fetch(connection, &requests)
+    }
+
     fn fetch(&mut self, connection: u64, content: &impl serde::Serialize) -> Value {
         let bytes =
             postcard::to_stdvec(content).expect("plain data in memory always has an encoding");
@@ -536,19 +581,20 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let Some(state) = self.exports.get(&connection) else {
             return done(Err("begin with EXPORT without a key".into()));
         };
-        if let Some(keyspace) = M::keyspace(state) {
-            return page(keyspace, after);
+        let machine = self.event_loop.machine();
+        if let Some(transactions) = machine.as_transactions() {
+            return page(transactions.keyspace(state), after);
         }
-        let after = after.map(|key| String::from_utf8_lossy(&key).into());
-        let Some(entries) = M::entries(state, after.map_or(Bound::Unbounded, Bound::Excluded))
-        else {
+        let Some(export) = machine.as_export() else {
             return done(Err(format!(
                 "{} is no replicated key-value store: use `quorate backup`",
                 M::NAME
             )));
         };
+        let after = after.map(|key| String::from_utf8_lossy(&key).into());
+        let keys = export.keys(state, after.map_or(Bound::Unbounded, Bound::Excluded));
         let pair = |key| [Value::Bulk(key), Value::Nil];
-        Value::Array(entries.into_iter().flat_map(pair).collect())
+        Value::Array(keys.into_iter().flat_map(pair).collect())
     }
 
     /// True if the other members would still have a quorum without this one.
@@ -572,11 +618,11 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn states(&self) -> Vec<(&'static str, String)> {
         let mut states = M::status(self.state());
         states.extend(self.event_loop.machine().counters());
-        states.extend(M::keyspace(self.state()).into_iter().flat_map(usage));
+        states.extend(self.keyspace().into_iter().flat_map(usage));
         let resident = memory_stats::memory_stats().map(|it| it.physical_mem.to_string());
         states.extend(resident.map(|bytes| ("used_memory_rss", bytes)));
         states.push(("ready", self.unreadiness().unwrap_or_else(|| "yes".into())));
-        if let Some(membership) = M::membership(self.state()) {
+        if let Some(membership) = self.membership() {
             let stage = if membership.is_committed {
                 "committed"
             } else {
@@ -651,10 +697,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             RequestKind::Forget(node) => self.forget(node),
             RequestKind::Fence(node, journal) => self.fence(now, node, journal)?,
             RequestKind::FetchDisk(node, journal) => self.fetch_disk(connection, node, journal),
-            RequestKind::FetchRequests => match self.exports.get(&connection).map(M::requests) {
-                Some(requests) => self.fetch(connection, &requests),
-                None => done(Err("begin with EXPORT without a key".into())),
-            },
+            RequestKind::FetchRequests => self.fetch_requests(connection),
             RequestKind::FetchNext => self.fetch_next(connection),
             RequestKind::Export(after) => self.export(connection, after),
             RequestKind::Chaos(chaos) => {
@@ -695,7 +738,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         Ok(call)
     }
 
-    /// The metrics page: see [`crate::metrics`].
+    /// The metrics page: see [`crate::member::metrics`].
     fn metrics(&self) -> String {
         let Io {
             transport, flush, ..
@@ -747,6 +790,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn stored(&self) -> Vec<Stored> {
         self.event_loop.machine().stored(self.state())
     }
+}
+
+fn describe_members<M: Served>(machine: &M, state: &State<M>) -> Option<String> {
+    machine.as_members()?.describe(state)
 }
 
 /// The number of items of all kinds that garbage collection has yet to free.

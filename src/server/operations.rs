@@ -2,15 +2,13 @@
 
 pub(crate) mod backup;
 #[cfg(feature = "built-in")]
-pub mod export;
-pub(crate) mod imported;
+pub(crate) mod export;
 pub mod init;
 #[cfg(feature = "built-in")]
 pub(crate) mod list_timeouts;
 pub mod operator;
 #[cfg(feature = "built-in")]
 mod read_only;
-pub(crate) mod reload;
-pub mod replace;
+pub(crate) mod replace;
 #[cfg(feature = "built-in")]
-pub mod salvage;
+pub(crate) mod salvage;

@@ -1,7 +1,5 @@
 //! The errors in a text that a user or a client gave.
 
-use quorate_protocols::storage::database::UnknownLevel;
-
 /// The reason why an argument of the command line, or of a client's command, was not understood.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseError {
@@ -30,7 +28,7 @@ pub enum ParseError {
         /// The name of the served machine.
         protocol: &'static str,
     },
-    /// The text is not a call of a registered protocol.
+    /// The text is not a call of a protocol of your own.
     #[error("that is no call ({reason}): give the name of a call and its fields, or JSON")]
     Call {
         /// The message of the JSON parser.
@@ -42,13 +40,10 @@ pub enum ParseError {
         /// The name of the served machine.
         protocol: &'static str,
     },
-    /// The database has no such consistency level.
-    #[error(transparent)]
-    Level(#[from] UnknownLevel),
-    /// The cache has no such consistency level.
-    #[error("unknown consistency {name}: use CURRENT, CACHED or STALE, or leave it out")]
-    Freshness {
-        /// The name that was given.
-        name: String,
+    /// The protocol has no such consistency level.
+    #[error("{reason}")]
+    Consistency {
+        /// The protocol's explanation, which lists its levels.
+        reason: String,
     },
 }

@@ -19,7 +19,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_server::local_cluster::Process;
+use quorate_server::command::local_cluster::Process;
 
 #[path = "common/namespace.rs"]
 mod namespace;

@@ -199,6 +199,82 @@ fn no_files_import_each_other_in_a_circle() {
     assert!(arrows.is_empty(), "move what these share: {arrows:#?}");
 }
 
+/// The layers of the server, from the bottom up.
+const SERVER_LAYERS: [&str; 7] = [
+    "settings",
+    "served",
+    "member",
+    "ports",
+    "caller",
+    "operations",
+    "command",
+];
+
+/// The position in [`SERVER_LAYERS`] of a file or module. The files that all layers share have
+/// none, which orders them before every layer.
+fn server_layer(path: &Path) -> Option<usize> {
+    let within = path.strip_prefix(root().join("src/server")).ok()?;
+    let top = Path::new(within.iter().next()?).file_stem()?;
+    SERVER_LAYERS.iter().position(|layer| top == *layer)
+}
+
+#[test]
+fn the_layers_of_the_server_use_only_those_below() {
+    let shared = ["lib.rs", "clock.rs", "parse_error.rs"];
+    let mut downward = 0;
+    for (path, text) in sources("src/server") {
+        let layer = server_layer(&path);
+        let file = path.display();
+        let is_shared = shared.iter().any(|name| path.ends_with(name));
+        assert!(layer.is_some() || is_shared, "move {file} into a layer");
+        // `imports` does not look into braces.
+        for line in code(&text).filter(|line| line.contains("crate::{")) {
+            let hides = SERVER_LAYERS.iter().any(|layer| line.contains(layer));
+            assert!(!hides && line.ends_with(';'), "{file}: split `{line}`");
+        }
+        for used in imports(&path.with_extension(""), &text) {
+            let other = server_layer(&used);
+            assert!(other <= layer, "{file} uses {}", used.display());
+            downward += usize::from(other < layer);
+        }
+    }
+    assert!(downward > 100, "imports are found");
+}
+
+/// Values such as keyspaces belong to no protocol, and the caller runs the retry machine of
+/// `clients::service` as a library. Messages to users may list protocols in their sentences.
+#[test]
+fn in_the_server_only_served_names_a_protocol() {
+    let paths = "consensus:: commit:: storage:: membership:: clients::{ clients::batch \
+        clients::cache pbft::";
+    let names = "register raft pbft store cap cap-cp cap-ap gossip causal membership database \
+        cache log";
+    let server = root().join("src/server");
+    for (path, text) in sources("src/server") {
+        if server_layer(&path) == server_layer(&server.join("served")) {
+            continue;
+        }
+        // A demonstration is about one protocol, and chooses it by name as a user would.
+        let is_demonstration = path == server.join("command/demo.rs");
+        for line in code(&text) {
+            let has_path = paths.split(' ').any(|path| line.contains(path));
+            let mut after_enum = line.split("BuiltIn::").skip(1);
+            let has_variant = after_enum.any(|rest| rest.starts_with(char::is_uppercase));
+            // Some names are ordinary words too, such as the field `membership` of `INFO`.
+            let is_about_protocols = ["protocol", ".name", "::NAME"]
+                .iter()
+                .any(|it| line.contains(it));
+            let mut literals = line.split('"').skip(1).step_by(2);
+            let has_name = literals.any(|literal| names.split(' ').any(|name| name == literal));
+            assert!(
+                !(has_path || has_variant || has_name && is_about_protocols && !is_demonstration),
+                "{}: ask for a capability or the profile instead of `{line}`",
+                path.display()
+            );
+        }
+    }
+}
+
 /// Fails with every line of a source that `is_wrong`, given all lines and its index.
 #[track_caller]
 fn assert_no_line(advice: &str, is_wrong: impl Fn(&[&str], usize) -> bool) {

@@ -9,7 +9,7 @@ use quorate_machine::{Machine, NodeId, State};
 use quorate_runtime::journal::Disk;
 use quorate_runtime::net::{Counters, Refusal, Transport, Udp};
 use quorate_runtime::{EventLoop, Io, Stop};
-use quorate_server::inline_disk::Inline;
+use quorate_server::member::inline_disk::Inline;
 
 /// A node on a UDP socket and a disk.
 #[derive(Debug)]

@@ -12,12 +12,13 @@ use crate::members::{Members, eventually};
 use crate::observed::{Breaker, ObservedCaller};
 use crate::resp::request;
 use quorate_protocols::clients::service::{BreakerLimits, RetryLimits, Tenant};
-use quorate_server::caller::{
-    CallError, Deduplication, Policy, ServerError, ServerErrorKind, Unsupported,
-};
-use quorate_server::configuration::{Member, Settings};
-use quorate_server::redis::remote::Remote;
-use quorate_server::redis::resp::{Value, Version};
+use quorate_server::caller::{CallError, Policy, ServerError, ServerErrorKind, Unsupported};
+use quorate_server::member::Value;
+use quorate_server::ports::redis::remote::Remote;
+use quorate_server::ports::redis::resp::Version;
+use quorate_server::served::BuiltIn;
+use quorate_server::settings::profile::Deduplication;
+use quorate_server::settings::{Member, Settings};
 
 const LONG: Duration = Duration::from_secs(5);
 const SECOND: Duration = Duration::from_secs(1);
@@ -166,7 +167,7 @@ fn caller(members: &[&FakeMember], policy: Policy) -> ObservedCaller {
         members: Some(members.collect()),
         ..Settings::default()
     };
-    ObservedCaller::start(&settings.cluster().unwrap(), policy)
+    ObservedCaller::start(&settings.cluster(&BuiltIn::profiles()).unwrap(), policy)
 }
 
 /// Makes a call as a client of its own.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use quorate_checker::causality::{Operation, Pattern, Place, causal, convergent};
-use quorate_server::redis::remote::Remote;
-use quorate_server::redis::resp::Value;
+use quorate_server::member::Value;
+use quorate_server::ports::redis::remote::Remote;
 
 use crate::SetOnDrop;
 use crate::members::{Members, TIMEOUT, ask};

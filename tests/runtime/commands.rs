@@ -10,9 +10,9 @@ use std::process::Command;
 use quorate_machine::NodeId;
 use quorate_protocols::storage::register::{Durable, Register};
 use quorate_runtime::journal::Journal;
-use quorate_server::configuration::Settings;
-use quorate_server::loopback::free_addresses;
-use quorate_server::served::Served as _;
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::served::{BuiltIn, FromSettings as _};
+use quorate_server::settings::Settings;
 use tempfile::TempDir;
 
 use crate::members::{Finished, Members, quorate, run};
@@ -376,7 +376,14 @@ fn a_new_cluster_is_closed_to_other_hosts_and_users() {
     let expected = "REDISCLI_AUTH=$(cat far/clients.password) redis-cli -h 192.0.2.1 -p 6379";
     assert!(output.contains(expected), "{output}");
     let settings = Settings::read(&directory.join("far/n0.toml")).unwrap();
-    assert!(settings.cluster().unwrap().password().unwrap().is_some());
+    assert!(
+        settings
+            .cluster(&BuiltIn::profiles())
+            .unwrap()
+            .password()
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[test]
@@ -508,14 +515,14 @@ fn a_new_cluster_runs_and_is_restored_from_backups() {
 
 #[test]
 fn the_documented_settings_are_valid() {
-    let source = include_str!("../../src/server/configuration.rs");
+    let source = include_str!("../../src/server/settings.rs");
     let (_, example) = source.split_once("```toml").unwrap();
     let (example, _) = example.split_once("```").unwrap();
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("node.toml");
     fs::write(&file, example.replace("//!", "")).unwrap();
     let settings = Settings::read(&file).unwrap();
-    let cluster = settings.cluster().unwrap();
+    let cluster = settings.cluster(&BuiltIn::profiles()).unwrap();
     let member = settings.local_member(&cluster).unwrap();
     assert_eq!(member.listen.to_string(), "0.0.0.0:7000");
 }

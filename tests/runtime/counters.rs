@@ -23,18 +23,18 @@ use quorate_protocols::storage::{
     cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store,
 };
 use quorate_protocols::values::clock::HybridTime;
-use quorate_server::configuration::{Member, Settings};
-use quorate_server::served::{Answer, Command, Served};
+use quorate_server::served::{Answer, BuiltIn, Calls as _, Command, FromSettings, RequestIds as _};
+use quorate_server::settings::{Member, Settings};
 
 const LAST: u64 = u64::MAX;
 
 /// Three members on a perfect network.
-struct Cluster<M: Served> {
+struct Cluster<M: FromSettings> {
     machines: Vec<M>,
     states: Vec<State<M>>,
 }
 
-impl<M: Served> Cluster<M> {
+impl<M: FromSettings> Cluster<M> {
     /// Boots from prepared disks. The timers that `node` sets at its boot fire once.
     fn boot(protocol: &str, node: usize, prepare: impl Fn(&mut M::Durable)) -> Self {
         let member = |id| Member {
@@ -48,7 +48,7 @@ impl<M: Served> Cluster<M> {
             members: Some((0..3).map(member).collect()),
             ..Settings::default()
         };
-        let settings = settings.cluster().unwrap();
+        let settings = settings.cluster(&BuiltIn::profiles()).unwrap();
         let machines: Vec<M> = (0..3).map(|id| M::machine(&settings, NodeId(id))).collect();
         let mut durable = M::Durable::default();
         prepare(&mut durable);
@@ -103,7 +103,7 @@ impl<M: Served> Cluster<M> {
 
 /// Requires that a counter on the disk reaches its last value, and then does not wrap. Returns true
 /// if a write is acknowledged even then.
-fn ends<M: Served>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u64) -> bool {
+fn ends<M: FromSettings>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u64) -> bool {
     let [_, writes] = [LAST - 1, LAST].map(|start| {
         let mut cluster = Cluster::<M>::boot(protocol, 1, |durable| *counter(durable) = start);
         let writes = cluster.writes();

@@ -46,7 +46,7 @@ fn cut_off(protocol: &str, count: usize, options: &str) -> Members {
 /// Occupies both of the write batches that a member may have in progress, so that later writes
 /// queue.
 fn occupy_batches(members: &Members) -> [Client; 2] {
-    let name = match members.cluster.protocol.name() {
+    let name = match members.cluster.protocol.name {
         "raft" => "stored_pending_calls",
         _ => "stored_calls",
     };

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use quorate_server::local_cluster::Process;
+use quorate_server::command::local_cluster::Process;
 use tempfile::TempDir;
 
 use crate::members::{Finished, eventually, quorate, run};

@@ -15,8 +15,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
-use quorate_server::admin;
-use quorate_server::loopback::free_addresses;
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::ports::admin;
 
 use crate::members::{Members, TIMEOUT};
 pub(crate) use targets::journals::JOURNALS;

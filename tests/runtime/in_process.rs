@@ -9,11 +9,13 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use quorate_protocols::values::transaction::Batch;
-use quorate_server::configuration::{Member, Settings};
-use quorate_server::loopback::free_addresses;
-use quorate_server::redis::remote::Remote;
-use quorate_server::serve::{CallError, FaultInjection, ServeError, ServeOptions, Start, start};
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::command::{
+    CallError, FaultInjection, Registry, ServeError, ServeOptions, Start, start,
+};
+use quorate_server::ports::redis::remote::Remote;
 use quorate_server::served::{Answer, Command};
+use quorate_server::settings::{Member, Settings};
 
 use crate::members::{ask, eventually, http};
 
@@ -66,8 +68,17 @@ fn shutdown_frees_the_ports_and_the_journal() {
         admin: Some(admin.to_string()),
         ..settings(0, &addresses[..1], directory.path())
     };
-    let member = start(settings.clone(), options(Start::Bootstrap)).unwrap();
-    let twice = start(settings.clone(), options(Start::Recover));
+    let member = start(
+        Registry::built_in(),
+        settings.clone(),
+        options(Start::Bootstrap),
+    )
+    .unwrap();
+    let twice = start(
+        Registry::built_in(),
+        settings.clone(),
+        options(Start::Recover),
+    );
     assert!(matches!(twice, Err(ServeError::Listen(..))), "{twice:?}");
 
     let silent = [clients, admin].map(|port| TcpStream::connect(port).unwrap());
@@ -92,8 +103,12 @@ fn shutdown_frees_the_ports_and_the_journal() {
             && TcpListener::bind(admin).is_ok()
     });
     eventually("a restart with the value", || {
-        start(settings.clone(), options(Start::Recover))
-            .is_ok_and(|member| member.call(get()) == Ok(Answer::Value(Some("red".into()))))
+        start(
+            Registry::built_in(),
+            settings.clone(),
+            options(Start::Recover),
+        )
+        .is_ok_and(|member| member.call(get()) == Ok(Answer::Value(Some("red".into()))))
     });
 }
 
@@ -101,7 +116,7 @@ fn shutdown_frees_the_ports_and_the_journal() {
 fn an_asynchronous_call_needs_no_tokio_runtime() {
     let directory = tempfile::tempdir().unwrap();
     let settings = settings(0, &free_addresses(1).unwrap(), directory.path());
-    let member = start(settings, options(Start::Bootstrap)).unwrap();
+    let member = start(Registry::built_in(), settings, options(Start::Bootstrap)).unwrap();
     let client = member.client();
     let mut call = pin!(client.call_async(set("green")));
     let mut context = Context::from_waker(Waker::noop());
@@ -123,7 +138,7 @@ fn a_member_that_doubts_its_clock_is_busy_and_not_excluded() {
         ..settings(0, &free_addresses(3).unwrap(), directory.path())
     };
     // The other two members never start, so this one cannot compare its clock with theirs.
-    let member = start(settings, options(Start::Bootstrap)).unwrap();
+    let member = start(Registry::built_in(), settings, options(Start::Bootstrap)).unwrap();
     let batch = Batch {
         now: 0,
         is_logged: true,
@@ -143,9 +158,9 @@ fn a_reload_corrects_the_address_of_another_member() {
         admin: Some(admin.to_string()),
         ..settings(0, &wrong, directory.path())
     };
-    let first = start(misled, options(Start::Bootstrap)).unwrap();
+    let first = start(Registry::built_in(), misled, options(Start::Bootstrap)).unwrap();
     let second = settings(1, &right, directory.path());
-    let _second = start(second, options(Start::Bootstrap)).unwrap();
+    let _second = start(Registry::built_in(), second, options(Start::Bootstrap)).unwrap();
     assert!(http(admin, "GET /readyz").contains("503"));
 
     first.reload(settings(0, &right, directory.path()));

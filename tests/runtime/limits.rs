@@ -4,8 +4,8 @@ use std::fs;
 use std::io::Write as _;
 use std::net::TcpStream;
 
-use quorate_server::loopback::free_addresses;
-use quorate_server::redis::listener::CONNECTIONS_MAX;
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::ports::redis::CONNECTIONS_MAX;
 
 use crate::members::{Finished, Members, ask, eventually, http, quorate, run};
 

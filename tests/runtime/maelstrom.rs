@@ -12,7 +12,7 @@ use quorate_checker::histories::{
     CasCall, CasReply, Event, History, KeyValue, KeyValueCall, OperationId, linearizable,
 };
 use quorate_checker::histories::{Limits, Verdict};
-use quorate_server::maelstrom::LINE_BYTES_MAX;
+use quorate_server::ports::maelstrom::LINE_BYTES_MAX;
 use serde_json::{Value, json};
 
 use network::{

@@ -9,10 +9,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_machine::NodeId;
-use quorate_server::local_cluster::{Launch, LocalCluster, Process};
-use quorate_server::loopback::free_addresses;
-use quorate_server::redis::remote::{Remote, display};
-use quorate_server::redis::resp::Value;
+use quorate_server::command::local_cluster::{Launch, LocalCluster, Process};
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::member::Value;
+use quorate_server::ports::redis::remote::{Remote, display};
+use quorate_server::served::BuiltIn;
+use quorate_server::settings::profile::Profile;
 use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
@@ -113,13 +115,19 @@ impl Members {
         let addresses = free_addresses(count).unwrap();
         let directory = TempDir::new().unwrap();
         let program = Path::new(PROGRAM);
+        let protocol = Profile::select(&BuiltIn::profiles(), Some(protocol)).unwrap();
         let local = LocalCluster::create(program, directory.path(), 7, protocol, &addresses);
         Self::new(local.unwrap(), directory, options)
     }
 
     /// The cluster of these settings files.
     pub(crate) fn configured(directory: TempDir, settings: Vec<PathBuf>, options: &str) -> Self {
-        let local = LocalCluster::open(Path::new(PROGRAM), directory.path(), settings);
+        let local = LocalCluster::open(
+            Path::new(PROGRAM),
+            directory.path(),
+            settings,
+            &BuiltIn::profiles(),
+        );
         Self::new(local.unwrap(), directory, options)
     }
 
@@ -260,7 +268,7 @@ impl Members {
         eventually("a member that serves", || {
             let running = self.running().into_iter();
             let leads = |id: &usize| {
-                !matches!(self.cluster.protocol.name(), "raft" | "store")
+                !matches!(self.cluster.protocol.name, "raft" | "store")
                     || self.info(*id, "role") == "leader"
             };
             let serves = |id: &usize| {

@@ -5,10 +5,11 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use quorate_server::loopback::free_addresses;
-use quorate_server::metrics::CommandMetrics;
-use quorate_server::registry::ServedProtocol;
-use quorate_simulator::recordings::{check_history, replay};
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::member::CommandMetrics;
+use quorate_server::served::BuiltIn;
+use quorate_server::settings::profile::Profile;
+use quorate_simulator::recordings::{Protocols, check_history, replay};
 
 use crate::members::{Finished, Members, eventually, http};
 
@@ -61,7 +62,9 @@ const PROTOCOLS: [&str; 5] = ["raft", "pbft", "store", "database", "membership"]
 
 /// The metrics of one member of a new cluster, after a write.
 fn page_of_live_member(protocol: &str) -> String {
-    let count = ServedProtocol::from_name(protocol).unwrap().usual_size();
+    let count = Profile::select(&BuiltIn::profiles(), Some(protocol))
+        .unwrap()
+        .usual_size;
     let mut members = Members::prepare(protocol, count, "--bootstrap");
     let admin = free_addresses(1).unwrap()[0].1;
     members.serve(0, &format!("--admin={admin}"));
@@ -145,10 +148,10 @@ fn a_cluster_reports_metrics_and_its_recordings_are_replayed() {
     // A killed member's recording is complete up to its last output.
     let recordings = members.stop_recording();
     for recording in &recordings {
-        let replayed = replay(recording).unwrap();
+        let replayed = replay(recording, &Protocols::built_in()).unwrap();
         assert!(replayed.contains("recorded outputs"), "{replayed}");
     }
-    let verdict = check_history(&recordings, 0).unwrap();
+    let verdict = check_history(&recordings, 0, &Protocols::built_in()).unwrap();
     assert!(verdict.ends_with("are linearizable"), "{verdict}");
 }
 

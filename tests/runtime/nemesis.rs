@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use quorate_checker::action::Cut;
 use quorate_machine::NodeId;
-use quorate_server::configuration::ServedProtocol;
+use quorate_server::served::BuiltIn;
+use quorate_simulator::cluster::Subject;
 use quorate_simulator::nemesis::{Plan, cuts, outage, round};
+use quorate_simulator::recordings::Protocols;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 const PLAN: Plan = Plan {
-    protocol: ServedProtocol::Raft,
+    protocol: Subject::BuiltIn(BuiltIn::Raft),
     members: 5,
     clients: 8,
     pause: Duration::from_millis(2),
@@ -22,7 +24,7 @@ const PLAN: Plan = Plan {
 
 #[test]
 fn a_cluster_keeps_its_guarantees_under_faults_and_recovers() {
-    let tally = round(Path::new(PROGRAM), &PLAN).unwrap();
+    let tally = round(Path::new(PROGRAM), &PLAN, &Protocols::built_in()).unwrap();
     assert!(tally.answered > 100 && tally.faults.len() > 3, "{tally}");
 }
 
@@ -30,19 +32,19 @@ fn a_cluster_keeps_its_guarantees_under_faults_and_recovers() {
 #[ignore = "needs root, ip and nft"]
 fn a_cluster_in_network_namespaces_keeps_its_guarantees_under_faults() {
     let plan = Plan {
-        protocol: ServedProtocol::Register,
+        protocol: BuiltIn::Register.into(),
         namespaces: true,
         ..PLAN
     };
-    let tally = round(Path::new(PROGRAM), &plan).unwrap();
+    let tally = round(Path::new(PROGRAM), &plan, &Protocols::built_in()).unwrap();
     assert!(tally.answered > 100, "{tally}");
 }
 
 /// Requires that a new cluster serves within five seconds of this cut, in which n0 stands for
 /// the leader.
-fn serves_despite(protocol: ServedProtocol, members: usize, cut: &Cut) {
+fn serves_despite(protocol: BuiltIn, members: usize, cut: &Cut) {
     let plan = Plan {
-        protocol,
+        protocol: protocol.into(),
         members,
         ..PLAN
     };
@@ -52,14 +54,10 @@ fn serves_despite(protocol: ServedProtocol, members: usize, cut: &Cut) {
 
 #[test]
 fn a_store_serves_while_its_leader_is_deaf() {
-    serves_despite(ServedProtocol::Store, 3, &Cut::Deaf(NodeId(0)));
+    serves_despite(BuiltIn::Store, 3, &Cut::Deaf(NodeId(0)));
 }
 
 #[test]
 fn the_service_moves_from_a_worker_that_does_not_reach_the_lease_authority() {
-    serves_despite(
-        ServedProtocol::Membership,
-        5,
-        &Cut::Link(NodeId(0), NodeId(3)),
-    );
+    serves_despite(BuiltIn::Membership, 5, &Cut::Link(NodeId(0), NodeId(3)));
 }

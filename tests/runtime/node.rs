@@ -13,7 +13,7 @@ use quorate_runtime::journal::{Disk, Journal, JournalError, Problem};
 use quorate_runtime::net::Transport;
 use quorate_runtime::net::{Refusal, Wire};
 use quorate_runtime::{Effect, Runner, SELF_MESSAGES_MAX, Stop};
-use quorate_server::inline_disk::NoDisk;
+use quorate_server::member::inline_disk::NoDisk;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 

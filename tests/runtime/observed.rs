@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use quorate_protocols::clients::service::{Event, Refusal, Tenant};
 use quorate_server::caller::{Caller, CallerEvent, Client, Policy};
-use quorate_server::configuration::Cluster;
+use quorate_server::settings::Cluster;
 
 /// The events of a caller since its start.
 #[derive(Clone, Debug, Default)]

@@ -9,7 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_runtime::net::PEERS_MAX;
-use quorate_server::loopback::free_addresses;
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::served::BuiltIn;
 use tempfile::TempDir;
 
 use crate::members::{Finished, Members, ask, eventually, http, quorate, run};
@@ -660,7 +661,7 @@ fn members_have_host_names_and_reload_only_what_may_change() {
 
 #[test]
 fn the_journals_of_the_fuzz_corpus_are_valid() {
-    for protocol in crate::fuzz::JOURNALS {
+    for protocol in crate::fuzz::JOURNALS.map(BuiltIn::name) {
         let mut members = Members::prepare(protocol, 1, "");
         copy(&crate::fuzz::corpus(protocol), &journal(&members, 0));
         members.serve(0, "");

@@ -13,7 +13,8 @@ use quorate_protocols::consensus::pbft::{
     Sizes, Stable, View, Watermarks,
 };
 use quorate_protocols::values::kv::{Operation, RequestId};
-use quorate_server::keys::{KeyRing, PublicKey, SecretKey};
+use quorate_server::served::pbft::KeyRing;
+use quorate_server::settings::keys::{PublicKey, SecretKey};
 
 type Machine = Pbft<KeyRing>;
 

@@ -1,5 +1,6 @@
 //! A cluster of Raft: partitions, membership changes and snapshots.
 
+use quorate_simulator::recordings::Protocols;
 use std::time::Duration;
 
 use crate::members::{Finished, Members, ask, eventually, quorate, run};
@@ -134,8 +135,12 @@ fn recordings_have_bytes_deadlines_and_transactions() {
     eventually("its expiry", || {
         ask(&mut client, "MGET a n") == "(nothing)\n1"
     });
-    let report =
-        quorate_simulator::recordings::check_history(&members.stop_recording(), 0).unwrap();
+    let report = quorate_simulator::recordings::check_history(
+        &members.stop_recording(),
+        0,
+        &Protocols::built_in(),
+    )
+    .unwrap();
     assert!(
         report.ends_with("are linearizable") && !report.contains("which 0 "),
         "{report}"

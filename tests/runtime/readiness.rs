@@ -15,7 +15,7 @@ fn is_ready(members: &Members, id: usize) -> bool {
 
 /// A write at this member succeeds.
 fn serves(members: &Members, id: usize) -> bool {
-    match members.cluster.protocol.name() {
+    match members.cluster.protocol.name {
         "log" => members.ask(id, "RPUSH log item").parse::<u64>().is_ok(),
         _ => ["OK", "STORED"].contains(&members.ask(id, "SET colour green").as_str()),
     }
@@ -23,7 +23,7 @@ fn serves(members: &Members, id: usize) -> bool {
 
 /// A member that does not lead, if any does, and that takes writes or names the one that does.
 fn follower(members: &Members) -> usize {
-    match members.cluster.protocol.name() {
+    match members.cluster.protocol.name {
         "raft" | "store" => (members.leader() + 1) % members.settings.len(),
         _ => 1,
     }

@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use fastrand::Rng;
-use quorate_server::redis::remote::{Remote, display};
-use quorate_server::redis::resp::Value;
-use quorate_simulator::recordings::{check_history, examine};
+use quorate_server::member::Value;
+use quorate_server::ports::redis::remote::{Remote, display};
+use quorate_simulator::recordings::{Protocols, check_history, examine};
 
 use crate::SetOnDrop;
 use crate::members::{Finished, Members, eventually, quorate, run};
@@ -101,7 +101,7 @@ fn kill_leaders(kills: usize, options: &str, status: &str) {
     eventually(status, || {
         members.ask(members.leader(), "INFO").contains(status)
     });
-    let verdict = check_history(&members.stop_recording(), 0).unwrap();
+    let verdict = check_history(&members.stop_recording(), 0, &Protocols::built_in()).unwrap();
     let one_order = "all members executed the same commands";
     assert!(verdict.contains(one_order), "{verdict}");
     assert!(verdict.ends_with("are linearizable"), "{verdict}");
@@ -199,7 +199,7 @@ fn write_and_read(members: &[SocketAddr], client: usize, done: &AtomicUsize, sto
 
 /// Checks the recordings. Returns the numbers of acknowledged writes and of reads.
 fn check_quorum_reads(members: &mut Members) -> (usize, usize) {
-    let verdict = check_history(&members.stop_recording(), 0).unwrap();
+    let verdict = check_history(&members.stop_recording(), 0, &Protocols::built_in()).unwrap();
     let number_before = |text: &str| -> usize {
         let (before, _) = verdict.split_once(text).expect(&verdict);
         before.split_whitespace().last().unwrap().parse().unwrap()
@@ -267,7 +267,9 @@ fn a_read_of_an_older_version_is_found() {
     assert_eq!(one.ask(0, "SET k v"), "OK");
     assert_eq!(other.ask(0, "GET k"), "(nothing)");
     let recordings: Vec<PathBuf> = [one.stop_recording(), other.stop_recording()].concat();
-    let violation = check_history(&recordings, 0).unwrap_err().to_string();
+    let violation = check_history(&recordings, 0, &Protocols::built_in())
+        .unwrap_err()
+        .to_string();
     let expected = "n0 read k as None, version None, after ";
     assert!(violation.starts_with(expected), "{violation}");
 }
@@ -281,7 +283,7 @@ fn recordings_without_a_read_have_nothing_to_check() {
         for command in commands.split(',') {
             members.ask(0, command);
         }
-        let checked = examine(&members.stop_recording(), 0).unwrap();
+        let checked = examine(&members.stop_recording(), 0, &Protocols::built_in()).unwrap();
         assert_eq!(checked.is_vacuous, is_vacuous, "{}", checked.report);
     }
 }

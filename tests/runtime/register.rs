@@ -12,13 +12,14 @@ use quorate_checker::histories::{
 };
 use quorate_machine::NodeId;
 use quorate_protocols::clients::service::Tenant;
-use quorate_protocols::storage::register::{Reads, Register};
+use quorate_protocols::storage::register::Register;
 use quorate_runtime::net::{Refusal, Wire};
 use quorate_server::caller::{CallError, Caller, Client, Policy};
-use quorate_server::configuration::Settings;
-use quorate_server::redis::remote::display;
-use quorate_server::redis::resp::Value;
-use quorate_server::served::Served as _;
+use quorate_server::member::Value;
+use quorate_server::ports::redis::remote::display;
+use quorate_server::served::{BuiltIn, FromSettings as _};
+use quorate_server::settings::Reads;
+use quorate_server::settings::Settings;
 
 use crate::members::{Finished, Members, TIMEOUT, eventually};
 use crate::{SetOnDrop, store};
@@ -257,7 +258,7 @@ fn nodes_with_other_quorum_sizes_are_ignored() {
         write_quorum: Some(3),
         ..Settings::read(&members.settings[1]).unwrap()
     };
-    let other = Register::identity(&settings.cluster().unwrap(), NodeId(1));
+    let other = Register::identity(&settings.cluster(&BuiltIn::profiles()).unwrap(), NodeId(1));
     let datagram = Wire::new(&other).seal(NodeId(0), &store(1, "key", "value"));
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = members.cluster.members[&NodeId(0)];

@@ -9,9 +9,9 @@ use quorate_machine::{Machine, NodeId, boot};
 use quorate_protocols::clients::service::Tenant;
 use quorate_protocols::consensus::pbft::Pbft;
 use quorate_server::caller::Policy;
-use quorate_server::keys::KeyRing;
-use quorate_server::redis::resp::Value;
-use quorate_server::served::{Command, Served};
+use quorate_server::member::Value;
+use quorate_server::served::pbft::KeyRing;
+use quorate_server::served::{Calls as _, Command, FromSettings as _, RequestIds as _};
 
 use crate::members::{LONG_DEADLINE, Members, ask};
 use crate::observed::ObservedCaller;

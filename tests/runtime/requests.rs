@@ -8,8 +8,8 @@ use quorate_protocols::consensus::raft::{self, server::Server};
 use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::storage::register::{self, Register};
 use quorate_server::clock::with_clock_at;
-use quorate_server::requests::{CALL_TIMEOUT, Reply, RequestTable, WAITING_MAX};
-use quorate_server::served::{Answer, Command, Served as _};
+use quorate_server::member::requests::{CALL_TIMEOUT, Reply, RequestTable, WAITING_MAX};
+use quorate_server::served::{Answer, Command, FromSettings as _};
 
 use crate::members::Members;
 

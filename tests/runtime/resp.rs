@@ -3,8 +3,9 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_protocols::values::transaction::VALUE_BYTES_MAX;
-use quorate_server::redis::resp::{
-    LINE_BYTES_MAX, Malformed, Parser, Read, Value, Version, reply, write_request,
+use quorate_server::member::Value;
+use quorate_server::ports::redis::resp::{
+    LINE_BYTES_MAX, Malformed, Parser, Read, Version, reply, write_request,
 };
 
 /// The first request as text, and its length.

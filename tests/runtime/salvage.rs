@@ -5,8 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use quorate_server::configuration::Settings;
 use quorate_server::operations::init;
+use quorate_server::served::BuiltIn;
+use quorate_server::settings::Settings;
 use tempfile::TempDir;
 
 use crate::members::{Finished, Members, ask, eventually, quorate, run};
@@ -33,7 +34,12 @@ fn successor(old: &Members) -> Members {
         ..Settings::default()
     };
     let directory = TempDir::new().unwrap();
-    let files = init::write(&directory.path().join("cluster"), settings).unwrap();
+    let files = init::write(
+        &directory.path().join("cluster"),
+        settings,
+        &BuiltIn::profiles(),
+    )
+    .unwrap();
     Members::configured(directory, files, "")
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::thread;
 
-use quorate_server::redis::resp::Value;
+use quorate_server::member::Value;
 
 use crate::members::{Finished, Members, ask, eventually};
 

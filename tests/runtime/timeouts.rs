@@ -5,9 +5,9 @@ use std::fs;
 
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::server::Server;
-use quorate_server::configuration::{ConfigurationError, ServedProtocol};
-use quorate_server::served::Served as _;
-use quorate_server::timeouts::TimeoutError;
+use quorate_server::served::{BuiltIn, FromSettings as _, Served as _};
+use quorate_server::settings::ConfigurationError;
+use quorate_server::settings::timeouts::TimeoutError;
 
 use crate::members::{Finished, Members, eventually, quorate, run};
 
@@ -63,7 +63,7 @@ fn the_drift_of_leases_is_compared_with_the_configured_election_timeout() {
 
 #[test]
 fn every_protocol_lists_valid_defaults_under_distinct_names() {
-    for protocol in ServedProtocol::ALL.map(ServedProtocol::name) {
+    for protocol in BuiltIn::ALL.map(BuiltIn::name) {
         let Finished {
             status,
             output: list,

@@ -7,21 +7,20 @@ use std::path::PathBuf;
 use clap::ValueEnum as _;
 use quorate_machine::NodeId;
 use quorate_protocols::storage::register::Register;
-use quorate_server::configuration::ServedProtocol;
-use quorate_server::recording::{self, Recording, RecordingError, replay};
-use quorate_server::served::{Served, ServedVisitor, visit};
+use quorate_server::member::recording::{self, Recording, RecordingError, replay};
+use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
 use quorate_simulator::cluster::{Bug, Plan, Scenario, Violation, run, run_seeds, visit_simulated};
-use quorate_simulator::recordings::check_history;
+use quorate_simulator::recordings::{Protocols, check_history};
 use tempfile::TempDir;
 
 /// The seeds of each protocol, unless `CLUSTER_SEEDS` says otherwise.
 const SEEDS: u64 = 1_000;
 
 /// Runs many seeds of a protocol: none violates anything, and each kind of fault occurs.
-fn survives_faults(protocol: ServedProtocol) {
+fn survives_faults(protocol: BuiltIn) {
     let seeds = std::env::var("CLUSTER_SEEDS").ok();
     let seeds = seeds.and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS);
-    let report = run_seeds(protocol, 0..seeds, None);
+    let report = run_seeds(&protocol.into(), 0..seeds, None);
     let name = protocol.name();
     if let Some((seed, violation)) = report.violations.first() {
         let log = run(plan(protocol, *seed)).log;
@@ -52,7 +51,7 @@ fn survives_faults(protocol: ServedProtocol) {
     ] {
         assert!(report.tally.of(what) > 0, "{name} had no {what}");
     }
-    if let ServedProtocol::Raft | ServedProtocol::Pbft = protocol {
+    if let BuiltIn::Raft | BuiltIn::Pbft = protocol {
         assert!(report.tally.of("starts apart") > seeds / 2);
     }
 }
@@ -61,13 +60,13 @@ macro_rules! survive_faults {
     ($($name:ident: $protocol:ident,)*) => {
         $(#[test]
         fn $name() {
-            survives_faults(ServedProtocol::$protocol);
+            survives_faults(BuiltIn::$protocol);
         })*
 
         /// No protocol is forgotten.
         #[test]
         fn every_protocol_is_simulated() {
-            assert_eq!([$(ServedProtocol::$protocol),*], ServedProtocol::ALL);
+            assert_eq!([$(BuiltIn::$protocol),*], BuiltIn::ALL);
         }
     };
 }
@@ -96,9 +95,9 @@ fn every_scenario_ends_in_service() {
     }
 }
 
-fn plan(protocol: ServedProtocol, seed: u64) -> Plan {
+fn plan(protocol: BuiltIn, seed: u64) -> Plan {
     Plan {
-        protocol,
+        protocol: protocol.into(),
         seed,
         bug: None,
         log: true,
@@ -107,7 +106,7 @@ fn plan(protocol: ServedProtocol, seed: u64) -> Plan {
 
 #[test]
 fn a_run_is_a_function_of_its_seed() {
-    for protocol in ServedProtocol::ALL {
+    for protocol in BuiltIn::ALL {
         let one = run(plan(protocol, 5));
         let again = run(plan(protocol, 5));
         assert_eq!(one.digest, again.digest);
@@ -119,20 +118,20 @@ fn a_run_is_a_function_of_its_seed() {
 }
 
 /// The protocol that catches each seeded bug, and the number of seeds in which one does.
-fn caught_by(bug: Bug) -> (ServedProtocol, u64) {
+fn caught_by(bug: Bug) -> (BuiltIn, u64) {
     match bug {
-        Bug::NoFlush => (ServedProtocol::Register, 10),
-        Bug::SendBeforeFlush | Bug::BootForgotten => (ServedProtocol::Log, 10),
-        Bug::ReplyBeforeFlush => (ServedProtocol::Gossip, 50),
-        Bug::NoJournal => (ServedProtocol::Raft, 10),
-        Bug::DamageCut => (ServedProtocol::Database, 100),
-        Bug::FailureIgnored => (ServedProtocol::Causal, 50),
-        Bug::StaleSnapshot | Bug::ChecksumUnchecked => (ServedProtocol::Log, 20),
-        Bug::RenameBeforeFlush => (ServedProtocol::Database, 50),
-        Bug::ClientIdsReused => (ServedProtocol::Database, 20),
-        Bug::UnknownReportedAsFailed => (ServedProtocol::CapCp, 10),
-        Bug::BlindRetry => (ServedProtocol::Raft, 20),
-        Bug::ReceiverUnchecked => (ServedProtocol::Log, 300),
+        Bug::NoFlush => (BuiltIn::Register, 10),
+        Bug::SendBeforeFlush | Bug::BootForgotten => (BuiltIn::Log, 10),
+        Bug::ReplyBeforeFlush => (BuiltIn::Gossip, 50),
+        Bug::NoJournal => (BuiltIn::Raft, 10),
+        Bug::DamageCut => (BuiltIn::Database, 100),
+        Bug::FailureIgnored => (BuiltIn::Causal, 50),
+        Bug::StaleSnapshot | Bug::ChecksumUnchecked => (BuiltIn::Log, 20),
+        Bug::RenameBeforeFlush => (BuiltIn::Database, 50),
+        Bug::ClientIdsReused => (BuiltIn::Database, 20),
+        Bug::UnknownReportedAsFailed => (BuiltIn::CapCp, 10),
+        Bug::BlindRetry => (BuiltIn::Raft, 20),
+        Bug::ReceiverUnchecked => (BuiltIn::Log, 300),
     }
 }
 
@@ -157,13 +156,13 @@ fn every_bug_is_caught() {
 /// Replays a recording, and counts its steps and outputs.
 struct Replay(Vec<u8>);
 
-impl ServedVisitor for Replay {
+impl Visitor for Replay {
     type Output = Result<(usize, usize), RecordingError>;
 
-    fn visit<M: Served>(self) -> Self::Output {
+    fn visit<M: FromSettings>(self, _: Factory<M>) -> Self::Output {
         let mut recording = Recording::open(Cursor::new(self.0))?;
         let settings = recording::settings(&recording)?;
-        let cluster = settings.cluster().unwrap();
+        let cluster = settings.cluster(&BuiltIn::profiles()).unwrap();
         let machine = M::machine(&cluster, NodeId(settings.id.unwrap()));
         let replayed = replay(&machine, &mut recording)?;
         Ok((replayed.steps, replayed.outputs))
@@ -172,7 +171,7 @@ impl ServedVisitor for Replay {
 
 #[test]
 fn recordings_replay() {
-    for protocol in ServedProtocol::ALL {
+    for protocol in BuiltIn::ALL {
         let mut boots = 0;
         let mut steps = 0;
         let mut outputs = 0;
@@ -196,7 +195,7 @@ fn the_recordings_of_a_run_lead_to_the_same_verdict() {
     let verdicts = |bug, seed| {
         let outcome = run(Plan {
             bug,
-            ..plan(ServedProtocol::Raft, seed)
+            ..plan(BuiltIn::Raft, seed)
         });
         let directory = TempDir::new().unwrap();
         let files =
@@ -205,7 +204,10 @@ fn the_recordings_of_a_run_lead_to_the_same_verdict() {
         for (file, recording) in files.iter().zip(outcome.recordings) {
             fs::write(file, recording).unwrap();
         }
-        (outcome.violation, check_history(&files, 0))
+        (
+            outcome.violation,
+            check_history(&files, 0, &Protocols::built_in()),
+        )
     };
     for seed in 0..10 {
         let (violation, checked) = verdicts(None, seed);
@@ -225,15 +227,12 @@ fn the_recordings_of_a_run_lead_to_the_same_verdict() {
 #[test]
 fn a_truncated_recording_replays_to_its_end() {
     // Recordings of first boots, which begin with an empty disk.
-    let recordings = run(plan(ServedProtocol::Raft, 1))
-        .recordings
-        .into_iter()
-        .take(3);
+    let recordings = run(plan(BuiltIn::Raft, 1)).recordings.into_iter().take(3);
     let whole = recordings.max_by_key(Vec::len).unwrap();
-    let all = visit(ServedProtocol::Raft, Replay(whole.clone())).unwrap();
+    let all = BuiltIn::Raft.visit(Replay(whole.clone())).unwrap();
     let mut fewer = 0;
     for end in (600..whole.len()).step_by(whole.len() / 50) {
-        let some = visit(ServedProtocol::Raft, Replay(whole[..end].to_vec())).unwrap();
+        let some = BuiltIn::Raft.visit(Replay(whole[..end].to_vec())).unwrap();
         assert!(some <= all);
         fewer += usize::from(some < all);
     }
@@ -242,16 +241,16 @@ fn a_truncated_recording_replays_to_its_end() {
 
 #[test]
 fn a_damaged_recording_is_refused_and_another_machine_differs() {
-    let recordings = run(plan(ServedProtocol::Register, 1)).recordings;
+    let recordings = run(plan(BuiltIn::Register, 1)).recordings;
     let whole = recordings.into_iter().max_by_key(Vec::len).unwrap();
     for at in (0..whole.len()).step_by(whole.len() / 100) {
         let mut damaged = whole.clone();
         damaged[at] ^= 1;
-        match visit(ServedProtocol::Register, Replay(damaged)) {
+        match BuiltIn::Register.visit(Replay(damaged)) {
             Err(RecordingError::Damaged { .. } | RecordingError::NotARecording) => {}
             // A length beyond the end of the file looks like a truncated recording.
             Ok((steps, _)) => {
-                let all = visit(ServedProtocol::Register, Replay(whole.clone())).unwrap();
+                let all = BuiltIn::Register.visit(Replay(whole.clone())).unwrap();
                 assert!(steps <= all.0, "byte {at}");
             }
             Err(error) => panic!("byte {at}: {error}"),
@@ -260,7 +259,7 @@ fn a_damaged_recording_is_refused_and_another_machine_differs() {
     let mut recording = Recording::open(Cursor::new(whole)).unwrap();
     let settings = recording::settings(&recording).unwrap();
     let other = NodeId((settings.id.unwrap() + 1) % 3);
-    let machine = Register::machine(&settings.cluster().unwrap(), other);
+    let machine = Register::machine(&settings.cluster(&BuiltIn::profiles()).unwrap(), other);
     let replayed = replay(&machine, &mut recording);
     assert!(matches!(replayed, Err(RecordingError::Differs { .. })));
 }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::register::Register;
-use quorate_server::configuration::Settings;
-use quorate_server::recording;
+use quorate_server::member::recording;
 use quorate_server::served::{Answer, Command};
+use quorate_server::settings::Settings;
 
 /// The bytes of a recording of one call.
 fn record(command: Command, answer: Answer) -> Vec<u8> {

@@ -18,8 +18,8 @@ use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{
     cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store,
 };
-use quorate_server::configuration::{Cluster, Member, ServedProtocol, Settings};
-use quorate_server::served::{Served, ServedVisitor, visit};
+use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
+use quorate_server::settings::{Cluster, Member, Settings};
 
 /// The fields that name nodes or hold their keys. They are not compared, except for the sizes of
 /// their quorums: see [`has_served_quorums`].
@@ -102,10 +102,10 @@ fn correct<M: Machine>(world: &AnyWorld) -> Option<&M> {
 /// The settings of the first member of a cluster, as `quorate serve` builds it.
 struct Build(Cluster);
 
-impl ServedVisitor for Build {
+impl Visitor for Build {
     type Output = String;
 
-    fn visit<M: Served>(self) -> String {
+    fn visit<M: FromSettings>(self, _: Factory<M>) -> String {
         settings(&M::machine(&self.0, NodeId(0)))
     }
 }
@@ -115,7 +115,7 @@ impl ServedVisitor for Build {
 ///
 /// An operator can also give the register other quorums and regular reads. The worlds of `register`
 /// have those under other names.
-fn served(protocol: ServedProtocol) -> Vec<String> {
+fn served(protocol: BuiltIn) -> Vec<String> {
     let member = |id| Member {
         id,
         address: format!("127.0.0.1:{}", 7000 + id),
@@ -137,18 +137,15 @@ fn served(protocol: ServedProtocol) -> Vec<String> {
         ..default.clone()
     };
     // Gossip has partial views from 65 members on.
-    let count = if protocol == ServedProtocol::Gossip {
-        65
-    } else {
-        5
-    };
+    let count = if protocol == BuiltIn::Gossip { 65 } else { 5 };
     let large = Settings {
         members: Some((0..count).map(member).collect()),
         ..default.clone()
     };
-    let clusters = [default, with_lease, with_spare, large].map(|settings| settings.cluster());
+    let clusters = [default, with_lease, with_spare, large]
+        .map(|settings| settings.cluster(&BuiltIn::profiles()));
     let valid = clusters.into_iter().flatten();
-    valid.map(|it| visit(protocol, Build(it))).collect()
+    valid.map(|it| protocol.visit(Build(it))).collect()
 }
 
 /// The first machine of a world, if that is of a kind that can be served.
@@ -177,7 +174,7 @@ fn machine(world: &AnyWorld) -> Option<&dyn Debug> {
 #[test]
 fn served_worlds_differ_from_what_is_served_in_sizes_only() {
     let mut expected: Vec<(&str, String)> = Vec::new();
-    for protocol in ServedProtocol::ALL {
+    for protocol in BuiltIn::ALL {
         let variants = served(protocol);
         assert!(!variants.is_empty(), "{} has no cluster", protocol.name());
         expected.extend(variants.into_iter().map(|it| (protocol.name(), it)));

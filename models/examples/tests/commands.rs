@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use quorate::program::DEPLOY_COMMANDS;
-use quorate::server::loopback::free_addresses;
+use quorate::server::command::loopback::free_addresses;
 
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
 const BRACHA: &str = env!("CARGO_BIN_EXE_bracha");

@@ -1,8 +1,8 @@
 //! The requests and replies in a recording of `quorate serve --record`.
 //!
-//! `quorate_server::recording` defines the format. Using its types would require compiling all
-//! protocols, so this reader decodes the enum variants by hand, from their numbers. To keep the two
-//! in step, a test of the simulator writes each variant and reads it back with this module.
+//! `quorate_server::member::recording` defines the format. Using its types would require compiling
+//! all protocols, so this reader decodes the enum variants by hand, from their numbers. To keep the
+//! two in step, a test of the simulator writes each variant and reads it back with this module.
 
 use std::collections::HashMap;
 use std::io::{self, Read};

@@ -9,14 +9,14 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::time::Duration;
 
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_server::configuration::ServedProtocol;
-use quorate_server::requests::{self, CALL_TIMEOUT, Request, RequestKind};
-use quorate_server::served::{Answer, Command, Served};
+use quorate_server::member::requests::{self, CALL_TIMEOUT, Request, RequestKind};
+use quorate_server::served::{Answer, BuiltIn, Command, Served};
 
 use super::faults::random_duration;
 use super::{
     ANTI_ENTROPY, Bug, CLIENT_TIMEOUT, COUNTER, Connection, Event, FAILOVER_MAX, FAULT_PHASE,
-    Guarantee, KEYS, PendingCall, Phase, RECOVERY_MAX, SERVICE, Simulation, Violation, guarantee,
+    Guarantee, KEYS, PendingCall, Phase, RECOVERY_MAX, SERVICE, Simulation, Subject, Violation,
+    guarantee,
 };
 use crate::history::{Effect, effect, operation};
 
@@ -27,7 +27,7 @@ const PAGE: u32 = 40;
 impl<M: Served> Simulation<M> {
     /// Gives each client its script for the recovery: some writes, then reads of everything.
     pub(super) fn write_scripts(&mut self) {
-        if let Some(workload) = self.workload {
+        if let Some(workload) = &self.workload {
             // Each client makes each of its calls once, starting at its current position, unless
             // all the members that it may contact are down permanently.
             for (number, client) in self.clients.iter_mut().enumerate() {
@@ -48,9 +48,9 @@ impl<M: Served> Simulation<M> {
             }
             return;
         }
-        match guarantee(self.plan.protocol) {
+        match guarantee(&self.plan.protocol) {
             Guarantee::Linearizable | Guarantee::Convergent => {
-                let counter = can_add(self.plan.protocol).then_some(COUNTER);
+                let counter = can_add(&self.plan.protocol).then_some(COUNTER);
                 for client in 0..self.clients.len() {
                     let writes = KEYS[..2].iter().map(|key| self.set(key));
                     let mut script: VecDeque<Command> = writes.collect();
@@ -86,7 +86,7 @@ impl<M: Served> Simulation<M> {
     pub(super) fn serves(&mut self) -> Result<(), Violation> {
         for client in 0..self.clients.len() {
             let key = KEYS[0].to_owned();
-            self.clients[client].script = match guarantee(self.plan.protocol) {
+            self.clients[client].script = match guarantee(&self.plan.protocol) {
                 Guarantee::Linearizable | Guarantee::Convergent => {
                     [self.set(&key), Command::Get { key }].into()
                 }
@@ -131,7 +131,7 @@ impl<M: Served> Simulation<M> {
     /// True once every client has finished its script.
     fn is_served(&self) -> bool {
         let views_settle = self.phase == Phase::Recovery
-            && guarantee(self.plan.protocol) == Guarantee::SingleService;
+            && guarantee(&self.plan.protocol) == Guarantee::SingleService;
         (!views_settle || self.now >= FAULT_PHASE + ANTI_ENTROPY)
             && (0..self.clients.len()).all(|client| self.is_done(client))
     }
@@ -145,14 +145,14 @@ impl<M: Served> Simulation<M> {
     pub(super) fn set(&mut self, key: &str) -> Command {
         self.values += 1;
         let is_short = matches!(
-            self.plan.protocol,
-            ServedProtocol::Causal | ServedProtocol::Gossip
+            self.plan.protocol.built_in(),
+            Some(BuiltIn::Causal | BuiltIn::Gossip)
         );
         let long = if is_short { 200 } else { 600 };
         let padding = "-".repeat([0, 0, long][self.rng.usize(..3)]);
         let key = key.to_owned();
         let value = format!("v{}{padding}", self.values);
-        if self.plan.protocol == ServedProtocol::Log {
+        if self.plan.protocol == BuiltIn::Log {
             Command::Append { key, value }
         } else {
             Command::Set { key, value }
@@ -167,38 +167,41 @@ impl<M: Served> Simulation<M> {
             key: COUNTER.into(),
             by: 1,
         };
-        match self.plan.protocol {
-            ServedProtocol::Register
-            | ServedProtocol::CapAp
-            | ServedProtocol::Gossip
-            | ServedProtocol::Causal
-            | ServedProtocol::Cache => match draw {
+        let Some(protocol) = self.plan.protocol.built_in() else {
+            let workload = self
+                .workload
+                .as_ref()
+                .expect("a protocol of your own has one");
+            return Command::Call(workload.call(client, self.clients[client].replies).into());
+        };
+        match protocol {
+            BuiltIn::Register
+            | BuiltIn::CapAp
+            | BuiltIn::Gossip
+            | BuiltIn::Causal
+            | BuiltIn::Cache => match draw {
                 0..5 => self.set(&key),
                 _ => Command::Get { key },
             },
-            ServedProtocol::Registered(_) => {
-                let workload = self.workload.expect("it was registered with one");
-                Command::Call(workload.call(client, self.clients[client].replies).into())
-            }
-            ServedProtocol::Log => self.set(LOG),
-            ServedProtocol::Membership => self.set(SERVICE),
+            BuiltIn::Log => self.set(LOG),
+            BuiltIn::Membership => self.set(SERVICE),
             // Increments have a key of their own: they are not ordered with plain writes.
-            ServedProtocol::Database => match draw {
+            BuiltIn::Database => match draw {
                 0..3 => self.set(&key),
                 3..6 => add,
                 _ => Command::Get { key },
             },
-            ServedProtocol::CapCp => match draw {
+            BuiltIn::CapCp => match draw {
                 0..4 => self.set(&key),
                 4 => Command::Delete { key },
                 _ => Command::Get { key },
             },
-            ServedProtocol::Store => match draw {
+            BuiltIn::Store => match draw {
                 0..4 => self.set(&key),
                 4..6 => self.compare_and_swap(client, key),
                 _ => Command::Get { key },
             },
-            ServedProtocol::Raft | ServedProtocol::Pbft => match draw {
+            BuiltIn::Raft | BuiltIn::Pbft => match draw {
                 0..3 => self.set(&key),
                 3 => self.compare_and_swap(client, key),
                 4 => Command::Delete { key },
@@ -226,11 +229,12 @@ impl<M: Served> Simulation<M> {
             return;
         }
         let is_scripted = !self.has_faults();
-        if self.phase == Phase::Recovery && guarantee(self.plan.protocol) == Guarantee::Convergent {
+        if self.phase == Phase::Recovery && guarantee(&self.plan.protocol) == Guarantee::Convergent
+        {
             // Each node is read by a client that stays there, after anti-entropy. In a cache
             // cluster the first member is the backing store, which clients reach through the other
             // members.
-            let first = usize::from(self.plan.protocol == ServedProtocol::Cache);
+            let first = usize::from(self.plan.protocol == BuiltIn::Cache);
             self.clients[client].node = first + client % (self.nodes.len() - first);
             let next = self.clients[client].script.front();
             let wait = (FAULT_PHASE + ANTI_ENTROPY).saturating_sub(self.now);
@@ -238,7 +242,7 @@ impl<M: Served> Simulation<M> {
                 return self.schedule(wait, Event::ClientCall { client });
             }
         }
-        if let Some(contacts) = self.workload.map(|it| it.contacts(client))
+        if let Some(contacts) = self.workload.as_ref().map(|it| it.contacts(client))
             && !contacts.contains(&self.clients[client].node)
         {
             self.clients[client].node = contacts[self.rng.usize(..contacts.len())];
@@ -299,7 +303,10 @@ impl<M: Served> Simulation<M> {
             reply,
         });
         let call = caller.calls;
-        let timeout = self.workload.map_or(CLIENT_TIMEOUT, |_| CALL_TIMEOUT);
+        let timeout = self
+            .workload
+            .as_ref()
+            .map_or(CLIENT_TIMEOUT, |_| CALL_TIMEOUT);
         self.schedule(timeout, Event::ClientTimeout { client, call });
         self.run_batch(node);
     }
@@ -455,9 +462,9 @@ fn log_operation(command: &Command) -> Option<Operation> {
     }
 }
 
-fn can_add(protocol: ServedProtocol) -> bool {
+fn can_add(protocol: &Subject) -> bool {
     matches!(
-        protocol,
-        ServedProtocol::Raft | ServedProtocol::Pbft | ServedProtocol::Database
+        protocol.built_in(),
+        Some(BuiltIn::Raft | BuiltIn::Pbft | BuiltIn::Database)
     )
 }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
-use quorate_server::requests::CALL_TIMEOUT;
+use quorate_server::member::requests::CALL_TIMEOUT;
 use quorate_server::served::{Command, Served};
 
 use super::{
@@ -30,7 +30,9 @@ impl<M: Served> Simulation<M> {
     /// restores the links.
     pub(super) fn endure_any_cut(&mut self) -> Result<(), Violation> {
         let size = self.nodes.len();
-        let member = self.rng.usize(dispensable(self.plan.protocol, size));
+        let member = self
+            .rng
+            .usize(dispensable(self.plan.protocol.built_in(), size));
         let mut cuts = cuts_of(member, size);
         let cut = cuts.swap_remove(self.rng.usize(..cuts.len()));
         self.tally.count("lasting cuts");
@@ -47,7 +49,7 @@ impl<M: Served> Simulation<M> {
         self.log(|| format!("from now on, {cut}"));
         self.phase = Phase::Scripted;
         self.cut.extend(links(cut, self.nodes.len()));
-        self.contacts = contacts(self.plan.protocol, self.nodes.len(), cut);
+        self.contacts = contacts(self.plan.protocol.built_in(), self.nodes.len(), cut);
         for client in 0..self.clients.len() {
             self.change_node(client, None);
         }
@@ -86,7 +88,7 @@ impl<M: Served> Simulation<M> {
     pub(super) fn clean_up(&mut self) -> Result<(), Violation> {
         self.phase = Phase::Scripted;
         self.tally.count("cleanups");
-        if has_deletes(self.plan.protocol) {
+        if has_deletes(self.plan.protocol.built_in()) {
             // A write that its client has given up on may still take effect. The wait keeps such a
             // write from taking effect after the delete.
             self.wait(CALL_TIMEOUT)?;
@@ -99,7 +101,7 @@ impl<M: Served> Simulation<M> {
                 self.delete_all_keys()?;
             }
         }
-        self.await_cleanup(has_deletes(self.plan.protocol))
+        self.await_cleanup(has_deletes(self.plan.protocol.built_in()))
     }
 
     fn delete_all_keys(&mut self) -> Result<(), Violation> {

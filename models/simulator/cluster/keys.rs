@@ -3,9 +3,9 @@
 use quorate_checker::value::fingerprint;
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::pbft::{Digest, Keys, Signature, Statement};
-use quorate_server::configuration::{Cluster, ConfigurationError, LocalMember};
-use quorate_server::keys::KeyStats;
+use quorate_server::served::pbft::KeyStats;
 use quorate_server::served::pbft::MemberKeys;
+use quorate_server::settings::{Cluster, ConfigurationError, LocalMember};
 use serde::Serialize;
 
 /// Signs with hashes that anyone could compute. Real signatures would take most of the time of a

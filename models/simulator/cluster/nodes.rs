@@ -16,10 +16,10 @@ use quorate_runtime::journal::{FileName, Journal, JournalError, Problem, Recover
 use quorate_runtime::net::{SecretKey, Transport, is_plain};
 use quorate_runtime::{Io, Stop};
 use quorate_server::clock::with_clock_at;
-use quorate_server::configuration::{ServedProtocol, Settings};
+use quorate_server::member::recording::{Recorder, header_settings};
 use quorate_server::member::{Member, Seeds};
-use quorate_server::recording::{Recorder, header_settings};
-use quorate_server::served::Served;
+use quorate_server::served::{BuiltIn, Served};
+use quorate_server::settings::Settings;
 
 use super::disk::SimulatedDisk;
 use super::faults::{Fault, chance, random_duration};
@@ -113,7 +113,7 @@ impl<M: Served> Simulation<M> {
         node: usize,
     ) -> Result<(Journal<SimulatedDisk>, M::Durable), JournalError> {
         let disk = self.nodes[node].disk.clone();
-        let identity = M::identity(&self.cluster, id(node));
+        let identity = self.factory.identity(&self.cluster, id(node));
         let place = format!("n{node}").into();
         let (mut journal, durable) = if disk.is_empty() {
             let journal = Journal::create_on(disk, place, &identity)?;
@@ -139,7 +139,7 @@ impl<M: Served> Simulation<M> {
         journal: Journal<SimulatedDisk>,
         durable: M::Durable,
     ) -> Result<Running<M>, Stop> {
-        let identity = M::identity(&self.cluster, id(node));
+        let identity = self.factory.identity(&self.cluster, id(node));
         let disk = self.nodes[node].disk.clone();
         let members = self.cluster.members.clone();
         let socket = SimulatedSocket::default();
@@ -172,7 +172,10 @@ impl<M: Served> Simulation<M> {
                 Some(_) | None => self.rng.u64(..),
             },
         };
-        let machine = M::machine(&self.cluster, id(node)).with_timeouts(&self.cluster);
+        let machine = self
+            .factory
+            .machine(&self.cluster, id(node))
+            .with_timeouts(&self.cluster);
         let mut machine = machine.expect("the simulator configures only valid timeouts");
         if self.phase == Phase::Apart
             && let Some(Server { raft, .. }) = (&mut machine as &mut dyn Any).downcast_mut()
@@ -480,8 +483,8 @@ impl<M: Served> Simulation<M> {
     pub(super) fn drift_apart(&mut self) -> Result<(), Violation> {
         // A member of `store` that is alone gets no pre-votes, and keeps its term.
         if !matches!(
-            self.plan.protocol,
-            ServedProtocol::Raft | ServedProtocol::Pbft
+            self.plan.protocol.built_in(),
+            Some(BuiltIn::Raft | BuiltIn::Pbft)
         ) {
             return Ok(());
         }
@@ -512,13 +515,14 @@ impl<M: Served> Simulation<M> {
         if self.nodes.iter().any(|node| node.excluded) {
             return false;
         }
-        let dispensable = dispensable(self.plan.protocol, self.nodes.len());
+        let dispensable = dispensable(self.plan.protocol.built_in(), self.nodes.len());
         // A member with a damaged journal is lost at its next start anyway, and two lost members
         // would be too many.
         let damaged = self.nodes.iter().position(|node| node.bit_flipped);
         let node = damaged.unwrap_or_else(|| self.rng.usize(dispensable));
         if self
             .workload
+            .as_ref()
             .is_some_and(|it| !it.dispensable.contains(id(node)))
         {
             return false;

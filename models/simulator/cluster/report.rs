@@ -4,9 +4,8 @@ use std::fmt::Write as _;
 use std::ops::Range;
 
 use clap::ValueEnum as _;
-use quorate_server::configuration::ServedProtocol;
 
-use super::{Bug, Plan, Tally, Violation, run};
+use super::{Bug, Plan, Subject, Tally, Violation, run};
 
 /// The results of a protocol's runs.
 #[derive(Clone, Debug)]
@@ -20,7 +19,7 @@ pub struct Report {
 }
 
 /// Runs a protocol's cluster once for each seed.
-pub fn run_seeds(protocol: ServedProtocol, seeds: Range<u64>, bug: Option<Bug>) -> Report {
+pub fn run_seeds(protocol: &Subject, seeds: Range<u64>, bug: Option<Bug>) -> Report {
     let mut report = Report {
         runs: 0,
         violations: Vec::new(),
@@ -28,7 +27,7 @@ pub fn run_seeds(protocol: ServedProtocol, seeds: Range<u64>, bug: Option<Bug>) 
     };
     for seed in seeds {
         let outcome = run(Plan {
-            protocol,
+            protocol: protocol.clone(),
             seed,
             bug,
             log: false,
@@ -42,7 +41,7 @@ pub fn run_seeds(protocol: ServedProtocol, seeds: Range<u64>, bug: Option<Bug>) 
 }
 
 /// The number of seeds that catch each seeded bug, by protocol, as a Markdown table.
-pub fn bug_table(protocols: &[ServedProtocol], seeds: &Range<u64>) -> String {
+pub fn bug_table(protocols: &[Subject], seeds: &Range<u64>) -> String {
     let mut text = "| bug | seeded bug |".to_owned();
     for protocol in protocols {
         let _ = write!(text, " {} |", protocol.name());
@@ -53,7 +52,7 @@ pub fn bug_table(protocols: &[ServedProtocol], seeds: &Range<u64>) -> String {
     for bug in Bug::value_variants() {
         let _ = write!(text, "| `{}` | {} |", bug.name(), bug.summary());
         for protocol in protocols {
-            let report = run_seeds(*protocol, seeds.clone(), Some(*bug));
+            let report = run_seeds(protocol, seeds.clone(), Some(*bug));
             let _ = write!(text, " {} |", report.violations.len());
         }
         text.push('\n');

@@ -19,12 +19,12 @@ use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::store::server::Server as Store;
 use quorate_runtime::journal::GROWTH_BYTES_MIN;
-use quorate_server::configuration::{ServedProtocol, Settings};
-use quorate_server::requests::{CALL_TIMEOUT, Reply};
-use quorate_server::served::{Answer, Command, Served};
+use quorate_server::member::requests::{CALL_TIMEOUT, Reply};
+use quorate_server::served::{Answer, BuiltIn, Command, Factory, FromSettings, Served};
+use quorate_server::settings::Settings;
 
 use super::keys::HashKeys;
-use super::{COUNTER, FAILOVER_MAX, Outcome, Plan, Simulation, Violation, id, settings};
+use super::{COUNTER, FAILOVER_MAX, Outcome, Plan, Simulation, Subject, Violation, id, settings};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// An hour as the error of a member's clock, in microseconds.
@@ -83,18 +83,18 @@ impl Scenario {
     /// Runs the scenario. `seed` and `log` are as in [`Plan`].
     pub fn run(self, seed: u64, log: bool) -> Outcome {
         let plan = |protocol| Plan {
-            protocol,
+            protocol: Subject::BuiltIn(protocol),
             seed,
             bug: None,
             log,
         };
-        let raft = |size| cluster(plan(ServedProtocol::Raft), size, &[]);
-        let database = |spares| cluster(plan(ServedProtocol::Database), 3, spares);
-        let membership = || cluster::<Membership>(plan(ServedProtocol::Membership), 5, &[]);
+        let raft = |size| cluster(plan(BuiltIn::Raft), size, &[]);
+        let database = |spares| cluster(plan(BuiltIn::Database), 3, spares);
+        let membership = || cluster::<Membership>(plan(BuiltIn::Membership), 5, &[]);
         match self {
             Self::RemovedLeader => raft(2).run(removed_leader),
             Self::SnapshotUnderLoad => raft(3).run(snapshot_under_load),
-            Self::ViewsApart => cluster(plan(ServedProtocol::Pbft), 4, &[]).run(views_apart),
+            Self::ViewsApart => cluster(plan(BuiltIn::Pbft), 4, &[]).run(views_apart),
             Self::ClockJump => database(&[]).run(clock_jump),
             Self::ClockAhead => database(&[]).run(clock_ahead),
             Self::DeadSpare => database(&[3]).run(dead_spare),
@@ -102,32 +102,29 @@ impl Scenario {
             Self::ProberLostDisk => membership().run(prober_lost_disk),
             Self::HolderLostDisk => membership().run(|run| lost_disk(run, 0)),
             Self::CacheLostDisk => {
-                cluster::<Cache>(plan(ServedProtocol::Cache), 2, &[]).run(|run| lost_disk(run, 1))
+                cluster::<Cache>(plan(BuiltIn::Cache), 2, &[]).run(|run| lost_disk(run, 1))
             }
             Self::BatcherLostDisk => {
-                cluster::<Batch>(plan(ServedProtocol::Log), 2, &[]).run(|run| lost_disk(run, 1))
+                cluster::<Batch>(plan(BuiltIn::Log), 2, &[]).run(|run| lost_disk(run, 1))
             }
-            Self::DeafLeader => {
-                cluster::<Store>(plan(ServedProtocol::Store), 3, &[]).run(deaf_leader)
-            }
+            Self::DeafLeader => cluster::<Store>(plan(BuiltIn::Store), 3, &[]).run(deaf_leader),
             Self::AuthorityUnreachable => membership().run(authority_unreachable),
             Self::FatalRemoval => raft(3).run(fatal_removal),
             Self::OrphanedIncrement => database(&[]).run(orphaned_increment),
-            Self::DeletesWhileCut => {
-                cluster(plan(ServedProtocol::Gossip), 3, &[]).run(deletes_while_cut)
-            }
+            Self::DeletesWhileCut => cluster(plan(BuiltIn::Gossip), 3, &[]).run(deletes_while_cut),
         }
     }
 }
 
 /// A cluster whose members and spares have just started.
-fn cluster<M: Served>(plan: Plan, members: usize, spares: &[u64]) -> Simulation<M> {
+fn cluster<M: FromSettings>(plan: Plan, members: usize, spares: &[u64]) -> Simulation<M> {
     let settings = Settings {
         spares: Some(spares.to_vec()),
         snapshot_entries: None,
-        ..settings(plan.protocol, members + spares.len())
+        ..settings(&plan.protocol, members + spares.len())
     };
-    let mut run = Simulation::new(plan, settings);
+    let factory = Factory::new(plan.protocol.profile());
+    let mut run = Simulation::new(factory, plan, settings);
     run.rates.journal_growth = GROWTH_BYTES_MIN;
     run.start_all();
     run

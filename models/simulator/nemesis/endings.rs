@@ -7,9 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_checker::action::Cut;
-use quorate_server::configuration::ServedProtocol;
-use quorate_server::redis::remote::{Remote, display};
-use quorate_server::redis::resp::Value;
+use quorate_server::member::Value;
+use quorate_server::ports::redis::remote::{Remote, display};
 use tempfile::TempDir;
 
 use super::{
@@ -38,7 +37,7 @@ pub fn cuts(plan: &Plan) -> Result<Vec<Cut>, Failure> {
     if !plan.tolerates_cuts() {
         return Err(Failure::Environment(format!(
             "lasting cuts need a built-in protocol with at least {} members",
-            members_min(plan.protocol)
+            members_min(plan.protocol.built_in())
         )));
     }
     Ok(cuts_of(0, plan.members))
@@ -59,7 +58,7 @@ pub fn outage(program: &Path, plan: &Plan, cut: usize) -> Result<(Cut, Duration)
     for id in 0..plan.members {
         members.start(id, true).map_err(Failure::Environment)?;
     }
-    let dispensable = dispensable(plan.protocol, plan.members);
+    let dispensable = dispensable(plan.protocol.built_in(), plan.members);
     let all: Vec<usize> = dispensable.clone().collect();
     members
         .await_write(&all, RECOVERY_MAX)
@@ -74,7 +73,8 @@ pub fn outage(program: &Path, plan: &Plan, cut: usize) -> Result<(Cut, Duration)
 
 impl Plan {
     fn tolerates_cuts(&self) -> bool {
-        ServedProtocol::ALL.contains(&self.protocol) && self.members >= members_min(self.protocol)
+        let protocol = self.protocol.built_in();
+        protocol.is_some() && self.members >= members_min(protocol)
     }
 }
 
@@ -86,7 +86,9 @@ impl Members<'_> {
             return Ok(());
         }
         let size = self.plan.members;
-        let member = self.rng.usize(dispensable(self.plan.protocol, size));
+        let member = self
+            .rng
+            .usize(dispensable(self.plan.protocol.built_in(), size));
         let mut cuts = cuts_of(member, size);
         let cut = cuts.swap_remove(self.rng.usize(..cuts.len()));
         tally.fault("lasting cuts");
@@ -100,7 +102,7 @@ impl Members<'_> {
             cut: links(cut, self.plan.members),
             ..NetworkFaults::default()
         })?;
-        let contacts = contacts(self.plan.protocol, self.plan.members, cut);
+        let contacts = contacts(self.plan.protocol.built_in(), self.plan.members, cut);
         let began = Instant::now();
         let mut longest = Duration::ZERO;
         while began.elapsed() < WATCH_TIME {
@@ -115,7 +117,7 @@ impl Members<'_> {
     /// long that took.
     fn await_write(&self, contacts: &[usize], limit: Duration) -> Result<Duration, String> {
         let began = Instant::now();
-        let words = write(self.plan.protocol, "endured", "yes");
+        let words = write(&self.plan.protocol, "endured", "yes");
         let mut last = String::new();
         let mut referral = None;
         let mut contacts = contacts.iter().copied().cycle();
@@ -149,7 +151,7 @@ impl Members<'_> {
                 let mut counts = lines.filter_map(|line| line.strip_prefix(name));
                 counts.any(|count| count != "0")
             };
-            let has_keys = has_deletes(self.plan.protocol) && any_has("keys:");
+            let has_keys = has_deletes(self.plan.protocol.built_in()) && any_has("keys:");
             let all_answer = infos.iter().all(|info| info.contains("uncollected:"));
             if all_answer && !has_keys && !any_has("uncollected:") {
                 break;

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_runtime::journal::FileName;
-use quorate_server::configuration::{ServedProtocol, Settings};
+use quorate_server::command::Registry;
 use quorate_server::operations::operator::Operator;
-use quorate_server::operations::replace::replace;
-use quorate_server::redis::remote::display;
-use quorate_server::served::{Served, ServedVisitor, visit};
+use quorate_server::ports::redis::remote::display;
+use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
+use quorate_server::settings::Settings;
 
 use super::{Members, NetworkFaults, RECOVERY_MAX, Tally, ask};
 
@@ -25,10 +25,10 @@ fn text(error: impl ToString) -> String {
 
 struct IsRebuilt;
 
-impl ServedVisitor for IsRebuilt {
+impl Visitor for IsRebuilt {
     type Output = bool;
 
-    fn visit<M: Served>(self) -> bool {
+    fn visit<M: FromSettings>(self, _: Factory<M>) -> bool {
         M::REBUILD.is_some()
     }
 }
@@ -109,13 +109,12 @@ impl Members<'_> {
     /// replace members, the old disk is restored.
     pub(super) fn replace_disk(&mut self, id: usize, tally: &mut Tally) -> Result<(), String> {
         self.set_network(NetworkFaults::default())?;
-        let protocol = self.plan.protocol;
-        let is_rebuilt = ServedProtocol::ALL.contains(&protocol) && visit(protocol, IsRebuilt);
+        let protocol = self.plan.protocol.built_in();
+        let is_rebuilt = protocol.is_some_and(|it| it.visit(IsRebuilt));
         let is_readmitted = matches!(
             (protocol, id),
-            (ServedProtocol::Raft | ServedProtocol::Pbft, _)
-                | (ServedProtocol::Cache | ServedProtocol::Log, 1..)
-        ) || protocol == ServedProtocol::Membership
+            (Some(BuiltIn::Raft | BuiltIn::Pbft), _) | (Some(BuiltIn::Cache | BuiltIn::Log), 1..)
+        ) || protocol == Some(BuiltIn::Membership)
             && id + 2 < self.plan.members;
         if !is_readmitted {
             self.local.kill(id);
@@ -127,7 +126,9 @@ impl Members<'_> {
         }
         let settings = Settings::read(&self.local.settings[id]).map_err(text)?;
         let operator = &mut Operator::new(&self.local.cluster, RECOVERY_MAX);
-        replace(operator, NodeId(id as u64), &settings, NodeSet::EMPTY).map_err(text)?;
+        let replaced =
+            Registry::built_in().replace(operator, NodeId(id as u64), &settings, NodeSet::EMPTY);
+        replaced.map_err(text)?;
         tally.fault("replaced disks");
         self.replaced = Some((id, Instant::now()));
         if is_rebuilt {

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use quorate_runtime::net::DATAGRAM_BYTES_MAX;
-use quorate_server::loopback::Host;
+use quorate_server::command::loopback::Host;
 
 use super::faults::NetworkFaults;
 

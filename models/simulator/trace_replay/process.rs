@@ -15,7 +15,7 @@ use quorate_machine::{Durable, Machine, NodeId, Outbox, State};
 use quorate_runtime::journal::{Journal, Problem};
 use quorate_runtime::net::{Transport, Udp};
 use quorate_runtime::{EventLoop, Io};
-use quorate_server::inline_disk::Inline;
+use quorate_server::member::inline_disk::Inline;
 use serde::{Deserialize, Serialize};
 
 use super::{Hello, Request, identity, receive, send};

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use super::pool::{Pool, Usage};
 use super::{ClusterReply, ClusterRequest, Commands, Policy};
-use crate::configuration::Cluster;
-use crate::keys::Password;
 use crate::locked;
-use crate::redis::listener::{FORGOTTEN, FULL};
-use crate::redis::remote::{Remote, RemoteError, display};
-use crate::redis::resp::{Value, Version};
+use crate::member::Value;
+use crate::ports::redis::listener::{FORGOTTEN, FULL};
+use crate::ports::redis::remote::{Remote, RemoteError, display};
+use crate::ports::redis::resp::Version;
+use crate::settings::Cluster;
+use crate::settings::keys::Password;
 use quorate_machine::NodeId;
 use quorate_protocols::values::bytes::Bytes;
 use std::sync::Mutex;

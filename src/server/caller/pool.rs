@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::locked;
-use crate::redis::remote::Remote;
+use crate::ports::redis::remote::Remote;
 use quorate_machine::NodeId;
 
 /// The maximum number of idle connections per member.

@@ -4,12 +4,12 @@
 //! acknowledgements that it gave after the copy was made, and may contradict them. So stop all
 //! members, back up all of them, and restore all of them together. A restored journal gets a new
 //! random journal number, so the [`Roster`]s of the other members reject a member that was restored
-//! alone. To back up a running cluster, use [`crate::operations::export`].
+//! alone. To back up a running cluster, use `quorate export`.
 
-use crate::advice::ForOperators;
-use crate::configuration::{Cluster, ConfigurationError, Settings};
 use crate::operations::operator::survey;
-use crate::served::{Served, ServedVisitor, functions};
+use crate::served::{Factory, Served};
+use crate::settings::advice::ForOperators;
+use crate::settings::{Cluster, ConfigurationError, Settings};
 use quorate_machine::NodeId;
 use quorate_runtime::journal::{Journal, JournalError, Problem, Recovered};
 use quorate_runtime::net::Roster;
@@ -61,17 +61,21 @@ pub(crate) enum Direction<'a> {
 ///
 /// If the journal is damaged, is in use or belongs to another member, if the copy cannot be
 /// written, or if a running member would reject the restored journal.
-pub(crate) fn copy(settings: &Settings, direction: Direction<'_>) -> Result<String, BackupError> {
-    let cluster = settings.cluster().map_err(BackupError::Configuration)?;
+pub(crate) fn copy<M: Served>(
+    factory: &Factory<M>,
+    settings: &Settings,
+    cluster: &Cluster,
+    direction: Direction<'_>,
+) -> Result<String, BackupError> {
     let place = settings
-        .local_member(&cluster)
+        .local_member(cluster)
         .map_err(BackupError::Configuration)?;
+    let node = place.node;
     if let Direction::Restore(_) = direction {
-        let node = place.node;
         // A running member that knows a journal of `node` would reject the restored one. Members
         // that were restored before this one have new rosters, which know no journal of `node`. So
         // they do not prevent its restore.
-        let mut running = survey(&cluster, node).into_iter();
+        let mut running = survey(cluster, node).into_iter();
         if let Some((other, _)) = running.find(|(_, info)| info.nodes("known").contains(node)) {
             return Err(BackupError::Alone { node, other });
         }
@@ -80,53 +84,23 @@ pub(crate) fn copy(settings: &Settings, direction: Direction<'_>) -> Result<Stri
         Direction::Backup(to) => (place.data.as_path(), to),
         Direction::Restore(from) => (from, place.data.as_path()),
     };
-    let copying = Copying {
-        cluster: &cluster,
-        node: place.node,
-        from,
-        to,
-    };
-    functions(cluster.protocol, Copier)(copying)
-}
-
-pub(crate) struct Copying<'a> {
-    cluster: &'a Cluster,
-    node: NodeId,
-    from: &'a Path,
-    to: &'a Path,
-}
-
-pub(crate) struct Copier;
-
-impl ServedVisitor for Copier {
-    type Output = fn(Copying<'_>) -> Result<String, BackupError>;
-
-    fn visit<M: Served>(self) -> Self::Output {
-        |copying| copying.run::<M>()
-    }
-}
-
-impl Copying<'_> {
-    fn run<M: Served>(self) -> Result<String, BackupError> {
-        let identity = M::identity(self.cluster, self.node);
-        // This keeps the journal locked until the copy is complete.
-        let Recovered {
-            journal, durable, ..
-        } = Journal::open::<M::Durable>(self.from, &identity).map_err(BackupError::Journal)?;
-        let copied = journal.copy_to(self.to, &durable);
-        copied.map_err(|error| {
-            if let Problem::Exists = error.problem {
-                BackupError::Exists(self.to.into())
-            } else {
-                BackupError::Journal(error)
-            }
-        })?;
-        Roster::discard(self.to).map_err(BackupError::Journal)?;
-        Ok(format!(
-            "{}: {} commits, whole, copied to {}",
-            self.node,
-            journal.commits(),
-            self.to.display()
-        ))
-    }
+    let identity = factory.identity(cluster, node);
+    // This keeps the journal locked until the copy is complete.
+    let Recovered {
+        journal, durable, ..
+    } = Journal::open::<M::Durable>(from, &identity).map_err(BackupError::Journal)?;
+    let copied = journal.copy_to(to, &durable);
+    copied.map_err(|error| {
+        if let Problem::Exists = error.problem {
+            BackupError::Exists(to.into())
+        } else {
+            BackupError::Journal(error)
+        }
+    })?;
+    Roster::discard(to).map_err(BackupError::Journal)?;
+    Ok(format!(
+        "{node}: {} commits, whole, copied to {}",
+        journal.commits(),
+        to.display()
+    ))
 }

@@ -35,14 +35,13 @@ use quorate_protocols::values::group::Group;
 use quorate_protocols::values::keyspace::Usage;
 use serde_json::json;
 
-use crate::configuration::ServedProtocol;
 use crate::locked;
-use crate::operations::imported;
+use crate::member::Value;
 use crate::operations::operator::OperatorError::{self, Invalid, Unavailable};
 use crate::operations::operator::{NO_QUORUM, Operator};
-use crate::redis::resp::Value;
-use crate::registry::answers_alone;
-use crate::served::Requests;
+use crate::served::RememberedRequest;
+use crate::served::imported;
+use crate::settings::profile::Replication;
 use quorate_runtime::files;
 
 /// A value and, if its key expires, the deadline in milliseconds since the Unix epoch.
@@ -65,7 +64,7 @@ const CHUNK_KEYS: usize = 256;
 
 /// The members that have to answer an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Needed {
+pub(crate) enum Needed {
     /// A quorum of the protocol.
     Quorum,
     /// Any single member. This is permitted only for protocols whose members answer without a
@@ -79,13 +78,13 @@ pub enum Needed {
 ///
 /// If the file exists or cannot be written, if too few members answer, or if the members disagree.
 /// No file is created in those cases.
-pub fn export(
+pub(crate) fn export(
     operator: &mut Operator<'_>,
     path: &Path,
     needed: Needed,
 ) -> Result<String, OperatorError> {
     check_is_new(path)?;
-    if needed == Needed::AnyMember && !answers_alone(operator.cluster.protocol) {
+    if needed == Needed::AnyMember && !operator.cluster.protocol.answers_alone() {
         return Err(Invalid(
             "only cap-ap, gossip and causal answer without a quorum: leave out --minority, and \
              see \"A lost majority\" in quorate's book"
@@ -102,7 +101,7 @@ pub fn export(
     let file = path.display();
     let mut summary = format!("{} of {sources} exported to {file}", count(&entries));
     let absent = operator.cluster.group().without(&sources);
-    if answers_alone(operator.cluster.protocol) && !absent.ids().is_empty() {
+    if operator.cluster.protocol.answers_alone() && !absent.ids().is_empty() {
         summary += &format!(
             "\nWARNING: the export lacks any acknowledged write that is only at {absent}: unless \
              those disks are lost, export again when all members answer"
@@ -143,7 +142,7 @@ pub(crate) fn write(path: &Path, entries: &BTreeMap<Bytes, Stored>) -> Result<()
 /// If the file is damaged, or the cluster has another value for one of its keys. Nothing is written
 /// in those cases. If a write fails, the import can be run again, and then writes the remaining
 /// keys.
-pub fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, OperatorError> {
+pub(crate) fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, OperatorError> {
     let text = fs::read_to_string(path).map_err(|error| error.to_string());
     let mut entries = (text.and_then(|text| parse(&text)))
         .map_err(|why| Invalid(format!("cannot import {}: {why}", path.display())))?;
@@ -208,8 +207,9 @@ fn requests(
 ) -> Result<Vec<(String, String)>, OperatorError> {
     let mut holders = BTreeMap::new();
     for &node in sources.ids() {
-        let requests =
-            postcard::from_bytes::<Requests>(&operator.fetch(node, &["FETCH", "REQUESTS"])?);
+        let requests = postcard::from_bytes::<Vec<RememberedRequest>>(
+            &operator.fetch(node, &["FETCH", "REQUESTS"])?,
+        );
         for request in requests.map_err(|_| Invalid(format!("{node} sent no request ids")))? {
             holders
                 .entry(request)
@@ -217,14 +217,14 @@ fn requests(
                 .insert(node);
         }
     }
-    let protocol = operator.cluster.protocol;
     let majority = operator.cluster.quorums.members().majority();
-    let quorum = if protocol == ServedProtocol::Raft {
-        1
-    } else if protocol == ServedProtocol::Database {
-        majority.min(2)
-    } else {
-        majority
+    let quorum = match operator.cluster.protocol.replication {
+        Replication::LeaderLog => 1,
+        Replication::Ring => majority.min(2),
+        Replication::Majority
+        | Replication::Quorums
+        | Replication::Byzantine
+        | Replication::Local => majority,
     };
     holders.retain(|_, nodes| quorum <= nodes.len());
     Ok(holders
@@ -253,11 +253,11 @@ fn parse(text: &str) -> Result<BTreeMap<Bytes, Stored>, String> {
     content.lines().skip(1).map(entry).collect()
 }
 
-/// Returns the key as it must be written in a command. The database would take the end of a key
-/// such as `key@ONE` for a consistency level, so an explicit level is appended.
+/// Returns the key as it must be written in a command. Some protocols would take the end of a key
+/// such as `key@ONE` for a consistency level, so they get an explicit level.
 fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
-    let is_database = operator.cluster.protocol == ServedProtocol::Database;
-    Bytes::from(&[key, if is_database { b"@QUORUM" } else { b"" }].concat())
+    let suffix = operator.cluster.protocol.suffixes.quorum;
+    Bytes::from(&[key, suffix.as_bytes()].concat())
 }
 
 /// Reads all keys and values of the cluster. Returns them with the members that listed the keys.
@@ -266,7 +266,7 @@ fn read(
     needed: Needed,
 ) -> Result<(BTreeMap<Bytes, Stored>, Group), OperatorError> {
     let protocol = operator.cluster.protocol;
-    if protocol == ServedProtocol::Raft {
+    if protocol.replication == Replication::LeaderLog {
         return operator.retry("reading the leader's state", |it| {
             it.leader()?;
             let entries = list(it, it.preferred)?.into_iter();
@@ -279,7 +279,7 @@ fn read(
     in_parallel(operator, &Vec::from_iter(keys), |operator, key| {
         let get = ["GET".into(), escaped(operator, key)];
         let value = operator.retry(&format!("reading {key:?}"), |it| {
-            if answers_alone(protocol) {
+            if protocol.answers_alone() {
                 agreed(it, &sources, &get)
             } else if protocol.has_keyspace() {
                 with_deadline(it, key)
@@ -380,18 +380,16 @@ fn list_all(
     let sources = Group::from_iter(sources);
     let missing = members.without(&sources).ids().len();
     let members = members.ids();
-    let are_enough = if needed == Needed::AnyMember {
-        !sources.ids().is_empty()
-    } else if cluster.protocol == ServedProtocol::Database {
-        missing < members.len().min(2) // A quorum write is at two replicas.
-    } else if cluster.protocol == ServedProtocol::Pbft {
-        3 * missing < members.len() // f + 1 replicas have executed a write.
-    } else if cluster.protocol == ServedProtocol::Register {
-        cluster
+    let are_enough = match cluster.protocol.replication {
+        _ if needed == Needed::AnyMember => !sources.ids().is_empty(),
+        Replication::Ring => missing < members.len().min(2),
+        Replication::Byzantine => 3 * missing < members.len(),
+        Replication::Quorums => cluster
             .quorums
-            .can_read(sources.ids().iter().copied().collect())
-    } else {
-        members.len() / 2 < sources.ids().len()
+            .can_read(sources.ids().iter().copied().collect()),
+        Replication::Majority | Replication::LeaderLog | Replication::Local => {
+            members.len() / 2 < sources.ids().len()
+        }
     };
     are_enough
         .then_some((keys, sources))

@@ -4,9 +4,10 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::configuration::{ConfigurationError, Member, PublicKeyOf, ServedProtocol, Settings};
-use crate::keys::{KeyError, Password, SecretKey};
 use crate::random;
+use crate::settings::keys::{KeyError, Password, SecretKey};
+use crate::settings::profile::{Data, Profile};
+use crate::settings::{ConfigurationError, Member, PublicKeyOf, Settings};
 use quorate_machine::NodeId;
 use quorate_protocols::values::group::MEMBERS_MAX;
 use quorate_runtime::files;
@@ -29,7 +30,7 @@ const OPERATORS_PASSWORD: &str = "operators.password";
 /// The plan of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
-    pub protocol: ServedProtocol,
+    pub protocol: Profile,
     /// The number of members on this machine. The default is three, or the protocol's minimum if
     /// that is more.
     pub members: Option<usize>,
@@ -92,7 +93,7 @@ impl Plan {
             };
             return self.hosts.iter().enumerate().map(on_host).collect();
         }
-        let count = self.members.unwrap_or(self.protocol.usual_size());
+        let count = self.members.unwrap_or(self.protocol.usual_size);
         // The count is capped at one above the limit. Validation still refuses such a list, and a
         // huge count does not allocate a huge one.
         (0..=MEMBERS_MAX)
@@ -159,13 +160,13 @@ pub(crate) fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitEr
     let settings = Settings {
         // The cluster id drops one bit, because TOML integers are signed.
         cluster: Some(random().map_err(failed)? >> 1),
-        protocol: Some(plan.protocol.name().into()),
+        protocol: Some(plan.protocol.name.into()),
         members: Some(plan.members()),
         password: plan.is_exposed().then(|| CLIENTS_PASSWORD.into()),
         ..Settings::default()
     };
     check_hosts(&settings)?;
-    write(directory, settings)
+    write(directory, settings, &[plan.protocol])
 }
 
 /// Creates the directory with each member's settings and key, for a cluster with these `settings`,
@@ -175,10 +176,16 @@ pub(crate) fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitEr
 ///
 /// # Errors
 ///
-/// The same as for [`init`].
-pub fn write(directory: &Path, mut settings: Settings) -> Result<Vec<PathBuf>, InitError> {
+/// If the settings are not valid for one of `protocols`, or the directory exists.
+pub fn write(
+    directory: &Path,
+    mut settings: Settings,
+    protocols: &[Profile],
+) -> Result<Vec<PathBuf>, InitError> {
     // Validate before anything is written.
-    let cluster = settings.cluster().map_err(InitError::Configuration)?;
+    let cluster = settings
+        .cluster(protocols)
+        .map_err(InitError::Configuration)?;
     let secrets = cluster.members.keys().map(|node| {
         let secret = SecretKey::generate().map_err(InitError::Key)?;
         Ok((*node, secret))
@@ -268,9 +275,16 @@ fn read_all(directory: &Path, host: Option<&str>) -> Result<Vec<(PathBuf, Settin
 ///
 /// If the new settings would not be valid, in which case nothing is written, or if a file cannot be
 /// written.
-pub fn extend(directory: &Path, host: Option<&str>) -> Result<String, InitError> {
+pub(crate) fn extend(
+    directory: &Path,
+    host: Option<&str>,
+    protocols: &[Profile],
+) -> Result<String, InitError> {
     let mut all = read_all(directory, host)?;
-    let cluster = all[0].1.cluster().map_err(InitError::Configuration)?;
+    let cluster = all[0]
+        .1
+        .cluster(protocols)
+        .map_err(InitError::Configuration)?;
     let id = cluster.members.keys().last().map_or(0, |node| node.0 + 1);
     let secret = SecretKey::generate().map_err(InitError::Key)?;
     for (_, settings) in &mut all {
@@ -284,7 +298,9 @@ pub fn extend(directory: &Path, host: Option<&str>) -> Result<String, InitError>
             .get_or_insert_default()
             .push(PublicKeyOf { id, key });
         settings.added.get_or_insert_default().push(id);
-        settings.cluster().map_err(InitError::Configuration)?;
+        settings
+            .cluster(protocols)
+            .map_err(InitError::Configuration)?;
         check_hosts(settings)?;
     }
     let new = write_member(directory, NodeId(id), &secret, &all[0].1)?;
@@ -303,8 +319,13 @@ pub fn extend(directory: &Path, host: Option<&str>) -> Result<String, InitError>
 ///
 /// # Errors
 ///
-/// The same as for [`extend`]. The keys of a `pbft` cluster cannot be changed.
-pub(crate) fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<String, InitError> {
+/// The same as for [`extend`]. Some protocols cannot change their keys.
+pub(crate) fn rekey(
+    directory: &Path,
+    id: u64,
+    host: Option<&str>,
+    protocols: &[Profile],
+) -> Result<String, InitError> {
     let mut all = read_all(directory, host)?;
     let secret = SecretKey::generate().map_err(InitError::Key)?;
     let key = secret.public().to_string();
@@ -327,17 +348,11 @@ pub(crate) fn rekey(directory: &Path, id: u64, host: Option<&str>) -> Result<Str
         if settings.id == Some(id) {
             settings.key = Some(file.as_str().into());
         }
-        // PBFT cannot change keys, because its journals hold statements that were signed with the
-        // old keys.
-        if settings
-            .cluster()
-            .map_err(InitError::Configuration)?
-            .protocol
-            == ServedProtocol::Pbft
-        {
-            return Err(InitError::Configuration(ConfigurationError::Unchangeable(
-                "pbft", "keys",
-            )));
+        let cluster = settings.cluster(protocols);
+        let protocol = cluster.map_err(InitError::Configuration)?.protocol;
+        if !protocol.can_change_keys {
+            let error = ConfigurationError::Unchangeable(protocol.name, "keys");
+            return Err(InitError::Configuration(error));
         }
     }
     secret
@@ -372,8 +387,8 @@ pub(crate) fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
         String::new()
     };
     let first = first.display();
-    let protocol = plan.protocol.name();
-    let (redis, client) = if let ServedProtocol::Registered(_) = plan.protocol {
+    let protocol = plan.protocol.name;
+    let (redis, client) = if plan.protocol.data == Data::Calls {
         ("call YOUR-CALL", "call YOUR-CALL")
     } else {
         ("set colour green", "client get colour")

@@ -2,23 +2,17 @@
 
 use quorate_machine::NodeId;
 
-use crate::configuration::{Cluster, ConfigurationError, Member, ServedProtocol, Settings};
-use crate::served::{Served, ServedVisitor, visit};
-use crate::timeouts;
+use crate::served::{Factory, Served};
+use crate::settings::{ConfigurationError, Member, Settings, timeouts};
 
 /// The timeouts that these settings give, as a table for a settings file. Without members in the
 /// settings, they are those of a cluster of the protocol's usual size.
-pub(crate) fn list_timeouts(settings: Settings) -> Result<String, ConfigurationError> {
-    let protocol = match &settings.protocol {
-        Some(name) => {
-            ServedProtocol::from_name(name).map_err(ConfigurationError::UnknownProtocol)?
-        }
-        None => ServedProtocol::default(),
-    };
-    if !ServedProtocol::ALL.contains(&protocol) {
-        return Ok("# Only the timeouts of built-in protocols can be listed.".into());
-    }
-    let members = (0..protocol.usual_size() as u64).map(|id| Member {
+pub(crate) fn list_timeouts<M: Served>(
+    factory: &Factory<M>,
+    settings: Settings,
+) -> Result<String, ConfigurationError> {
+    let protocol = factory.profile();
+    let members = (0..protocol.usual_size as u64).map(|id| Member {
         id,
         address: format!("127.0.0.1:{}", 7000 + id),
         clients: None,
@@ -28,25 +22,17 @@ pub(crate) fn list_timeouts(settings: Settings) -> Result<String, ConfigurationE
         members: Some(members.collect()),
         ..Settings::default()
     };
-    visit(protocol, Lister(&settings.or(example).cluster()?))
-}
-
-struct Lister<'a>(&'a Cluster);
-
-impl ServedVisitor for Lister<'_> {
-    type Output = Result<String, ConfigurationError>;
-
-    fn visit<M: Served>(self) -> Self::Output {
-        let cluster = self.0;
-        let first = cluster.members.keys().next().copied();
-        let mut machine = M::machine(cluster, first.unwrap_or(NodeId(0))).with_timeouts(cluster)?;
-        let mut lines = vec!["[timeouts]".to_owned()];
-        let mut command_ms = timeouts::command_ms(&cluster.timeouts);
-        let of_server = timeouts::of_commands(&mut command_ms);
-        for timeout in [of_server].into_iter().chain(machine.timeouts()) {
-            lines.push(format!("\n# {}", timeout.about));
-            lines.push(format!("{} = {}", timeout.name, timeout.ms));
-        }
-        Ok(lines.join("\n"))
+    let cluster = &settings.or(example).cluster(&[protocol])?;
+    let first = cluster.members.keys().next().copied();
+    let mut machine = factory
+        .machine(cluster, first.unwrap_or(NodeId(0)))
+        .with_timeouts(cluster)?;
+    let mut lines = vec!["[timeouts]".to_owned()];
+    let mut command_ms = timeouts::command_ms(&cluster.timeouts);
+    let of_server = timeouts::of_commands(&mut command_ms);
+    for timeout in [of_server].into_iter().chain(machine.timeouts()) {
+        lines.push(format!("\n# {}", timeout.about));
+        lines.push(format!("{} = {}", timeout.name, timeout.ms));
     }
+    Ok(lines.join("\n"))
 }

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::group::Group;
 
-use crate::configuration::{Cluster, ServedProtocol};
-use crate::redis::remote::{Remote, RemoteError, display};
-use crate::redis::resp::Value;
-use crate::timeouts::command_timeout;
+use crate::member::Value;
+use crate::ports::redis::remote::{Remote, RemoteError, display};
+use crate::settings::Cluster;
+use crate::settings::profile::{MemberChanges, Replication};
+use crate::settings::timeouts::command_timeout;
 
 /// The pause between the attempts of a step.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -121,14 +122,14 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Makes a running node a voter of Raft: adds it as a learner, and promotes it once it has
+    /// Makes a running node a voter: adds it as a learner, and promotes it once it has
     /// caught up with the log.
     ///
     /// # Errors
     ///
-    /// If the protocol is not Raft, the node rejects a member, or a step fails.
-    pub fn join(&mut self, node: NodeId) -> Result<String, OperatorError> {
-        if self.cluster.protocol != ServedProtocol::Raft {
+    /// If the protocol has no voters, the node rejects a member, or a step fails.
+    pub(crate) fn join(&mut self, node: NodeId) -> Result<String, OperatorError> {
+        if self.cluster.protocol.member_changes != MemberChanges::Voters {
             return Err(Invalid(
                 "only raft has voters to join; database has `quorate client members add`".into(),
             ));
@@ -159,9 +160,9 @@ impl<'a> Operator<'a> {
     ///
     /// If the protocol does not tolerate an empty journal, if a member is down, or if a step fails.
     pub(crate) fn readmit(&mut self, node: NodeId) -> Result<String, OperatorError> {
-        let is_raft = self.cluster.protocol == ServedProtocol::Raft;
+        let has_voters = self.cluster.protocol.member_changes == MemberChanges::Voters;
         self.await_running(node)?;
-        let members = if is_raft {
+        let members = if has_voters {
             self.retry("finding the leader", Self::leader)?
                 .members()
                 .into()
@@ -174,10 +175,10 @@ impl<'a> Operator<'a> {
             .ids()
             .iter()
             .try_for_each(|other| self.await_running(*other))?;
-        if self.cluster.protocol == ServedProtocol::Pbft {
+        if self.cluster.protocol.replication == Replication::Byzantine {
             self.check_lost_disks(node, &others)?;
         }
-        if is_raft {
+        if has_voters {
             let step = format!("nothing was changed: preparing the removal of {node}");
             self.retry(&step, |it| it.check_removal(node))?;
             self.change(node, |info| {
@@ -188,7 +189,7 @@ impl<'a> Operator<'a> {
         for &other in others.ids() {
             self.retry(&format!("admitting {node}"), |it| it.ask(other, &forget))?;
         }
-        if is_raft {
+        if has_voters {
             for spare in self.cluster.clients.keys().copied() {
                 if spare != node && !others.contains(spare) {
                     // An error is ignored, because a spare may be down. `join` later refuses a

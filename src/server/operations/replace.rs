@@ -8,15 +8,14 @@
 //! admit, and the lost disk is rejected if it turns up again.
 
 use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::storage::replace::{Mark, Refusal};
 use quorate_protocols::values::group::Group;
 
-use crate::advice::ForOperators;
-use crate::configuration::Settings;
 use crate::operations::operator::Operator;
 use crate::operations::operator::OperatorError::{self, Invalid, Unavailable};
 use crate::random;
-use crate::served::{Served, ServedVisitor, functions};
+use crate::served::{Factory, Mark, RebuildRefusal, Served};
+use crate::settings::Settings;
+use crate::settings::advice::ForOperators;
 use quorate_runtime::journal::{Journal, JournalError};
 use quorate_runtime::net::Roster;
 
@@ -28,27 +27,8 @@ use quorate_runtime::net::Roster;
 ///
 /// If no other member has a copy of the node's data, if another node does not answer, or if the
 /// journal cannot be written.
-pub fn replace(
-    operator: &mut Operator<'_>,
-    node: NodeId,
-    settings: &Settings,
-    gone: NodeSet,
-) -> Result<String, OperatorError> {
-    functions(operator.cluster.protocol, Replacer)(operator, node, settings, gone)
-}
-
-pub(crate) struct Replacer;
-
-impl ServedVisitor for Replacer {
-    type Output =
-        fn(&mut Operator<'_>, NodeId, &Settings, NodeSet) -> Result<String, OperatorError>;
-
-    fn visit<M: Served>(self) -> Self::Output {
-        run::<M>
-    }
-}
-
-fn run<M: Served>(
+pub(crate) fn replace<M: Served>(
+    factory: &Factory<M>,
     operator: &mut Operator<'_>,
     node: NodeId,
     settings: &Settings,
@@ -69,10 +49,10 @@ fn run<M: Served>(
         .without(&gone.iter().chain([node]).collect());
     // A fence excludes the old disk permanently. So every check that can refuse the replacement
     // runs before the fence.
-    let machine = M::machine(cluster, node);
+    let machine = factory.machine(cluster, node);
     match await_others(operator, others)? {
         Some(ring) if ring.is_disjoint(gone) => {}
-        Some(ring) => return Err(refused(Refusal::Missing(ring.intersection(gone)))),
+        Some(ring) => return Err(refused(RebuildRefusal::Missing(ring.intersection(gone)))),
         None => {
             let empty: Vec<_> = others
                 .ids()
@@ -96,7 +76,7 @@ fn run<M: Served>(
     }
     let durable = rebuild(&machine, &copies).map_err(refused)?;
     let write = || -> Result<(), JournalError> {
-        Journal::create(&data, &M::identity(cluster, node))?.compact(&durable)?;
+        Journal::create(&data, &factory.identity(cluster, node))?.compact(&durable)?;
         Roster::create(&data, number, marks)
     };
     write().map_err(|error| invalid(ForOperators(&error)))?;
@@ -160,7 +140,7 @@ fn await_others(
         match &rings[..] {
             [] | [None] => Ok(None),
             [Some((stage, members))] if stage.ends_with("settled") => Ok(Some(*members)),
-            _ => Err(refused(Refusal::RingChanges)),
+            _ => Err(refused(RebuildRefusal::RingChanges)),
         }
     })
 }
@@ -190,11 +170,13 @@ fn fence_and_copy(
     others.ids().iter().copied().map(copy).collect()
 }
 
-fn refused(refusal: Refusal) -> OperatorError {
+fn refused(refusal: RebuildRefusal) -> OperatorError {
     match refusal {
-        Refusal::OnlyReplica => invalid("no other member has its keys: restore a backup"),
-        Refusal::Missing(nodes) => Invalid(format!("{nodes} are replicas, and cannot be --gone")),
-        Refusal::RingChanges => Unavailable(
+        RebuildRefusal::OnlyReplica => invalid("no other member has its keys: restore a backup"),
+        RebuildRefusal::Missing(nodes) => {
+            Invalid(format!("{nodes} are replicas, and cannot be --gone"))
+        }
+        RebuildRefusal::RingChanges => Unavailable(
             "the ring is changing: let the change end or take it back, and try again".into(),
         ),
     }

@@ -1,152 +1,93 @@
-//! Clients' access to any [`Protocol`]: calls and replies in JSON.
+//! The translation between clients' commands and a machine's calls and events.
 
-use quorate_machine::protocol::{self, Member, Numbered, Protocol};
-use quorate_machine::{CallId, NodeId, NodeSet, State};
+use quorate_machine::{CallId, Machine, State};
+use quorate_protocols::storage::database::Stamp;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 
-use super::{Answer, Command, Operated, Served};
+use super::commands::{Answer, Command};
 use crate::ParseError;
-use crate::configuration::{Cluster, ConfigurationError, LocalMember};
-use quorate_runtime::Identity;
 
-/// The reason that a client is given when the protocol calls [`protocol::Node::refuse`].
-pub(crate) const ELSEWHERE: &str = "by this member, without effect: try again, or at another";
+/// A machine that takes the commands of clients. Every served machine does.
+pub trait Calls: Machine {
+    /// The machine's name in messages, `INFO` and the metrics.
+    const NAME: &'static str;
+    /// True if call ids must differ from those of other members and of earlier boots.
+    const UNIQUE_CALL_IDS: bool = false;
+    /// True if writes get their timestamps from the wall clock. The member then refuses writes for
+    /// a while after its clock has jumped far ahead.
+    const STAMPS_WRITES: bool = false;
+    /// The state that a client carries from command to command, also to other connections and
+    /// members.
+    type Session: Clone + Serialize + DeserializeOwned;
 
-/// Parses a call. The text is either the call's JSON encoding as serde defines it, or the name of a
-/// variant followed by its fields, such as `Get`, `Put a`, `Move a b 5` or
-/// `Move {"from":"a","to":"b","amount":5}`.
-///
-/// # Errors
-///
-/// If the text is not a valid call. The message says what was expected.
-pub fn parse<C: DeserializeOwned>(text: &str) -> Result<C, ParseError> {
-    if let Ok(call) = serde_json::from_str(text) {
-        return Ok(call);
-    }
-    let value = |word: &str| serde_json::from_str(word).unwrap_or_else(|_| Value::from(word));
-    let readings = match (serde_json::from_str(text), text.split_once(' ')) {
-        (Ok(whole), _) => vec![whole, json!(text)],
-        (Err(_), None) if text.is_empty() => vec![json!(text), Value::Null],
-        (Err(_), None) => vec![json!(text)],
-        (Err(_), Some((name, rest))) => {
-            let words: Vec<&str> = rest.split(' ').collect();
-            let values = words.iter().copied().map(value).collect();
-            let fields = [value(rest), json!(rest), values, json!(words)];
-            fields
-                .into_iter()
-                .map(|fields| json!({name: fields}))
-                .chain([json!(text)])
-                .collect()
-        }
-    };
-    // Each candidate is parsed from JSON text rather than from a `Value`, because only then does
-    // serde accept a list in place of named fields.
-    let mut calls = readings
-        .iter()
-        .map(|call| serde_json::from_str(&call.to_string()));
-    let first = calls.next().expect("there is a reading");
-    first
-        .or_else(|error| calls.find_map(Result::ok).ok_or(error))
-        .map_err(|error| {
-            let error = error.to_string();
-            let why = error
-                .rsplit_once(" at line")
-                .map_or(&*error, |(why, _)| why);
-            ParseError::Call {
-                reason: why.to_owned(),
-            }
+    /// A new session, for a client with this unique number.
+    fn session(unique: u64) -> Self::Session;
+
+    /// Sets the consistency of the client's later commands that do not name one.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such level, or the protocol has only one. Nothing was changed.
+    fn set_consistency(_: &mut Self::Session, _consistency: &str) -> Result<(), ParseError> {
+        Err(ParseError::FixedConsistency {
+            protocol: Self::NAME,
         })
-}
-
-/// Encodes a reply as JSON for a client. A reply that JSON cannot represent, such as a map with
-/// compound keys, becomes a string with its `Debug` output.
-pub fn to_json(reply: &impl quorate_machine::Value) -> String {
-    serde_json::to_string(reply).unwrap_or_else(|_| json!(format!("{reply:?}")).to_string())
-}
-
-impl<P: Protocol> Operated for Member<P> {
-    /// The protocol's quorums are unknown, so the member counts as ready if it reaches a majority.
-    fn is_ready(&self, _: &State<Self>, reachable: NodeSet) -> bool {
-        self.members.majority() <= reachable.len()
-    }
-}
-
-impl<P: Protocol> Served for Member<P> {
-    const NAME: &'static str = "custom";
-    const VERSION: &'static str = "";
-    const UNIQUE_CALL_IDS: bool = true;
-    type ClusterParameters = (NodeSet, P);
-    type Session = ();
-
-    fn identity(cluster: &Cluster, node: NodeId) -> Identity {
-        let label = format!("custom/{}/{}", cluster.protocol.name(), P::VERSION);
-        Identity::new(cluster.id, &label, &Self::cluster_parameters(cluster), node)
     }
 
-    fn cluster_parameters(cluster: &Cluster) -> (NodeSet, P) {
-        let protocol = cluster.protocol.attachment().cloned();
-        (
-            cluster.quorums.members(),
-            protocol.expect("a `Protocol` is attached where it is registered"),
-        )
-    }
-
-    fn machine(cluster: &Cluster, id: NodeId) -> Self {
-        let (members, protocol) = Self::cluster_parameters(cluster);
-        Self {
-            protocol,
-            id,
-            members,
-        }
-    }
-
-    fn machine_with_keys(
-        cluster: &Cluster,
-        local: &LocalMember,
-    ) -> Result<Self, ConfigurationError> {
-        let members = cluster.quorums.members();
-        match NodeSet::first(members.len())
-            .difference(members)
-            .iter()
-            .next()
-        {
-            Some(missing) => Err(ConfigurationError::NotConsecutive(missing)),
-            None => Ok(Self::machine(cluster, local.node)),
-        }
-    }
-
-    fn session(_: u64) {}
-
+    /// Translates a command into a call with this `call_id`, for a node in this state.
+    ///
+    /// # Errors
+    ///
+    /// The answer, if no call is needed to give it: mostly because the protocol does not support
+    /// the command.
     fn call(
         &self,
-        id: CallId,
-        (): &mut (),
-        _: &State<Self>,
+        call_id: CallId,
+        session: &mut Self::Session,
+        state: &State<Self>,
         command: Command,
-    ) -> Result<Self::Call, Answer> {
-        let Command::Call(text) = command else {
-            return Err(Answer::Refused(
-                "this is no key-value store: use CALL".into(),
-            ));
-        };
-        let call = parse(&text).map_err(|error| Answer::Refused(error.to_string()))?;
-        Ok(Numbered(id, call))
+    ) -> Result<Self::Call, Answer>;
+
+    /// The call that an event answers, if it answers one.
+    fn call_id(event: &Self::Event) -> Option<u64>;
+
+    /// Translates an event into the client's answer, and updates the client's session.
+    fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
+}
+
+/// The capability of a protocol whose events show more than its answers do. The simulator checks
+/// recordings with it. The server itself does not use it.
+pub trait Audit<M: Machine> {
+    /// If the event reports that the node executed a command, returns that command's position and
+    /// description. This is for protocols whose members all execute commands in the same order.
+    /// Positions only grow until the node restarts.
+    fn executed(&self, _: &M::Event) -> Option<(u64, String)> {
+        None
     }
 
-    fn call_id(answer: &Self::Event) -> Option<u64> {
-        Some(answer.0)
+    /// True if the writes of each key are totally ordered, and quorum reads never return an older
+    /// write than before.
+    fn orders_writes(&self) -> bool {
+        false
     }
 
-    fn answer(answer: Self::Event, (): &mut (), _: &State<Self>) -> Answer {
-        match answer.1 {
-            protocol::Answer::Reply(reply) => Answer::Value(Some(to_json(&reply))),
-            protocol::Answer::Refused => Answer::Refused(ELSEWHERE.into()),
-            protocol::Answer::Unknown => Answer::Unknown,
-        }
+    /// For a protocol that [orders its writes](Self::orders_writes), the position of the value that
+    /// an event wrote or read in the order of the key's writes. Returns `None` if there is no
+    /// value.
+    fn version(&self, _: &M::Event, _key: &str) -> Option<Stamp> {
+        None
     }
+}
 
-    fn status(_: &State<Self>) -> Vec<(&'static str, String)> {
-        Vec::new()
-    }
+/// The answer to a command that the protocol does not support.
+pub(super) fn unsupported<M: Calls>(command: &Command, why: &str) -> Answer {
+    let name = M::NAME;
+    let what = command.name();
+    let why = match what {
+        "log" => "use log",
+        "CALL" => "that is for protocols of your own",
+        _ => why,
+    };
+    Answer::Refused(std::format!("{name} has no {what}: {why}"))
 }

@@ -1,4 +1,4 @@
-//! Client sessions that give commands request ids, so that a retried command takes effect once.
+//! Request ids, by which a retried command takes effect once, and the sessions that assign them.
 //!
 //! Raft and PBFT remember ids per client ([`ClientSession`]); the strong store, the consistent CAP
 //! store and the database remember them per key ([`KeyedSession`]).
@@ -8,8 +8,55 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Answer, Command};
-use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+use super::calls::Calls;
+use super::commands::{Answer, Command};
+use quorate_machine::{NodeId, State};
+use quorate_protocols::values::kv::{Operation, Record, Records, Reply, RequestId};
+
+/// The capability to recognise a retried command by its request id, so that it takes effect once.
+pub trait RequestIds<M: Calls> {
+    /// Assigns a request id to the client's next command, so that the client can retry it here or
+    /// at another member. Where request ids are per key, `key` selects the key; without one, the
+    /// previous key is used.
+    fn assign_request_id(&self, session: &mut M::Session, state: &State<M>, key: Option<&str>);
+
+    /// Formats the request id that is assigned to the next command, in a form that all protocols
+    /// share: the client id, the serial number and, if the id is for one key, that key. The parts
+    /// are in hexadecimal, and joined by `-`.
+    fn next_request(&self, session: &M::Session) -> Option<String>;
+
+    /// Returns the request ids that this member remembers. A command counts as executed if a quorum
+    /// of members holds its record under the same ballot.
+    fn remembered(&self, state: &State<M>) -> Vec<RememberedRequest>;
+}
+
+/// A client's last command, as one member remembers it. `quorate export` receives these values
+/// from running members, so the order of the fields must not change.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RememberedRequest {
+    /// The client that sent the command, as the command's request id names it.
+    pub client: u64,
+    /// The record of the command, with its serial number and its reply.
+    pub record: Record,
+    /// The ballot under which the member stores the record: its number, and its leader if the
+    /// protocol's ballots name one. A protocol that needs no ballot here gives `(0, None)`.
+    pub ballot: (u64, Option<NodeId>),
+}
+
+/// The request ids in `records`, all stored under this ballot.
+pub(super) fn remembered(
+    records: &Records<u64>,
+    ballot: (u64, Option<NodeId>),
+) -> Vec<RememberedRequest> {
+    records
+        .range(..)
+        .map(|(client, last)| RememberedRequest {
+            client: *client,
+            record: last.clone(),
+            ballot,
+        })
+        .collect()
+}
 
 /// A client's id, its last serial number, and how to read the reply to its pending command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

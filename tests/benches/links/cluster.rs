@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_server::local_cluster::Process;
+use quorate_server::command::local_cluster::Process;
 use tempfile::TempDir;
 
 use crate::client::{Redis, Status, Writer};

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use quorate_server::redis::resp::Value;
+use quorate_server::member::Value;
 
 use crate::servers::{Cluster, Outcome, Server, retry};
 

@@ -9,10 +9,10 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_server::local_cluster::Process;
-use quorate_server::loopback::free_addresses;
-use quorate_server::redis::remote::{Remote, display};
-use quorate_server::redis::resp::Value;
+use quorate_server::command::local_cluster::Process;
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::member::Value;
+use quorate_server::ports::redis::remote::{Remote, display};
 use tempfile::TempDir;
 
 pub(crate) type Outcome<T> = Result<T, Box<dyn Error>>;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use quorate_machine::{Input, NodeId};
 use quorate_runtime::net::{self, Form, Received, SecretKey, Socket, Transport, Wire};
 use quorate_runtime::{Effect, Identity, Runner};
-use quorate_server::configuration::{Cluster, ServedProtocol};
-use quorate_server::served::{Command, Served, ServedVisitor, visit};
+use quorate_server::served::{BuiltIn, Command, Factory, FromSettings, Served, Visitor};
+use quorate_server::settings::Cluster;
 use tempfile::TempDir;
 
 use super::{Case, Outcome, settings};
@@ -25,20 +25,20 @@ const SEPARATOR: &[u8] = b"<next>";
 /// Three cases for each protocol: payloads, which get a valid frame so that they reach the decoder;
 /// whole frames; and handshakes.
 pub(crate) fn cases() -> Vec<Case> {
-    let cases = ServedProtocol::ALL.map(|protocol| visit(protocol, Cases(protocol)));
+    let cases = BuiltIn::ALL.map(|protocol| protocol.visit(Cases(protocol)));
     cases.into_iter().flatten().collect()
 }
 
-struct Cases(ServedProtocol);
+struct Cases(BuiltIn);
 
-impl ServedVisitor for Cases {
+impl Visitor for Cases {
     type Output = [Case; 3];
 
-    fn visit<M: Served>(self) -> [Case; 3] {
+    fn visit<M: FromSettings>(self, _: Factory<M>) -> [Case; 3] {
         let name = self.0.name();
         let directory = TempDir::new().unwrap();
         let settings = settings(&directory, name, 4);
-        let cluster = settings[0].cluster().unwrap();
+        let cluster = settings[0].cluster(&BuiltIn::profiles()).unwrap();
         let local = |id: usize| settings[id].local_member(&cluster).unwrap();
         let machines = (0..4).map(|id| M::machine_with_keys(&cluster, &local(id)).unwrap());
         let payloads = payloads(machines.collect());

@@ -7,15 +7,22 @@ use std::{fs, io};
 use quorate_machine::{Durable, NodeId};
 use quorate_runtime::Identity;
 use quorate_runtime::journal::{FileName, Journal, Storage};
-use quorate_server::configuration::Cluster;
-use quorate_server::served::{Served, ServedVisitor, visit};
+use quorate_server::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
+use quorate_server::settings::Cluster;
 use tempfile::TempDir;
 
 use super::{Case, Outcome, settings};
 
 /// The protocols that have a journal in the corpus.
-pub(crate) const JOURNALS: [&str; 8] = [
-    "register", "raft", "store", "cap-cp", "cap-ap", "gossip", "causal", "database",
+pub(crate) const JOURNALS: [BuiltIn; 8] = [
+    BuiltIn::Register,
+    BuiltIn::Raft,
+    BuiltIn::Store,
+    BuiltIn::CapCp,
+    BuiltIn::CapAp,
+    BuiltIn::Gossip,
+    BuiltIn::Causal,
+    BuiltIn::Database,
 ];
 
 /// Three cases for each protocol: segments, snapshots, and the changes in a record. Checksums stop
@@ -24,11 +31,13 @@ pub(crate) fn cases(corpus: &Path) -> Vec<Case> {
     let cases = JOURNALS.map(|protocol| {
         let directory = TempDir::new().unwrap();
         let cases = Cases {
-            cluster: settings(&directory, protocol, 1)[0].cluster().unwrap(),
-            segment: fs::read(corpus.join(protocol).join("journal.1")).unwrap(),
+            cluster: settings(&directory, protocol.name(), 1)[0]
+                .cluster(&BuiltIn::profiles())
+                .unwrap(),
+            segment: fs::read(corpus.join(protocol.name()).join("journal.1")).unwrap(),
             directory,
         };
-        visit(cases.cluster.protocol, cases)
+        protocol.visit(cases)
     });
     cases.into_iter().flatten().collect()
 }
@@ -40,11 +49,11 @@ struct Cases {
     directory: TempDir,
 }
 
-impl ServedVisitor for Cases {
+impl Visitor for Cases {
     type Output = [Case; 3];
 
-    fn visit<M: Served>(self) -> [Case; 3] {
-        let name = self.cluster.protocol.name();
+    fn visit<M: FromSettings>(self, _: Factory<M>) -> [Case; 3] {
+        let name = self.cluster.protocol.name;
         let identity = M::identity(&self.cluster, NodeId(0));
         let files = Files([(FileName::Segment(1), self.segment.clone())].into());
         let recovered = Journal::open_on::<M::Durable>(files, PathBuf::new(), &identity);

@@ -5,8 +5,9 @@ pub(crate) mod datagrams;
 pub(crate) mod journals;
 pub(crate) mod ports;
 
-use quorate_server::configuration::{Member, Settings};
 use quorate_server::operations::init;
+use quorate_server::served::BuiltIn;
+use quorate_server::settings::{Member, Settings};
 use tempfile::TempDir;
 
 /// The result of an input that caused no panic.
@@ -64,7 +65,12 @@ fn settings(directory: &TempDir, protocol: &str, count: u64) -> Vec<Settings> {
         members: Some(members.collect()),
         ..Settings::default()
     };
-    let files = init::write(&directory.path().join("cluster"), shared).unwrap();
+    let files = init::write(
+        &directory.path().join("cluster"),
+        shared,
+        &BuiltIn::profiles(),
+    )
+    .unwrap();
     let read = files.iter().map(|file| Settings::read(file).unwrap());
     read.collect()
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_server::{admin, redis::resp};
+use quorate_server::ports::{admin, redis::resp};
 
 use super::{Case, Outcome};
 

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use quorate_server::local_cluster::Process;
+use quorate_server::command::local_cluster::Process;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -22,9 +22,10 @@ use quorate_protocols::consensus::pbft::{
     Signature, Signed, Sizes, Stable, View, ViewChange,
 };
 use quorate_runtime::net::{Received, Transport};
-use quorate_server::configuration::{Cluster, Network};
-use quorate_server::keys::{KeyRing, SecretKey};
-use quorate_server::served::Served as _;
+use quorate_server::served::FromSettings as _;
+use quorate_server::served::pbft::KeyRing;
+use quorate_server::settings::keys::SecretKey;
+use quorate_server::settings::{Cluster, Network};
 
 /// The number of sequence numbers at which two other replicas can still make progress.
 const MISLEADING_MAX: u64 = 10;

@@ -14,11 +14,12 @@ use quorate_protocols::consensus::pbft::{Call, Durable, Event, Pbft, Sequence, S
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_runtime::journal::Journal;
 use quorate_runtime::net::Transport;
-use quorate_server::keys::{KeyRing, SecretKey};
-use quorate_server::redis::resp::Value;
-use quorate_server::served::Served as _;
+use quorate_server::member::Value;
+use quorate_server::served::FromSettings as _;
+use quorate_server::served::pbft::KeyRing;
 use quorate_server::served::pbft::watermarks;
-use quorate_simulator::recordings::{check_history, replay};
+use quorate_server::settings::keys::SecretKey;
+use quorate_simulator::recordings::{Protocols, check_history, replay};
 
 use super::Machine;
 use super::byzantine::ByzantineReplica;
@@ -92,7 +93,7 @@ fn two_thousand_requests_execute_in_one_order_despite_a_byzantine_primary() {
         assert!(!last.contains("too long to send"), "{last}");
     }
     let recordings = members.stop_recording();
-    let verdict = check_history(&recordings, 0).unwrap();
+    let verdict = check_history(&recordings, 0, &Protocols::built_in()).unwrap();
     let one_order = "all members executed the same commands";
     assert!(verdict.contains(one_order), "{verdict}");
     let count = total + 3; // With a read at each member.
@@ -101,10 +102,14 @@ fn two_thousand_requests_execute_in_one_order_despite_a_byzantine_primary() {
     // A replay needs the member's own key.
     let key = key_file(&members, 1);
     fs::remove_file(&key).unwrap();
-    let error = replay(&recordings[0]).unwrap_err().to_string();
+    let error = replay(&recordings[0], &Protocols::built_in())
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("cannot read the key"), "{error}");
     fs::copy(key_file(&members, 2), &key).unwrap();
-    let error = replay(&recordings[0]).unwrap_err().to_string();
+    let error = replay(&recordings[0], &Protocols::built_in())
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("is not that of n1"), "{error}");
 }
 

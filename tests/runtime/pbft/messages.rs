@@ -10,7 +10,7 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::values::kv::{Operation, Record, Reply, RequestId};
 use quorate_runtime::net::MESSAGE_BYTES_MAX;
-use quorate_server::registry::ServedProtocol;
+use quorate_server::served::BuiltIn;
 use quorate_server::served::pbft::{NEW_VIEW_BYTES_MAX, new_view_bytes_max, watermarks};
 
 use super::{assignment, deliver, key_rings, machine, stable};
@@ -236,7 +236,7 @@ fn length(message: &Message) -> usize {
 
 #[test]
 fn the_longest_new_view_fits_a_message() {
-    for count in ServedProtocol::Pbft.members() {
+    for count in BuiltIn::Pbft.profile().members() {
         let sizes = Sizes::of(count);
         let Watermarks { interval, window } = watermarks(&sizes);
         assert_eq!((window, window % interval), (2 * interval, 0));
@@ -247,7 +247,7 @@ fn the_longest_new_view_fits_a_message() {
         assert!(bound < length + length / 10, "{length} of {bound}");
     }
     assert_eq!(watermarks(&Sizes::of(4)).interval, 32);
-    let too_many = Sizes::of(*ServedProtocol::Pbft.members().end() + 1);
+    let too_many = Sizes::of(*BuiltIn::Pbft.profile().members().end() + 1);
     assert!(NEW_VIEW_BYTES_MAX < new_view_bytes_max(&too_many, 2));
 }
 
@@ -280,6 +280,6 @@ fn the_longest_batch_and_the_longest_page_fit_a_message() {
         entries: vec![Entry::Value("".into(), "v".repeat(PAGE_BYTES_MAX).into())],
         rest: Some(DIGEST),
     };
-    let stable = longest_stable(&Sizes::of(*ServedProtocol::Pbft.members().end()));
+    let stable = longest_stable(&Sizes::of(*BuiltIn::Pbft.profile().members().end()));
     assert!(length(&Message::State { stable, page }) <= MESSAGE_BYTES_MAX);
 }

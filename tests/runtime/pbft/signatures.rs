@@ -10,7 +10,8 @@ use quorate_protocols::consensus::pbft::{
     Prepare, Reading, Sequence, Statement, View, ViewChange,
 };
 use quorate_protocols::values::kv::Reply;
-use quorate_server::keys::{KeyError, KeyRing, PublicKey, SecretKey};
+use quorate_server::served::pbft::KeyRing;
+use quorate_server::settings::keys::{KeyError, PublicKey, SecretKey};
 use tempfile::TempDir;
 
 use super::{

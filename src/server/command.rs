@@ -1,0 +1,27 @@
+//! A member as a process or a thread, and the command line that starts and operates it.
+//!
+//! A program puts the protocols that it serves into a [`Registry`]. It then either runs a member
+//! beside its own code with [`start`], or offers the subcommands of [`MemberCommand`].
+
+mod cli;
+#[cfg(feature = "built-in")]
+mod client;
+#[cfg(feature = "built-in")]
+mod demo;
+pub mod local_cluster;
+mod log;
+pub mod loopback;
+#[cfg(feature = "built-in")]
+mod program;
+mod registry;
+mod running;
+mod serve;
+mod signals;
+
+pub use cli::{Call, INVALID, MemberCommand, begin, fail, protocol_parser};
+#[cfg(feature = "built-in")]
+pub use program::main;
+pub use quorate_runtime::Start;
+pub use registry::Registry;
+pub use running::{CallError, Client, RunningMember, start};
+pub use serve::{FaultInjection, ServeError, ServeOptions};

@@ -1,0 +1,713 @@
+//! The subcommands of a server's command line, such as `serve`, `init` and `status`.
+//!
+//! They work with any protocol, so both the `quorate` program and a program with a protocol of its
+//! own offer them.
+
+use std::error::Error;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use clap::builder::ValueParser;
+use clap::{Arg, ArgMatches, Args, FromArgMatches, Subcommand};
+use quorate_runtime::Start;
+
+use super::log::LogOptions;
+use super::registry::Registry;
+use super::serve::{Control, FaultInjection, Ready, ServeError, ServeOptions};
+use super::signals::{reload_on_hangup, stop_on_end_of_input, stop_on_signals};
+use crate::ParseError;
+use crate::member::Value;
+use crate::operations::backup::Direction;
+use crate::operations::init::{self, Plan, init};
+use crate::ports::redis::remote::{Remote, display};
+use crate::served::own::ELSEWHERE;
+use crate::settings::advice::ForOperators;
+use crate::settings::keys::SecretKey;
+use crate::settings::profile::Profile;
+use crate::settings::{Cluster, ConfigurationError, Member, PublicKeyOf, Settings};
+
+/// Exit status: a member had to stop, or a command did not succeed.
+pub(super) const FAILURE: u8 = 1;
+/// Exit status: the arguments, settings or journal are not valid, and nothing was started.
+pub const INVALID: u8 = 2;
+/// Exit status: no quorum or member answered in time.
+pub(super) const UNAVAILABLE: u8 = 3;
+
+const SERVE_EXAMPLE: &str = "\
+Example: three members on this machine (--bootstrap for the first start only):
+  quorate init try --protocol raft
+  quorate serve --config try/n0.toml --bootstrap      # likewise n1 and n2
+
+Without a file, and without keys on a trusted network:
+  quorate serve --cluster 1 --member 0=127.0.0.1:7000 --member 1=127.0.0.1:7001 \\
+      --member 2=127.0.0.1:7002 --id 0 --data n0 --insecure --bootstrap
+
+Keys authenticate the members and encrypt their messages:
+  quorate keygen n0.key      # once for each member; prints the public key for all members
+  quorate serve --key n0.key --public-key 0=8f40... --public-key 1=... --public-key 2=... ...";
+
+const INIT_EXAMPLE: &str = "\
+Examples:
+  quorate init try --protocol raft                    # three members on this machine
+  quorate init prod --protocol raft --host 10.0.0.1 --host 10.0.0.2 --host 10.0.0.3
+
+The second also creates a password for clients. Copy the passwords to all hosts, and each \
+key to its host only.";
+
+const STATUS_EXAMPLE: &str = "Example:\n  quorate status --config n0.toml";
+
+const BACKUP_EXAMPLE: &str = "Example:\n  quorate backup --config n0.toml backup/n0";
+
+const RESTORE_EXAMPLE: &str = "Example:\n  quorate restore --config n0.toml backup/n0";
+
+const KEYGEN_EXAMPLE: &str = "Example:\n  quorate keygen n0.key";
+
+const TIMEOUTS_EXAMPLE: &str = "\
+Examples:
+  quorate timeouts --protocol raft       # the defaults
+  quorate timeouts --config n0.toml      # the values of these settings";
+
+static PROGRAM: OnceLock<&str> = OnceLock::new();
+
+/// Prepares the process for running a subcommand: sets the program name that error messages show,
+/// and installs a handler for SIGXFSZ.
+pub fn begin(program: &'static str) {
+    PROGRAM.get_or_init(|| program);
+    // By default, SIGXFSZ ends the process silently. With a handler, a write beyond `ulimit -f`
+    // fails with an error that can be reported.
+    #[cfg(unix)]
+    let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default());
+}
+
+/// Replaces `quorate` with this program's name in the command lines that `text` suggests.
+fn with_program(text: &str) -> String {
+    let program = PROGRAM.get().unwrap_or(&"quorate");
+    text.replace("  quorate ", &format!("  {program} "))
+        .replace("`quorate ", &format!("`{program} "))
+}
+
+/// The subcommands that run and inspect members, such as `serve`, `init` and `status`. A program
+/// with a protocol of its own flattens them into its command line.
+#[derive(Debug)]
+pub struct MemberCommand(Command);
+
+impl MemberCommand {
+    /// Tells a parser that has these subcommands which protocols the program serves. Its help then
+    /// shows the default, and it refuses any other name.
+    pub fn offer(parser: clap::Command, registry: &Registry) -> clap::Command {
+        let protocols = registry.profiles();
+        let offer = |argument: Arg| match protocols.first() {
+            Some(first) if argument.get_id() == "protocol" => argument
+                .value_parser(protocol_parser(&protocols))
+                .default_value(first.name),
+            Some(_) | None => argument,
+        };
+        parser.mut_subcommands(|command| match command.get_name() {
+            "init" => command.mut_args(offer),
+            _ => command,
+        })
+    }
+
+    /// Runs the command, and returns its exit status.
+    pub fn run(self, registry: &Registry) -> ExitCode {
+        self.0.run(registry)
+    }
+}
+
+// The subcommands and their arguments stay private behind these two implementations.
+impl FromArgMatches for MemberCommand {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Command::from_arg_matches(matches).map(Self)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.update_from_arg_matches(matches)
+    }
+}
+
+impl Subcommand for MemberCommand {
+    fn augment_subcommands(parser: clap::Command) -> clap::Command {
+        Command::augment_subcommands(parser)
+    }
+
+    fn augment_subcommands_for_update(parser: clap::Command) -> clap::Command {
+        Command::augment_subcommands_for_update(parser)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        Command::has_subcommand(name)
+    }
+}
+
+/// The parser of an argument whose value must be the name of one of `protocols`.
+pub fn protocol_parser(protocols: &[Profile]) -> ValueParser {
+    let protocols = protocols.to_vec();
+    ValueParser::new(move |name: &str| {
+        Profile::select(&protocols, Some(name)).map(|protocol| protocol.name.to_owned())
+    })
+}
+
+/// Runs and inspects members
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run one member of a cluster
+    #[command(after_help = SERVE_EXAMPLE)]
+    Serve(Serve),
+    /// Create a new cluster: the settings and the key of each member
+    #[command(after_help = INIT_EXAMPLE)]
+    Init {
+        /// A new directory for the files
+        directory: PathBuf,
+        /// The protocol that all members run, such as raft, pbft or register
+        #[arg(long, value_name = "NAME")]
+        protocol: Option<String>,
+        /// Number of members, all on this machine [default: 3, or the protocol's minimum]
+        #[arg(long, value_name = "COUNT", conflicts_with = "hosts")]
+        members: Option<usize>,
+        /// Name or IP address of a member's host; repeat for each member
+        #[arg(long = "host", value_name = "HOST")]
+        hosts: Vec<String>,
+    },
+    /// Give a member a new key, and optionally a new host, in the settings that `init` created
+    #[command(after_help = "Example:\n  quorate rekey prod 1 --host 10.0.0.9")]
+    Rekey {
+        /// The directory that `init` created; comments in its settings files are lost
+        directory: PathBuf,
+        /// The member's id
+        id: u64,
+        /// Name or IP address of the member's new host
+        #[arg(long)]
+        host: Option<String>,
+    },
+    /// Show the status of each member
+    #[command(after_help = STATUS_EXAMPLE)]
+    Status(StatusArguments),
+    /// List the timeouts of a protocol, with their values and purposes
+    #[cfg(feature = "built-in")]
+    #[command(after_help = TIMEOUTS_EXAMPLE)]
+    Timeouts(ClusterArguments),
+    /// Copy the journal of a stopped member
+    ///
+    /// A backup of the cluster needs copies of all members, made while all are stopped.
+    #[command(after_help = BACKUP_EXAMPLE)]
+    Backup {
+        #[command(flatten)]
+        member: MemberArguments,
+        /// A new directory for the copy
+        directory: PathBuf,
+    },
+    /// Restore the journal of a member that has none
+    ///
+    /// Restore all members or none: a single member with an old journal breaks promises that it
+    /// made to the others.
+    #[command(after_help = RESTORE_EXAMPLE)]
+    Restore {
+        #[command(flatten)]
+        member: MemberArguments,
+        /// A directory made by `backup`
+        directory: PathBuf,
+    },
+    /// Create a member's secret key, and print its public key
+    #[command(after_help = KEYGEN_EXAMPLE)]
+    Keygen {
+        /// A new file for the secret key
+        file: PathBuf,
+    },
+}
+
+impl Command {
+    fn run(self, registry: &Registry) -> ExitCode {
+        let protocols = &registry.profiles();
+        match self {
+            Self::Serve(arguments) => run_serve(arguments, registry),
+            Self::Status(arguments) => run_status(arguments, protocols),
+            #[cfg(feature = "built-in")]
+            Self::Timeouts(cluster) => {
+                report(cluster.settings().and_then(|it| registry.list_timeouts(it)))
+            }
+            Self::Init {
+                directory,
+                protocol,
+                members,
+                hosts,
+            } => match Profile::select(protocols, protocol.as_deref()) {
+                Ok(protocol) => run_init(
+                    &directory,
+                    &Plan {
+                        protocol,
+                        members,
+                        hosts,
+                    },
+                ),
+                Err(error) => fail_with(INVALID, &error),
+            },
+            Self::Rekey {
+                directory,
+                id,
+                host,
+            } => report(init::rekey(&directory, id, host.as_deref(), protocols)),
+            Self::Backup { member, directory } => {
+                run_copy(member, Direction::Backup(&directory), registry)
+            }
+            Self::Restore { member, directory } => {
+                run_copy(member, Direction::Restore(&directory), registry)
+            }
+            Self::Keygen { file } => {
+                report(SecretKey::create(&file).map(|it| it.public().to_string()))
+            }
+        }
+    }
+}
+
+/// Settings of the cluster. Flags override the file.
+#[derive(Clone, Debug, Args)]
+pub(super) struct ClusterArguments {
+    /// Read settings from this TOML file
+    #[arg(global = true, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// The cluster id: a number that is unique among your clusters
+    #[arg(global = true, long, value_name = "NUMBER")]
+    cluster: Option<u64>,
+    /// The protocol [default: register]
+    #[arg(global = true, long, value_name = "NAME")]
+    protocol: Option<String>,
+    /// A member's id and address, such as 0=10.0.0.1:7000, optionally with its address for Redis
+    /// clients, such as 0=10.0.0.1:7000,10.0.0.1:6379; repeat for each member
+    #[arg(
+        global = true,
+        long = "member",
+        value_name = "ID=ADDRESS[,CLIENTS]",
+        value_parser = member
+    )]
+    members: Vec<Member>,
+    /// For raft and database: a listed member that joins the cluster later; repeat for each
+    #[arg(global = true, long = "spare", value_name = "ID")]
+    spares: Vec<u64>,
+    /// Number of members that a read needs [default: a majority]
+    #[arg(global = true, long, value_name = "COUNT")]
+    read_quorum: Option<usize>,
+    /// Number of members that a write needs [default: a majority]
+    #[arg(global = true, long, value_name = "COUNT")]
+    write_quorum: Option<usize>,
+    /// Consistency of the register's reads: atomic or regular [default: atomic]
+    #[arg(global = true, long, value_name = "CONSISTENCY")]
+    reads: Option<String>,
+    /// A member's public key, as printed by keygen, such as 0=8f40...; repeat for each member
+    #[arg(global = true, long = "public-key", value_name = "ID=KEY", value_parser = public_key)]
+    public_keys: Vec<PublicKeyOf>,
+    /// File with the password for clients
+    #[arg(global = true, long, value_name = "FILE")]
+    password: Option<PathBuf>,
+    /// File with the password for operators, who alone may change the members
+    #[arg(global = true, long, value_name = "FILE")]
+    operator_password: Option<PathBuf>,
+    /// Run without keys: anyone who can reach the network can act as any member
+    #[arg(global = true, long)]
+    insecure: bool,
+    /// Number of log entries between raft's snapshots [default: 10000]
+    #[arg(global = true, long, value_name = "COUNT")]
+    snapshot_entries: Option<u32>,
+    /// Stored bytes beyond which raft and pbft refuse writes; the leader's setting applies
+    /// [default: 2147483648]
+    #[arg(global = true, long, value_name = "BYTES")]
+    quota_bytes: Option<u64>,
+    /// Let raft's leader answer reads under a lease, assuming that no clock falls behind by more
+    /// than this during `election_ms` [default: each read contacts a majority]
+    #[arg(global = true, long, value_name = "MILLISECONDS")]
+    lease_drift_ms: Option<u32>,
+    /// Let a member of raft or pbft refuse commands while its clock differs from the clocks of the
+    /// others by more than this [default: 1000]
+    #[arg(global = true, long, value_name = "MILLISECONDS")]
+    clock_tolerance_ms: Option<u32>,
+}
+
+impl ClusterArguments {
+    /// The validated settings of the cluster.
+    pub(super) fn cluster(self, protocols: &[Profile]) -> Result<Cluster, ConfigurationError> {
+        self.settings()?.cluster(protocols)
+    }
+
+    /// The settings of the file, overridden by flags.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read.
+    pub(super) fn settings(self) -> Result<Settings, ConfigurationError> {
+        let flags = Settings {
+            cluster: self.cluster,
+            protocol: self.protocol,
+            members: (!self.members.is_empty()).then_some(self.members),
+            spares: (!self.spares.is_empty()).then_some(self.spares),
+            read_quorum: self.read_quorum,
+            write_quorum: self.write_quorum,
+            reads: self.reads,
+            public_keys: (!self.public_keys.is_empty()).then_some(self.public_keys),
+            password: self.password,
+            operator_password: self.operator_password,
+            insecure: self.insecure.then_some(true),
+            snapshot_entries: self.snapshot_entries,
+            quota_bytes: self.quota_bytes,
+            lease_drift_ms: self.lease_drift_ms,
+            clock_tolerance_ms: self.clock_tolerance_ms,
+            ..Settings::default()
+        };
+        match self.config {
+            None => Ok(flags),
+            Some(path) => Ok(flags.or(Settings::read(&path)?)),
+        }
+    }
+}
+
+/// The settings of one member.
+#[derive(Clone, Debug, Args)]
+pub(super) struct MemberArguments {
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Which of the cluster's members this process is
+    #[arg(long, value_name = "NUMBER")]
+    id: Option<u64>,
+    /// Directory of the member's journal
+    #[arg(long, value_name = "DIRECTORY")]
+    data: Option<PathBuf>,
+}
+
+impl MemberArguments {
+    /// The settings of the file, overridden by flags.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read.
+    pub(super) fn settings(self) -> Result<Settings, ConfigurationError> {
+        let of_flags = Settings {
+            id: self.id,
+            data: self.data,
+            ..Settings::default()
+        };
+        Ok(of_flags.or(self.cluster.settings()?))
+    }
+}
+
+/// The arguments of `serve`.
+#[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+struct Serve {
+    #[command(flatten)]
+    member: MemberArguments,
+    /// Address to listen on [default: the member's address]
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<String>,
+    /// File of the member's secret key, made by keygen
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// Address for /metrics, /healthz and /readyz over HTTP
+    #[arg(long, value_name = "ADDRESS")]
+    admin: Option<String>,
+    /// A timeout of the protocol, such as `election_ms=600`; repeat for each. The command
+    /// `timeouts` lists them
+    #[arg(long = "timeout", value_name = "NAME=MS", value_parser = named_timeout)]
+    timeouts: Vec<(String, u32)>,
+    /// Check the settings and keys, and start nothing
+    #[arg(long)]
+    check_config: bool,
+    /// Create the journal of a new member. If the member ran before, the others reject it until you
+    /// run `quorate replace`
+    #[arg(long)]
+    bootstrap: bool,
+    /// Let clients inject faults, for demonstrations and tests
+    #[arg(long)]
+    chaos: bool,
+    /// Record all inputs and outputs in this new file, for `replay` and `check-history`
+    #[arg(long, value_name = "FILE")]
+    record: Option<PathBuf>,
+    #[command(flatten)]
+    log: LogOptions,
+    /// Stop when standard input ends, for example with the parent process
+    #[arg(long)]
+    until_input_ends: bool,
+}
+
+/// The cluster whose members `status` asks, and how long it waits for each.
+#[derive(Debug, Args)]
+struct StatusArguments {
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Time to wait for each member, in seconds
+    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
+    timeout: Duration,
+}
+
+/// Make a call at the first member that accepts it, and print the reply
+#[derive(Debug, Args)]
+pub struct Call {
+    /// The name of a call and its fields, or JSON
+    #[arg(value_name = "CALL", allow_negative_numbers = true)]
+    words: Vec<String>,
+    /// Call this member only
+    #[arg(long, value_name = "ID")]
+    at: Option<u64>,
+    /// Time after which to give up, in seconds
+    #[arg(long, value_name = "SECONDS", default_value = "6", value_parser = seconds)]
+    timeout: Duration,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+}
+
+impl Call {
+    /// Makes the call, and retries it only if it is known to have had no effect.
+    pub fn run(self, registry: &Registry) -> ExitCode {
+        let cluster = self.cluster.cluster(&registry.profiles());
+        let (password, mut members) = match cluster.and_then(|it| Ok((it.password()?, it.clients)))
+        {
+            Ok(both) => both,
+            Err(error) => return fail_with(INVALID, &error),
+        };
+        members.retain(|node, _| self.at.is_none_or(|at| at == node.0));
+        let started = Instant::now();
+        for (node, address) in members.iter().cycle() {
+            let remote = Remote::connect(*address, self.timeout);
+            let remote = remote.and_then(|remote| remote.authenticated(password.as_ref()));
+            let why = match remote.map(|mut remote| remote.ask(&["CALL", &self.words.join(" ")])) {
+                Ok(Ok(Value::Error(why)))
+                    if why.ends_with(ELSEWHERE) || why.starts_with("BUSY") =>
+                {
+                    why
+                }
+                Ok(Ok(Value::Error(why))) if why.starts_with("UNKNOWN") => {
+                    return fail(UNAVAILABLE, &why);
+                }
+                Ok(Ok(Value::Error(why))) => return fail(INVALID, &why),
+                Ok(Ok(reply)) => return print(&display(&reply)),
+                Ok(Err(error)) => return fail(UNAVAILABLE, &format!("UNKNOWN outcome: {error}")),
+                Err(error) => error.to_string(),
+            };
+            if self.timeout < started.elapsed() {
+                return fail(
+                    UNAVAILABLE,
+                    &format!("no member took the call; {node}: {why}"),
+                );
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        fail(
+            INVALID,
+            "no such member has an address for clients: correct --at or `members`",
+        )
+    }
+}
+
+fn run_copy(member: MemberArguments, direction: Direction<'_>, registry: &Registry) -> ExitCode {
+    let settings = match member.settings() {
+        Ok(settings) => settings,
+        Err(error) => return fail_with(INVALID, &error),
+    };
+    report(registry.copy(&settings, direction))
+}
+
+fn run_init(directory: &Path, plan: &Plan) -> ExitCode {
+    report(init(directory, plan).map(|settings| init::next_steps(plan, &settings)))
+}
+
+/// Prints the summary of a command, or the reason why it was not valid.
+pub(super) fn report(outcome: Result<String, impl Error>) -> ExitCode {
+    outcome.map_or_else(
+        |error| fail_with(INVALID, &error),
+        |summary| print(&with_program(&summary)),
+    )
+}
+
+fn run_serve(arguments: Serve, registry: &Registry) -> ExitCode {
+    let start = if arguments.bootstrap {
+        Start::Bootstrap
+    } else {
+        Start::Recover
+    };
+    let flags = Settings {
+        listen: arguments.listen,
+        key: arguments.key,
+        admin: arguments.admin,
+        timeouts: (!arguments.timeouts.is_empty())
+            .then(|| arguments.timeouts.into_iter().collect()),
+        ..Settings::default()
+    };
+    let settings = move || Ok(flags.clone().or(arguments.member.clone().settings()?));
+    if arguments.check_config {
+        return report(settings().and_then(|settings| registry.check(&settings)));
+    }
+    let control = Control::default();
+    if arguments.until_input_ends {
+        stop_on_end_of_input(&control.stop);
+    }
+    let fault_injection = if arguments.chaos {
+        FaultInjection::Allowed
+    } else {
+        FaultInjection::Refused
+    };
+    let options = ServeOptions {
+        start,
+        fault_injection,
+        record: arguments.record,
+    };
+    arguments.log.install();
+    match serve_as_process(registry, settings, &options, &control) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error @ ServeError::Stopped(..)) => fail_in_log(arguments.log, FAILURE, &error),
+        Err(ServeError::Journal(error)) => {
+            fail_in_log(arguments.log, INVALID, &ForOperators(&error))
+        }
+        Err(
+            error @ (ServeError::Configuration(_)
+            | ServeError::Listen(..)
+            | ServeError::Recording(..)
+            | ServeError::System(_)),
+        ) => fail_in_log(arguments.log, INVALID, &error),
+    }
+}
+
+/// Runs a member that obeys signals, and prints a line when it is ready.
+fn serve_as_process(
+    registry: &Registry,
+    settings: impl Fn() -> Result<Settings, ConfigurationError> + Send + Sync + 'static,
+    options: &ServeOptions,
+    control: &Control,
+) -> Result<(), ServeError> {
+    reload_on_hangup(&control.reload).map_err(ServeError::System)?;
+    registry.serve(settings, options, control, |ready: Ready| {
+        // The handlers are installed only now, so that a signal during a long replay of the journal
+        // ends the process at once.
+        stop_on_signals(&control.stop)?;
+        print(&ready.summary);
+        Ok(())
+    })
+}
+
+fn run_status(arguments: StatusArguments, protocols: &[Profile]) -> ExitCode {
+    let cluster = match arguments.cluster.cluster(protocols) {
+        Ok(cluster) => cluster,
+        Err(error) => return fail_with(INVALID, &error),
+    };
+    // The operators' password is preferred, because operators can connect even when the limit on
+    // client connections is reached.
+    let operators = cluster.for_operators().password().ok().flatten();
+    let password = match operators.map_or_else(|| cluster.password(), |it| Ok(Some(it))) {
+        Ok(password) => password,
+        Err(error) => return fail_with(INVALID, &error),
+    };
+    let mut status = ExitCode::SUCCESS;
+    for node in cluster.members.keys() {
+        let reply = match cluster.clients.get(node) {
+            None => Err("no address for clients is configured".to_owned()),
+            Some(address) => Remote::connect(*address, arguments.timeout)
+                .and_then(|remote| remote.authenticated(password.as_ref()))
+                .and_then(|mut remote| remote.ask(&["INFO"]))
+                .map_err(|error| error.to_string()),
+        };
+        let line = match reply {
+            Ok(Value::Error(why)) | Err(why) => {
+                status = ExitCode::from(UNAVAILABLE);
+                why
+            }
+            Ok(reply) => format_status(&display(&reply)),
+        };
+        print(&format!("{node}: {line}"));
+    }
+    status
+}
+
+/// Formats the reply to `INFO` for a person. The first line says whether the member is ready. The
+/// other fields follow on indented lines, which break only between two fields.
+fn format_status(info: &str) -> String {
+    const COLUMNS: usize = 80;
+    const INDENT: &str = "    ";
+    let mut lines = vec![String::new()];
+    for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
+        let field = format!("{name} {value}");
+        match &mut lines[..] {
+            [first, ..] if name == "ready" && value == "yes" => *first += "ready",
+            [first, ..] if name == "ready" => *first += &format!("not ready: {value}"),
+            [_, .., last] if last.len() + ", ".len() + field.len() <= COLUMNS => {
+                *last += &format!(", {field}");
+            }
+            _ => lines.push(format!("{INDENT}{field}")),
+        }
+    }
+    lines.join("\n")
+}
+
+/// Prints a line, and ignores errors.
+pub(super) fn print(line: &str) -> ExitCode {
+    let _ = writeln!(io::stdout(), "{line}");
+    ExitCode::SUCCESS
+}
+
+fn member(text: &str) -> Result<Member, String> {
+    let wrong = || "use ID=ADDRESS, such as 0=10.0.0.1:7000".to_owned();
+    let (id, address) = text.split_once('=').ok_or_else(wrong)?;
+    let (address, clients) = match address.split_once(',') {
+        None => (address, None),
+        Some((address, clients)) => (address, Some(clients.to_owned())),
+    };
+    Ok(Member {
+        id: id.parse().map_err(|_| wrong())?,
+        address: address.to_owned(),
+        clients,
+    })
+}
+
+fn public_key(text: &str) -> Result<PublicKeyOf, String> {
+    let wrong = || "use ID=KEY, with the 64 digits printed by keygen".to_owned();
+    let (id, key) = text.split_once('=').ok_or_else(wrong)?;
+    Ok(PublicKeyOf {
+        id: id.parse().map_err(|_| wrong())?,
+        key: key.to_owned(),
+    })
+}
+
+fn named_timeout(text: &str) -> Result<(String, u32), String> {
+    let wrong = || "use NAME=MILLISECONDS, such as election_ms=600".to_owned();
+    let (name, ms) = text.split_once('=').ok_or_else(wrong)?;
+    Ok((name.to_owned(), ms.parse().map_err(|_| wrong())?))
+}
+
+/// Parses a number of seconds.
+///
+/// # Errors
+///
+/// If the text is not a number, or the number is negative or too large.
+pub(super) fn seconds(text: &str) -> Result<Duration, ParseError> {
+    let seconds = text.parse().ok();
+    seconds
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+        .ok_or(ParseError::Seconds)
+}
+
+/// Like [`fail`], but prints the text of an error.
+pub(super) fn fail_with(status: u8, error: &dyn Error) -> ExitCode {
+    fail(status, &error.to_string())
+}
+
+/// Like [`fail_with`], but if the log is in JSON, the error is written as a log event, so that
+/// every line on standard error is JSON.
+pub(super) fn fail_in_log(log: LogOptions, status: u8, error: &dyn Error) -> ExitCode {
+    if !log.is_json() {
+        return fail_with(status, error);
+    }
+    tracing::error!(event = "failed", "{}", with_program(&error.to_string()));
+    ExitCode::from(status)
+}
+
+/// Prints an error on one line, and returns `status` as the exit code.
+pub fn fail(status: u8, what: &str) -> ExitCode {
+    print_error(what);
+    ExitCode::from(status)
+}
+
+/// Prints a line to standard error.
+pub(super) fn print_error(what: &str) {
+    // One write per line, so that the lines of several processes do not mix.
+    let program = PROGRAM.get().unwrap_or(&"quorate");
+    let what = with_program(what);
+    let _ = io::stderr().write_all(format!("{program}: {what}\n").as_bytes());
+}

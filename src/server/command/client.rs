@@ -1,0 +1,273 @@
+//! `quorate client`: sends one command to a cluster, and prints the reply.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use quorate_protocols::clients::service::Tenant;
+
+use super::cli::{
+    ClusterArguments, FAILURE, INVALID, UNAVAILABLE, fail, fail_with, print, print_error, seconds,
+};
+use crate::caller::{CallError, Caller, Client, Policy};
+use crate::member::Value;
+use crate::ports::redis::remote::display;
+use crate::settings::Cluster;
+use crate::settings::profile::{Profile, StaleReads};
+
+#[derive(Debug, Args)]
+pub(super) struct ClientArguments {
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Time after which to give up, in seconds
+    #[arg(global = true, long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
+    timeout: Duration,
+    #[command(subcommand)]
+    operation: Operation,
+}
+
+#[derive(Debug, Subcommand)]
+enum Operation {
+    /// Print the value of a key
+    #[command(after_help = "Example:\n  quorate client get colour --config n0.toml")]
+    Get {
+        /// The key to read; the command fails if the key has no value
+        key: String,
+        /// If the current value is not available, print an older one and say so; for database and
+        /// cache
+        #[arg(long)]
+        allow_stale: bool,
+    },
+    /// Write a key
+    #[command(after_help = "Example:\n  quorate client put colour green --config n0.toml")]
+    Put {
+        /// The key to create or overwrite
+        key: String,
+        /// The text to store under the key
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+    },
+    /// Delete a key; the protocol register does not support this
+    #[command(after_help = "Example:\n  quorate client delete colour --config n0.toml")]
+    Delete {
+        /// The key whose value is removed
+        key: String,
+    },
+    /// Write a key if it has the expected value; the protocol register does not support this
+    #[command(after_help = "Example:\n  quorate client cas colour green blue --config n0.toml")]
+    Cas {
+        /// The key whose value is compared and, if it matches, replaced
+        key: String,
+        /// The expected value
+        #[arg(allow_negative_numbers = true)]
+        old: String,
+        /// The new value
+        #[arg(allow_negative_numbers = true)]
+        new: String,
+    },
+    /// Add to the number in a key, and print the sum; with raft, pbft, store, cap-cp and database
+    #[command(after_help = "Example:\n  quorate client incr visits --config n0.toml")]
+    Incr {
+        /// The key that holds the number; a key without a value counts as 0
+        key: String,
+        /// The number to add
+        #[arg(default_value_t = 1, allow_negative_numbers = true)]
+        by: i64,
+    },
+    /// Add, promote or remove a member while the cluster runs; with raft and database
+    #[command(after_help = "Example:\n  quorate client members add 3 --config n0.toml")]
+    Members {
+        /// The kind of change
+        change: Change,
+        /// The node's id
+        id: u64,
+    },
+    /// Transfer leadership to another member; with raft
+    #[command(after_help = "Example:\n  quorate client transfer 1 --config n0.toml")]
+    Transfer {
+        /// The member's id
+        id: u64,
+    },
+}
+
+/// A change of the membership.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Change {
+    /// Add a node without a vote, and send it all data
+    Add,
+    /// Give an added node a vote
+    Promote,
+    /// Remove a member
+    Remove,
+}
+
+impl Change {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Add => "ADD",
+            Self::Promote => "PROMOTE",
+            Self::Remove => "REMOVE",
+        }
+    }
+}
+
+pub(super) fn run_client(arguments: ClientArguments, protocols: &[Profile]) -> ExitCode {
+    let timeout = arguments.timeout;
+    let cluster = match arguments.cluster.cluster(protocols) {
+        Ok(cluster) => cluster,
+        Err(error) => return fail_with(INVALID, &error),
+    };
+    let is_of_operator = matches!(
+        arguments.operation,
+        Operation::Members { .. } | Operation::Transfer { .. }
+    );
+    let cluster = if is_of_operator && cluster.operator_password.is_some() {
+        cluster.for_operators()
+    } else {
+        cluster
+    };
+    call_members(&cluster, &arguments.operation, timeout)
+}
+
+/// Sends the operation to the cluster over TCP, and prints the reply. The command is retried only
+/// if it cannot take effect twice.
+fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> ExitCode {
+    let number = match operation {
+        Operation::Members { id, .. } | Operation::Transfer { id } => id.to_string(),
+        Operation::Incr { by, .. } => by.to_string(),
+        Operation::Get { .. }
+        | Operation::Put { .. }
+        | Operation::Delete { .. }
+        | Operation::Cas { .. } => String::new(),
+    };
+    let words: Vec<&str> = match operation {
+        Operation::Get { key, .. } => vec!["GET", key],
+        Operation::Put { key, value } => vec!["SET", key, value],
+        Operation::Delete { key } => vec!["DEL", key],
+        Operation::Cas { key, old, new } => vec!["CAS", key, old, new],
+        Operation::Incr { key, .. } => vec!["INCRBY", key, &number],
+        Operation::Members { change, .. } => vec!["MEMBERS", change.word(), &number],
+        Operation::Transfer { .. } => vec!["TRANSFER", &number],
+    };
+    if cluster.clients.is_empty() {
+        return fail(
+            INVALID,
+            "no member has an address for clients: add one to each, such as --member \
+             0=10.0.0.1:7000,10.0.0.1:6379",
+        );
+    }
+    let caller = match Caller::start(cluster, Policy::of(cluster.protocol, timeout)) {
+        Ok(caller) => caller,
+        Err(error) => return fail_with(UNAVAILABLE, &error),
+    };
+    let mut client = match caller.client(Tenant(0)) {
+        Ok(client) => client,
+        Err(error) => return fail_with(UNAVAILABLE, &error),
+    };
+    let result = match operation {
+        Operation::Get {
+            key,
+            allow_stale: true,
+        } => match read_stale(cluster.protocol, &mut client, key, timeout) {
+            Some(result) => result,
+            None => return no_stale_reads(cluster.protocol),
+        },
+        Operation::Get { .. }
+        | Operation::Put { .. }
+        | Operation::Delete { .. }
+        | Operation::Cas { .. }
+        | Operation::Incr { .. }
+        | Operation::Members { .. }
+        | Operation::Transfer { .. } => client.call(&words, timeout),
+    };
+    match result {
+        Ok(value) => print_reply(operation, &value),
+        Err(error) => match error {
+            CallError::Server(_) | CallError::Unsupported(_) => fail(INVALID, &error.to_string()),
+            CallError::Unknown
+            | CallError::Forgotten
+            | CallError::Shed
+            | CallError::BreakerOpen
+            | CallError::NoRetryBudget
+            | CallError::NotDone(_)
+            | CallError::Stopped => fail_with(UNAVAILABLE, &error),
+        },
+    }
+}
+
+fn no_stale_reads(protocol: Profile) -> ExitCode {
+    let name = protocol.name;
+    fail(
+        INVALID,
+        &format!(
+            "{name} has no stale reads: leave out --allow-stale, which only database and cache \
+             support"
+        ),
+    )
+}
+
+/// Reads the current value, or an older value if the current one is not available. Returns `None`
+/// if the protocol has no stale reads.
+fn read_stale(
+    protocol: Profile,
+    client: &mut Client<'_>,
+    key: &str,
+    timeout: Duration,
+) -> Option<Result<Value, CallError>> {
+    match protocol.suffixes.stale {
+        StaleReads::Never => None,
+        StaleReads::WithAge(suffix) => {
+            Some(client.call(&["GET", &format!("{key}{suffix}")], timeout))
+        }
+        StaleReads::OneReplica(suffix) => {
+            let current = client.call(&["GET", key], timeout / 2);
+            if matches!(current, Ok(_) | Err(CallError::Server(_))) {
+                return Some(current);
+            }
+            let one = client.call(&["GET", &format!("{key}{suffix}")], timeout / 2);
+            if one.is_ok() {
+                print_error(
+                    "no quorum answered: this value is from one replica, and may be older than an \
+                     acknowledged write",
+                );
+            }
+            Some(one)
+        }
+    }
+}
+
+fn print_reply(operation: &Operation, value: &Value) -> ExitCode {
+    match (operation, value) {
+        (Operation::Get { key, .. }, Value::Nil) => no_value(key),
+        (Operation::Get { key, .. }, Value::Array(parts)) => match parts.as_slice() {
+            // A value, and its maximum age.
+            [value, Value::Number(age_ms)] => {
+                if *age_ms > 0 {
+                    print_error(&format!("this value was current less than {age_ms} ms ago"));
+                }
+                if *value == Value::Nil {
+                    no_value(key)
+                } else {
+                    print(&display(value))
+                }
+            }
+            _ => print(&display(&Value::Array(parts.clone()))),
+        },
+        (Operation::Get { .. } | Operation::Incr { .. }, value) => print(&display(value)),
+        (Operation::Cas { key, .. }, Value::Number(0)) => {
+            fail(FAILURE, &format!("the key {key:?} has another value"))
+        }
+        (
+            Operation::Put { .. }
+            | Operation::Delete { .. }
+            | Operation::Cas { .. }
+            | Operation::Members { .. }
+            | Operation::Transfer { .. },
+            _,
+        ) => ExitCode::SUCCESS,
+    }
+}
+
+fn no_value(key: &str) -> ExitCode {
+    fail(FAILURE, &format!("the key {key:?} has no value"))
+}

@@ -1,0 +1,417 @@
+//! Runs one member of a cluster. `start` runs it on a new thread beside the rest of a program, and
+//! `quorate serve` runs it on the main thread. This module handles no signals and prints nothing.
+//!
+//! The event loop and the clients' connections are tasks on one thread. The journal, the admin port
+//! and the reloading of settings each have a thread of their own.
+
+use std::fmt::{self, Display};
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::panic::resume_unwind;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicBool;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use quorate_machine::NodeId;
+use quorate_runtime::journal::{Flush as _, JournalError, Writer};
+use quorate_runtime::net::Transport;
+use quorate_runtime::{Identity, Io, OpenedJournal, Start, Stop};
+use tokio::sync::Notify;
+use tokio::task::{LocalSet, spawn_local};
+
+use crate::member::metrics::CommandMetrics;
+use crate::member::recording;
+use crate::member::requests::REQUESTS_MAX;
+use crate::member::{Member, Seeds};
+use crate::ports::admin::{self, Admin};
+use crate::ports::connections::{Connections, EXTRA_SLOTS};
+use crate::ports::redis::listener::{CONNECTIONS_MAX, ConnectionSettings, Listener, LocalClients};
+use crate::random;
+use crate::served::{Factory, Served};
+use crate::settings::keys::SecretKey;
+use crate::settings::profile::Profile;
+use crate::settings::timeouts;
+use crate::settings::{Cluster, ConfigurationError, LocalMember, Network, Settings};
+use driver::{Alarm, Deployed, Driver};
+use reload::Reloader;
+pub(super) use reload::Source;
+use socket::MemberSocket;
+
+mod driver;
+mod reload;
+mod socket;
+
+/// Permission for clients to inject network and clock faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FaultInjection {
+    /// Clients may not inject faults.
+    Refused,
+    /// Clients may inject faults. This is for demonstrations and tests.
+    Allowed,
+}
+
+/// The reason why a node does not run.
+#[derive(Debug)]
+pub enum ServeError {
+    /// The settings are not valid. Nothing was started or changed.
+    Configuration(ConfigurationError),
+    /// An address cannot be bound. Nothing was started or changed.
+    Listen(SocketAddr, io::Error),
+    /// The journal cannot be used. It was not changed.
+    Journal(JournalError),
+    /// The recording cannot be created. Nothing was started.
+    Recording(PathBuf, io::Error),
+    /// The operating system refused a resource. Nothing was started.
+    System(io::Error),
+    /// The node ran and had to stop.
+    Stopped(NodeId, Stop),
+}
+
+impl Display for ServeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Configuration(error) => error.fmt(f),
+            Self::Listen(address, error) if error.kind() == ErrorKind::AddrInUse => write!(
+                f,
+                "{address} is in use: stop the process that uses it, or choose another address"
+            ),
+            Self::Listen(address, error) => write!(
+                f,
+                "cannot listen on {address} ({error}): give an address of this machine"
+            ),
+            Self::Journal(error) => error.fmt(f),
+            Self::Recording(path, error) if error.kind() == ErrorKind::AlreadyExists => write!(
+                f,
+                "{} exists: give --record a new file for each start",
+                path.display()
+            ),
+            Self::Recording(path, error) => write!(
+                f,
+                "cannot create the recording {} ({error}): give --record a file that can be \
+                 created",
+                path.display()
+            ),
+            Self::System(error) => write!(f, "cannot start: {error}"),
+            Self::Stopped(node, stop) => write!(f, "{node} stopped: {stop}"),
+        }
+    }
+}
+
+impl std::error::Error for ServeError {}
+
+/// The options of a member that are not settings of its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServeOptions {
+    /// Whether the member recovers its journal or creates a new one.
+    pub start: Start,
+    /// Permission for clients to inject faults.
+    pub fault_injection: FaultInjection,
+    /// The new file that records all inputs and outputs of the node, if any.
+    pub record: Option<PathBuf>,
+}
+
+/// The flags by which other threads or signal handlers steer a member. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Control {
+    /// Set this to stop the member once its pending writes are durable. An idle member reads it
+    /// every 100 ms.
+    pub stop: Arc<AtomicBool>,
+    /// Set this to make the member read its settings again. It is read and cleared every 100 ms.
+    pub reload: Arc<AtomicBool>,
+    /// Ends a wait of the event loop.
+    pub wake: Arc<Notify>,
+}
+
+/// The report that a member has read its journal, and is about to serve clients.
+#[derive(Debug)]
+pub(crate) struct Ready {
+    /// One line for the operator, with the member's addresses, journal and status.
+    pub summary: String,
+    pub clients: LocalClients,
+    /// The thread that reloads settings. It is the only thread that a member does not wait for,
+    /// because a slow DNS lookup may hold it up.
+    pub reloader: JoinHandle<()>,
+}
+
+/// Validates the settings of a member as [`Serving::run`] does, and summarises them. Nothing is
+/// started or changed.
+///
+/// # Errors
+///
+/// The first error in the settings.
+pub(super) fn check<M: Served>(
+    factory: &Factory<M>,
+    settings: &Settings,
+    cluster: &Cluster,
+) -> Result<String, ConfigurationError> {
+    let local = settings.local_member(cluster)?;
+    let protected = match cluster.network {
+        Network::Hostile => local.secret(cluster).map(|_| "protected by keys"),
+        Network::Trusted => Ok("insecure"),
+    }?;
+    factory.configured(cluster, &local)?;
+    cluster.password()?;
+    cluster.for_operators().password()?;
+    Ok(format!(
+        "{} of {} members of {}, {protected}, journal in {}",
+        local.node,
+        cluster.members.len(),
+        cluster.protocol.name,
+        local.data.display()
+    ))
+}
+
+/// Everything needed to run a member, except its machine.
+pub(super) struct Serving<'a> {
+    pub source: Source,
+    pub protocols: &'a [Profile],
+    pub settings: &'a Settings,
+    pub cluster: &'a Cluster,
+    pub local: &'a LocalMember,
+    pub options: &'a ServeOptions,
+    pub control: &'a Control,
+    pub on_ready: &'a dyn Fn(Ready) -> io::Result<()>,
+}
+
+impl Serving<'_> {
+    /// Runs the member on this thread until [`Control::stop`] is set.
+    pub(super) fn run<M: Served>(self, factory: &Factory<M>) -> Result<(), ServeError> {
+        let Self {
+            cluster,
+            local,
+            options,
+            control,
+            ..
+        } = self;
+        let machine = factory
+            .configured(cluster, local)
+            .map_err(ServeError::Configuration)?;
+        let secret = match cluster.network {
+            Network::Hostile => Some((local.secret(cluster)).map_err(ServeError::Configuration)?),
+            Network::Trusted => None,
+        };
+        // Bind all addresses before the journal is opened, so that a node that is started twice by
+        // mistake creates no journal.
+        let socket = UdpSocket::bind(local.listen)
+            .map_err(|error| ServeError::Listen(local.listen, error))?;
+        let ports = Ports::bind(cluster, local, options)?;
+        let node = local.node;
+        let identifying = factory.clone();
+        let reloader = Reloader {
+            me: node,
+            source: Arc::clone(&self.source),
+            settings: self.settings.clone(),
+            cluster: Arc::clone(&ports.settings.cluster),
+            protocols: self.protocols.to_vec(),
+            identity: Box::new(move |cluster| identifying.identity(cluster, node)),
+        };
+        let (reloads, reloader) = reloader
+            .start(Arc::clone(&control.reload))
+            .map_err(ServeError::System)?;
+        let runtime = crate::single_threaded_runtime().map_err(ServeError::System)?;
+        let _context = runtime.enter();
+        let started = Instant::now();
+        let identity = factory.identity(cluster, node);
+        let mut member: Deployed<M> =
+            self.boot(machine, &identity, socket, secret.as_ref(), started)?;
+        member.set_call_timeout(ports.settings.command_timeout);
+        let connections = Connections::new(node, "client", ports.clients_max);
+        let (requests, admin_requests) = sync_channel(REQUESTS_MAX);
+        let admin = Admin {
+            requests,
+            wake: Arc::clone(&control.wake),
+            iterated: Arc::default(),
+            clients: Arc::clone(&connections),
+            commands: CommandMetrics::default(),
+        };
+        let listener = Listener::new(ports.settings, admin.commands.clone(), &control.wake);
+        let driver = Driver {
+            node,
+            member,
+            started,
+            listener,
+            admin_requests,
+            reloads,
+            stop: Arc::clone(&control.stop),
+            alarm: Alarm::new(Arc::clone(&control.wake)),
+            iterated: Arc::clone(&admin.iterated),
+        };
+        let admin_thread = ports.admin.map(|port| admin.listen(node, port));
+        let _admin_thread = admin_thread.transpose().map_err(ServeError::System)?;
+        // Dropping the set ends all tasks, which closes the client port and its connections.
+        let tasks = LocalSet::new();
+        let serving = self.drive(driver, ports.clients, connections, reloader);
+        tasks.block_on(&runtime, serving)
+    }
+
+    /// Connects to the other members, opens the client port, and runs the event loop to its end.
+    async fn drive<M: Served>(
+        &self,
+        mut driver: Driver<M>,
+        port: Option<TcpListener>,
+        connections: Arc<Connections>,
+        reloader: JoinHandle<()>,
+    ) -> Result<(), ServeError> {
+        let stopped = |reason| ServeError::Stopped(self.local.node, reason);
+        driver.await_sessions().await.map_err(stopped)?;
+        let listener = &driver.listener;
+        listener.use_keyspace(driver.member.keyspace().is_some());
+        if let Some(port) = port {
+            listener
+                .accept(port, connections)
+                .map_err(ServeError::System)?;
+        }
+        let ready = Ready {
+            summary: ready_line(self.cluster, self.local, &driver.member),
+            clients: listener.accept_local(),
+            reloader,
+        };
+        (self.on_ready)(ready).map_err(ServeError::System)?;
+        // The loop is spawned as a task, so that it runs after the connections that were woken
+        // before it, and their commands form one batch.
+        match spawn_local(driver.run()).await {
+            Ok(outcome) => outcome.map_err(stopped),
+            Err(failure) => resume_unwind(failure.into_panic()),
+        }
+    }
+}
+
+/// The number of file descriptors that connections never take. They are reserved for the journal,
+/// the sockets and the standard streams.
+const RESERVED_DESCRIPTORS: usize = 48;
+
+/// The TCP ports of a member.
+struct Ports {
+    clients: Option<TcpListener>,
+    admin: Option<TcpListener>,
+    clients_max: usize,
+    settings: ConnectionSettings,
+}
+
+impl Ports {
+    fn bind(
+        cluster: &Cluster,
+        local: &LocalMember,
+        options: &ServeOptions,
+    ) -> Result<Self, ServeError> {
+        let bind = |at| TcpListener::bind(at).map_err(|error| ServeError::Listen(at, error));
+        let password = |cluster: &Cluster| cluster.password().map_err(ServeError::Configuration);
+        Ok(Self {
+            settings: ConnectionSettings {
+                protocol: cluster.protocol.name,
+                cluster: Arc::new(Mutex::new(cluster.clone())),
+                faults_allowed: options.fault_injection == FaultInjection::Allowed,
+                password: password(cluster)?,
+                operator_password: password(&cluster.for_operators())?,
+                command_timeout: timeouts::command_timeout(&cluster.timeouts),
+            },
+            clients_max: clients_max().map_err(ServeError::System)?,
+            clients: cluster
+                .clients
+                .get(&local.node)
+                .copied()
+                .map(bind)
+                .transpose()?,
+            admin: local.admin.map(bind).transpose()?,
+        })
+    }
+}
+
+/// The number of clients for which the process has file descriptors.
+fn clients_max() -> io::Result<usize> {
+    #[cfg(unix)]
+    let limit = usize::try_from(rlimit::Resource::NOFILE.get()?.0).unwrap_or(usize::MAX);
+    #[cfg(not(unix))]
+    let limit = usize::MAX;
+    let others = RESERVED_DESCRIPTORS + admin::REQUESTS_MAX + 2 * EXTRA_SLOTS;
+    match limit.saturating_sub(others) {
+        0 => Err(io::Error::other(format!(
+            "{limit} file descriptors are too few: raise `ulimit -n` to {}",
+            others + CONNECTIONS_MAX
+        ))),
+        left => Ok(left.min(CONNECTIONS_MAX)),
+    }
+}
+
+impl Serving<'_> {
+    fn boot<M: Served>(
+        &self,
+        machine: M,
+        identity: &Identity,
+        socket: UdpSocket,
+        secret: Option<&SecretKey>,
+        started: Instant,
+    ) -> Result<Deployed<M>, ServeError> {
+        let Self { cluster, local, .. } = self;
+        let node = local.node;
+        let socket = MemberSocket::new(socket).map_err(ServeError::System)?;
+        let seed = random().map_err(ServeError::System)?;
+        let transport = Transport::with_socket(socket, identity, cluster.members.clone(), seed);
+        let recorder = match &self.options.record {
+            None => None,
+            Some(path) => Some(
+                recording::create(path, self.settings, started)
+                    .map_err(|error| ServeError::Recording(path.clone(), error))?,
+            ),
+        };
+        let seeds = Seeds {
+            timer_delays: random().map_err(ServeError::System)?,
+            client_ids: random().map_err(ServeError::System)?,
+        };
+        let OpenedJournal {
+            journal,
+            durable,
+            roster,
+        } = quorate_runtime::open_journal(&local.data, identity, self.options.start)
+            .map_err(ServeError::Journal)?;
+        let mut transport = transport.with_roster(roster);
+        if let Some(secret) = secret {
+            transport = transport.with_keys(secret.clone(), cluster.public_keys.clone());
+        }
+        let wake = Arc::clone(&self.control.wake);
+        let flush =
+            Writer::start(journal, move || wake.notify_one()).map_err(ServeError::System)?;
+        let io = Io {
+            transport,
+            flush,
+            recorder,
+        };
+        Member::with_machine(machine, node, durable, io, seeds)
+            .map(|member| member.comparing_clocks(cluster.clock_tolerance_ms))
+            .map_err(|stop| ServeError::Stopped(node, stop))
+    }
+}
+
+fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Deployed<M>) -> String {
+    let writer = &member.event_loop().io().flush;
+    let clients = cluster.clients.get(&local.node);
+    let clients = clients.map_or_else(String::new, |at| format!(", clients at {at}"));
+    let status = M::status(member.state()).into_iter();
+    let mut status: Vec<String> = status
+        .map(|(what, value)| format!("{what} {value}"))
+        .collect();
+    let trusting = match cluster.network {
+        Network::Hostile => "",
+        Network::Trusted => ", insecure: anyone who can reach it can act as any member",
+    };
+    status.insert(
+        status.len().min(1),
+        format!("journal commits {}", writer.commits().unwrap_or(0)),
+    );
+    let members = if cluster.is_large() {
+        format!("n0 to n{}", cluster.members.len() - 1)
+    } else {
+        cluster.quorums.members().to_string()
+    };
+    format!(
+        "{} serves {} at {}{clients}, members {members}, journal {} ({}){trusting}",
+        local.node,
+        cluster.protocol.name,
+        local.listen,
+        writer.place().display(),
+        status.join(", "),
+    )
+}

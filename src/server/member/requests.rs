@@ -1,0 +1,307 @@
+//! The request table: which call belongs to which connection, and the session of each connection.
+//!
+//! Like [`quorate_runtime::Runner`], the table does no I/O: requests become calls, and events
+//! become replies.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::ParseError;
+use crate::clock::StepGuard;
+use crate::member::Value;
+use crate::served::{Answer, Command, Served};
+use quorate_machine::{CallId, NodeId, State};
+use quorate_protocols::values::{bytes::Bytes, transaction::Batch};
+use quorate_runtime::net::Chaos;
+use std::sync::mpsc::SyncSender;
+
+/// The time after which a member without a client port gives a call up: under Maelstrom, and in
+/// the simulator. `quorate serve` uses `command_ms` instead.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of requests that wait for the node. Further ones are answered `-BUSY`.
+pub(crate) const REQUESTS_MAX: usize = 1024;
+/// The maximum number of calls that wait for their replies. Further calls are refused before they
+/// start.
+pub const WAITING_MAX: usize = 4096;
+
+/// A request of a connection.
+#[derive(Debug)]
+pub struct Request {
+    /// The connection's number.
+    pub connection: u64,
+    /// The request itself.
+    pub kind: RequestKind,
+    /// The destination of the reply.
+    pub reply_to: SyncSender<Reply>,
+}
+
+/// A request from a connection to the member: a client's command, a query or change of its
+/// session, or an operator's query or procedure.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequestKind {
+    /// A client's command.
+    Command(Command),
+    /// Returns the connection's session as a text token, with a request id for the next command.
+    /// Where request ids are per key, the field names that command's key.
+    Session(Option<String>),
+    /// Restores a session from its text.
+    Resume(String),
+    /// Sets the consistency of the client's commands.
+    Consistency(String),
+    /// Returns the node's state for an operator.
+    Status,
+    /// Returns the metrics page.
+    Metrics,
+    /// Replies with an error unless a command would be served.
+    Ready,
+    /// Forgets the given member's journal, so that the member can return with a new, empty one.
+    /// This is refused unless the protocol tolerates an empty journal.
+    Forget(NodeId),
+    /// Fences the given member, so that only its journal with the given number is admitted, and
+    /// restarts the machine.
+    Fence(NodeId, u64),
+    /// Begins to fetch this member's durable state, for rebuilding the disk of the given member.
+    /// The member and the journal number must be those of the last `Fence` for it.
+    FetchDisk(NodeId, u64),
+    /// Begins to fetch the request ids of the state that is being exported.
+    FetchRequests,
+    /// Fetches the next page, or nothing after the last.
+    FetchNext,
+    /// Lists a page of keys. Without a key, it begins an export of the current state. With a key,
+    /// it returns the next page of that export, after the key.
+    Export(Option<Bytes>),
+    /// Injects faults into this node's datagrams.
+    Chaos(Chaos),
+    /// Abandons the connection's calls, because its client has already been answered without their
+    /// outcome.
+    GaveUp,
+    /// Ends the connection's session.
+    Disconnected,
+}
+
+/// A reply to a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// The outcome of a command.
+    Answer(Answer),
+    /// The reply to any other request.
+    Value(Value),
+}
+
+/// The calls without a reply yet, and the sessions.
+#[derive(Debug)]
+pub struct RequestTable<M: Served> {
+    unique: u64,
+    next: u64,
+    sessions: BTreeMap<u64, M::Session>,
+    waiting: BTreeMap<u64, Waiting>,
+    /// The time after which a call without a reply is forgotten.
+    pub(crate) timeout: Duration,
+    clock: StepGuard,
+}
+
+/// An answer that is ready to be sent.
+#[derive(Debug)]
+pub(crate) struct PendingReply {
+    pub call_id: CallId,
+    pub answer: Answer,
+    /// The command, if it was a batch.
+    pub(crate) batch: Option<Batch>,
+    to: SyncSender<Reply>,
+}
+
+impl PendingReply {
+    /// Sends the answer to its client. The receiver may be gone.
+    pub(crate) fn send(self) {
+        send(&self.to, self.answer);
+    }
+}
+
+#[derive(Debug)]
+struct Waiting {
+    batch: Option<Batch>,
+    connection: u64,
+    until: Duration,
+    reply_to: SyncSender<Reply>,
+}
+
+impl<M: Served> RequestTable<M> {
+    /// Creates an empty table. Client ids begin at `unique`, which must differ for every process.
+    pub fn new(unique: u64) -> Self {
+        Self {
+            unique,
+            next: if M::UNIQUE_CALL_IDS { unique >> 1 } else { 0 },
+            sessions: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            timeout: CALL_TIMEOUT,
+            clock: StepGuard::new(),
+        }
+    }
+
+    /// Checks whether the wall clock has jumped. After a jump, writes are refused until the new
+    /// time has lasted for a while. Call this in every batch, so that this wait passes even while
+    /// nobody writes.
+    pub fn watch_clock(&mut self, now: Duration) {
+        if M::STAMPS_WRITES {
+            self.clock.sample(now);
+        }
+    }
+
+    /// Turns a client's command into a call of this machine, in this state. Returns `None` if the
+    /// command was answered at once.
+    pub fn begin(
+        &mut self,
+        (machine, state): (&M, &State<M>),
+        now: Duration,
+        connection: u64,
+        command: Command,
+        reply_to: SyncSender<Reply>,
+    ) -> Option<M::Call> {
+        self.expire(now);
+        if self.waiting.len() >= WAITING_MAX {
+            send(&reply_to, Answer::Busy);
+            return None;
+        }
+        if M::STAMPS_WRITES
+            && !command.is_read()
+            && let Some(why) = self.clock.refusal(now)
+        {
+            send(&reply_to, Answer::Refused(why));
+            return None;
+        }
+        self.next += 1;
+        let call_id = self.next;
+        let batch = if let Command::Batch(batch) = &command {
+            Some(batch.clone())
+        } else {
+            None
+        };
+        let call = machine.call(call_id, self.session(connection), state, command);
+        match call {
+            Ok(call) => {
+                let waiting = Waiting {
+                    batch,
+                    connection,
+                    until: now.saturating_add(self.timeout),
+                    reply_to,
+                };
+                self.waiting.insert(call_id, waiting);
+                Some(call)
+            }
+            Err(refusal) => {
+                send(&reply_to, refusal);
+                None
+            }
+        }
+    }
+
+    /// Returns the client's answer for an event of the machine, if the event answers a call that is
+    /// still waiting. `state` is the machine's current state.
+    pub(crate) fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
+        let call_id = M::call_id(&event)?;
+        let waiting = self.waiting.remove(&call_id)?;
+        // A closed connection has no session, and needs no answer.
+        let session = self.sessions.get_mut(&waiting.connection)?;
+        Some(PendingReply {
+            call_id,
+            answer: M::answer(event, session, state),
+            batch: waiting.batch,
+            to: waiting.reply_to,
+        })
+    }
+
+    /// Gives up all calls: their clients learn at once that the outcome is unknown.
+    pub(crate) fn abandon(&mut self) {
+        self.waiting.clear();
+    }
+
+    /// Gives up the calls of a connection, so that a late reply, which its client never sees,
+    /// does not change its session.
+    pub(crate) fn give_up(&mut self, connection: u64) {
+        self.waiting.retain(|_, call| call.connection != connection);
+    }
+
+    /// The number of calls that have no answer yet.
+    pub fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// The id of the latest call.
+    pub(crate) fn last_call_id(&self) -> u64 {
+        self.next
+    }
+
+    /// Assigns a request id to the client's next command, and returns the client's session as a
+    /// hexadecimal token. Where request ids are per key, `key` is that command's key.
+    pub fn session_token(
+        &mut self,
+        connection: u64,
+        (machine, state): (&M, &State<M>),
+        key: Option<&str>,
+    ) -> String {
+        let session = self.session(connection);
+        let next = machine.as_request_ids().and_then(|ids| {
+            ids.assign_request_id(session, state, key);
+            ids.next_request(session)
+        });
+        let bytes = postcard::to_stdvec(session);
+        let bytes = bytes.expect("plain data in memory always has an encoding");
+        let next = next.map(|next| format!("-{next}"));
+        hex::encode(bytes) + &next.unwrap_or_default()
+    }
+
+    /// Replaces a client's session by the one in this text.
+    ///
+    /// # Errors
+    ///
+    /// If the text is not a session. Nothing is changed.
+    pub fn resume(&mut self, connection: u64, text: &str) -> Result<(), ParseError> {
+        let session = text.split('-').next().unwrap_or_default();
+        let session = hex::decode(session).ok().and_then(|bytes| {
+            let (session, rest) = postcard::take_from_bytes::<M::Session>(&bytes).ok()?;
+            rest.is_empty().then_some(session)
+        });
+        let session = session.ok_or(ParseError::Session { protocol: M::NAME })?;
+        self.sessions.insert(connection, session);
+        Ok(())
+    }
+
+    /// Sets the consistency of a client's commands.
+    ///
+    /// # Errors
+    ///
+    /// If the protocol has no such consistency. Nothing is changed.
+    pub(crate) fn set_consistency(
+        &mut self,
+        connection: u64,
+        consistency: &str,
+    ) -> Result<(), ParseError> {
+        M::set_consistency(self.session(connection), consistency)
+    }
+
+    /// Drops a connection's session.
+    pub fn disconnect(&mut self, connection: u64) {
+        self.sessions.remove(&connection);
+    }
+
+    fn session(&mut self, connection: u64) -> &mut M::Session {
+        let unique = self.unique;
+        let session = self.sessions.entry(connection);
+        session.or_insert_with(|| M::session(unique.wrapping_add(connection)))
+    }
+
+    /// Drops calls older than the timeout.
+    fn expire(&mut self, now: Duration) {
+        while let Some(oldest) = self.waiting.first_entry() {
+            if oldest.get().until > now {
+                break;
+            }
+            oldest.remove();
+        }
+    }
+}
+
+/// Sends an answer. The receiver may be gone.
+fn send(to: &SyncSender<Reply>, answer: Answer) {
+    let _ = to.try_send(Reply::Answer(answer));
+}

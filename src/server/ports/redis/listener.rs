@@ -1,0 +1,1045 @@
+//! Serves clients over TCP in RESP, for redis-cli and the Redis libraries that the book names.
+//!
+//! With `raft` and `pbft`, which have a full *keyspace*, the commands on strings and keys are those
+//! of Redis: see "Redis commands" in the book. The other protocols take text, one key at a time:
+//!
+//! | command | |
+//! |---|---|
+//! | `GET key` | the value, or nil; several values if concurrent writes conflict |
+//! | `MGET key ...` | the values of several keys, read one after the other and not atomically |
+//! | `SET key value [NX] [XX] [GET]` | `NX`: only if the key has no value; `XX`: only if it has one; otherwise nil. `GET`: return the previous value |
+//! | `GETSET`, `STRLEN`, `TYPE` | as in Redis |
+//! | `EXISTS key ...` | the number of these keys that have a value |
+//! | `CAS key old new` | 1 if the key had the old value and now has the new one, else 0 |
+//! | `DEL key`, `UNLINK key` | 1, whether or not the key had a value |
+//! | `INCR key`, `INCRBY key n`, `DECR key`, `DECRBY key n` | the new number |
+//! | `MEMBERS ADD id`, `MEMBERS PROMOTE id`, `MEMBERS REMOVE id` | changes the membership: an added member first receives all data, and votes once promoted |
+//! | `MEMBERS FORGET id` | admits that member's next journal here; a step of `quorate replace` |
+//! | `EXPORT [key]` | a page of this member's keys, after that key; a step of `quorate export` |
+//! | `FENCE id journal`, `FETCH DISK id journal`, `FETCH REQUESTS`, `FETCH NEXT` | further steps of those two, for operators |
+//! | `TRANSFER id` | transfers leadership to that member |
+//! | `CONSISTENCY level` | sets this connection's default consistency; for `database` and `cache` |
+//! | `SESSION [text]` | returns the client's session, to continue it at another member; with a text, continues that session |
+//! | `SESSION KEY key` | the same where request ids are per key: assigns one to the next command on this key |
+//! | `RPUSH log item`, `LRANGE log first last` | appends to and reads the log of `log` |
+//! | `CALL Put a`, `CALL {"Put":"a"}` | makes a call of a registered protocol, and returns the reply as JSON |
+//! | `INFO` | the node's status; `INFO replication` says `role:master` at every member, for libraries |
+//! | `AUTH password` | required first, if clients have a password. `MEMBERS`, `TRANSFER`, `EXPORT` and `CHAOS` require the operators' password |
+//! | `MULTI` | refused, and so is everything until `EXEC` or `DISCARD` |
+//! | `CHAOS CUT id ...`, `CHAOS LOSE percent`, `CHAOS DELAY ms`, `CHAOS HEAL` | drops all datagrams between this node and those, drops or delays some of those it sends, or ends this; only with `--chaos` |
+//! | `CHAOS DEAF id ...` | drops the datagrams from those nodes, and none to them |
+//! | `CHAOS CLOCK ms` | adds an error to this node's clock |
+//! | `PING ECHO HELLO CLIENT COMMAND CONFIG SELECT QUIT` | as far as libraries need them |
+//!
+//! Any member of `raft`, `pbft` and `store` takes any command on keys.
+//! Commands that a protocol does not support are refused. An error says what is known of the
+//! outcome. After `-UNKNOWN` the command may or may not have taken effect. After `-NOTLEADER`,
+//! `-BUSY`, `-REFUSED` and `-UNANSWERED` it did not. After `-UNKNOWN forgotten` this attempt did
+//! not, but an earlier one with the same request id may have. Every command is answered within
+//! `command_ms` of its arrival: see [`crate::settings::timeouts`].
+//!
+//! Each connection is a task on the node's own thread, and runs between its batches. The number of
+//! connections, the length of requests, the unread answers and the waiting times are bounded.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::TcpListener;
+use std::rc::Rc;
+use std::sync::{Arc, LazyLock, Mutex};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::task::spawn_local;
+
+use crate::member::Value;
+use crate::member::metrics::CommandMetrics;
+use crate::member::requests::{Reply, Request, RequestKind};
+use crate::ports::connections::{self, Connections, Role, Slot};
+use crate::ports::redis::resp::{LINE_BYTES_MAX, Version};
+use crate::served::imported::{self, ForeignRequest};
+use crate::served::{Answer, Command, MemberChange};
+use crate::settings::Cluster;
+use crate::settings::keys::Password;
+use crate::{locked, random};
+use commands::{Cursors, NAMES, NOT_A_NUMBER, Plan, done, error};
+use link::Link;
+use patience::Patience;
+use pipeline::Pending;
+use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::values::bytes::Bytes;
+use quorate_runtime::net::Chaos;
+
+mod chores;
+mod commands;
+mod link;
+mod patience;
+mod pipeline;
+mod queue;
+
+/// The commands on keys of the protocols without a keyspace.
+const TEXT_NAMES: &str = "GET SET SETNX GETSET MGET CAS DEL UNLINK EXISTS TYPE STRLEN INCR INCRBY \
+    DECR DECRBY RPUSH LRANGE CALL";
+/// The commands that concern the connection or the member.
+const OTHER_NAMES: &str =
+    "AUTH HELLO CLIENT COMMAND CONFIG SELECT QUIT INFO SESSION CONSISTENCY MEMBERS TRANSFER";
+/// The commands on transactions.
+const TRANSACTION_NAMES: &str = "MULTI EXEC DISCARD WATCH UNWATCH";
+/// The commands that `COMMAND LIST` leaves out, because they are for quorate's own tools.
+const UNLISTED_NAMES: &str = "EXPORT FENCE FETCH CHAOS";
+/// The name in the metrics of anything that is not a known command.
+const UNKNOWN_LABEL: &str = "unknown";
+/// The number of unanswered commands at which a connection stops reading ahead.
+const PLANS_MAX: usize = 512;
+/// The maximum length of an argument, in bytes, except in the commands on a keyspace.
+const TEXT_BYTES_MAX: usize = 4096;
+
+/// The start of the error for a request id that the store no longer remembers.
+pub(crate) const FORGOTTEN: &str = "UNKNOWN forgotten";
+/// The maximum number of read and compare-and-swap rounds for a `SET` with options.
+const SWAP_ATTEMPTS_MAX: usize = 64;
+/// The maximum number of clients, if there are enough file descriptors. Further ones get an error
+/// and are closed.
+pub const CONNECTIONS_MAX: usize = 512;
+/// The delay of the answer to a wrong password, which slows down guessing.
+const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(200);
+/// The number of wrong passwords at which a connection is closed.
+const WRONG_PASSWORDS_MAX: u32 = 3;
+/// The time that a client has to send the password.
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The reply to a connection for which there is no room. Its command is not executed.
+pub(crate) const FULL: &str = "ERR max number of clients reached";
+
+/// The node's settings that its connections use.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectionSettings {
+    /// The protocol's name.
+    pub protocol: &'static str,
+    /// The cluster, whose members and addresses can change.
+    pub cluster: Arc<Mutex<Cluster>>,
+    /// True if clients may inject faults.
+    pub faults_allowed: bool,
+    /// The password, if clients need one.
+    pub password: Option<Password>,
+    /// The operators' password. Without one, nobody is an operator.
+    pub operator_password: Option<Password>,
+    /// The longest time from a command's arrival to its answer.
+    pub command_timeout: Duration,
+}
+
+/// A command of a client in this process.
+#[derive(Debug)]
+pub(crate) struct LocalCall {
+    pub(crate) command: Command,
+    pub(crate) reply_to: oneshot::Sender<Reply>,
+}
+
+/// The channel that registers clients in this process. A new client sends the receiving end of the
+/// channel that will carry its calls.
+pub(crate) type LocalClients = mpsc::UnboundedSender<mpsc::Receiver<LocalCall>>;
+
+/// The state that all connections share.
+struct Shared {
+    settings: ConnectionSettings,
+    has_keyspace: Cell<bool>,
+    queue: RefCell<queue::Queue>,
+    cursors: Cursors,
+    metrics: CommandMetrics,
+}
+
+/// The event loop's side of the clients' tasks.
+pub(crate) struct Listener {
+    shared: Rc<Shared>,
+    occupied: chores::Occupied,
+    /// Wakes the event loop.
+    wake: Arc<Notify>,
+}
+
+impl Listener {
+    /// A listener without clients, which notifies `wake` of each new request.
+    pub(crate) fn new(
+        settings: ConnectionSettings,
+        metrics: CommandMetrics,
+        wake: &Arc<Notify>,
+    ) -> Self {
+        let queue = queue::Queue::new(Arc::clone(wake), settings.command_timeout);
+        let shared = Rc::new(Shared {
+            settings,
+            has_keyspace: Cell::new(false),
+            queue: RefCell::new(queue),
+            cursors: Rc::default(),
+            metrics,
+        });
+        Self {
+            shared,
+            occupied: Rc::default(),
+            wake: Arc::clone(wake),
+        }
+    }
+
+    /// Serves the connections of a port, as tasks of the current `LocalSet`.
+    pub(crate) fn accept(&self, port: TcpListener, slots: Arc<Connections>) -> io::Result<()> {
+        let shared = Rc::clone(&self.shared);
+        let all_output = Rc::default();
+        spawn_local(
+            slots.accept(connections::register(port)?, move |slot: Slot| {
+                let Ok(id) = random() else { return };
+                let connection = Connection {
+                    id,
+                    link: Link::new(slot, Rc::clone(&all_output)),
+                    shared: Rc::clone(&shared),
+                    pipeline: pipeline::Pipeline::default(),
+                    version: Version::Two,
+                    name: None,
+                    role: Role::Anonymous,
+                    wrong_passwords: 0,
+                    has_session: false,
+                    is_closing: false,
+                    foreign: None,
+                    waits_since: Instant::now(),
+                };
+                spawn_local(connection.serve());
+            }),
+        );
+        Ok(())
+    }
+
+    /// Serves clients in this process, as tasks of the current `LocalSet`.
+    pub(crate) fn accept_local(&self) -> LocalClients {
+        let (clients, mut arrivals) = mpsc::unbounded_channel();
+        let shared = Rc::clone(&self.shared);
+        spawn_local(async move {
+            while let Some(calls) = arrivals.recv().await {
+                spawn_local(serve_local(Rc::clone(&shared), calls));
+            }
+        });
+        clients
+    }
+
+    /// Sets whether the protocol has a full Redis keyspace, as `raft` and `pbft` do. If it has,
+    /// commands reach the node as batches of transactions, and otherwise as commands on single
+    /// keys.
+    pub(crate) fn use_keyspace(&self, has_keyspace: bool) {
+        self.shared.has_keyspace.set(has_keyspace);
+    }
+
+    /// Wakes the tasks whose requests the node has answered, or has not answered in time.
+    pub(crate) fn deliver_replies(&self) {
+        self.shared.queue.borrow_mut().collect();
+    }
+
+    /// True if requests wait for the node.
+    pub(crate) fn has_requests(&self) -> bool {
+        self.shared.queue.borrow().has_requests()
+    }
+
+    /// Refuses the requests that have waited too long, and returns an iterator from which the node
+    /// takes the others. Call this in every iteration of the event loop, even if the node takes no
+    /// requests. A request that is not taken from the iterator keeps waiting, and is certain not to
+    /// have been executed.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = Request> {
+        self.shared.queue.borrow_mut().refuse_late();
+        std::iter::from_fn(|| self.shared.queue.borrow_mut().next_request())
+    }
+}
+
+/// Executes the calls of a client in this process, one after the other and in one session.
+async fn serve_local(shared: Rc<Shared>, mut calls: mpsc::Receiver<LocalCall>) {
+    let Ok(session) = random() else { return };
+    while let Some(LocalCall { command, reply_to }) = calls.recv().await {
+        let kind = RequestKind::Command(command);
+        let patience = Patience::from_now();
+        let reply = shared.queue.borrow_mut().ask(session, kind, patience);
+        // The caller may be gone.
+        let _ = reply_to.send(reply.await);
+    }
+    shared.queue.borrow_mut().end_session(session);
+}
+
+/// The name of a command in the metrics. Names come from a fixed list, so that no client can add
+/// time series.
+fn label(name: &str) -> &'static str {
+    static LABELS: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
+        let lists = [
+            NAMES,
+            TEXT_NAMES,
+            TRANSACTION_NAMES,
+            OTHER_NAMES,
+            UNLISTED_NAMES,
+        ];
+        let names = lists.into_iter().flat_map(str::split_whitespace);
+        names.map(|name| (name, name.to_lowercase())).collect()
+    });
+    LABELS.get(name).map_or(UNKNOWN_LABEL, String::as_str)
+}
+
+struct Connection {
+    /// The number from which the session's client id is made. It is random, because a client that
+    /// could guess another client's id could use up that client's request ids.
+    id: u64,
+    link: Link,
+    shared: Rc<Shared>,
+    pipeline: pipeline::Pipeline,
+    version: Version,
+    name: Option<String>,
+    role: Role,
+    wrong_passwords: u32,
+    /// True once the client has used `SESSION`: each of its writes then has a request id of its
+    /// own.
+    has_session: bool,
+    /// True if the connection ends after the current answer.
+    is_closing: bool,
+    /// The request id of the next write, if the client has resumed a session of another cluster, as
+    /// it does after an export and import.
+    foreign: Option<ForeignRequest>,
+    /// The time from which the current command's timeout counts. All steps of the command share it.
+    waits_since: Instant,
+}
+
+impl Connection {
+    async fn serve(mut self) {
+        let deadline = self
+            .shared
+            .settings
+            .password
+            .as_ref()
+            .map(|_| Instant::now() + AUTHENTICATION_TIMEOUT);
+        let mut settled = 0;
+        while !self.is_closing {
+            let request = self.link.request();
+            let since = self.link.arrived;
+            let (label, plan) = match request {
+                Ok(Some(Some(words))) if words.is_empty() => continue,
+                Ok(Some(Some(words))) => {
+                    let name = commands::upper(&words[0]);
+                    (label(&name), self.take(&name, &words[1..]).await)
+                }
+                Ok(Some(None)) => {
+                    let skipped = &self.link.parser.skipped;
+                    let name = String::from_utf8_lossy(skipped).to_ascii_uppercase();
+                    (label(&name), self.pipeline.skip(skipped))
+                }
+                Err(malformed) => {
+                    let refusal = error(&format!("ERR Protocol error: {malformed}"));
+                    (UNKNOWN_LABEL, self.close(refusal).into())
+                }
+                Ok(None) => {
+                    if self.link.is_drained
+                        || PLANS_MAX <= self.pipeline.plans.len()
+                        || queue::BATCH_BYTES_MAX <= self.link.received - settled
+                    {
+                        self.settle().await;
+                        settled = self.link.received;
+                    }
+                    let deadline = deadline.filter(|_| self.role == Role::Anonymous);
+                    self.is_closing = self.is_closing
+                        || deadline.is_some() && LINE_BYTES_MAX < self.link.received
+                        || !self.link.read(deadline).await;
+                    continue;
+                }
+            };
+            self.pipeline
+                .plans
+                .push_back(Pending { plan, label, since });
+        }
+        self.settle().await;
+        self.link.flush(|_| false).await;
+        if self.role != Role::Anonymous {
+            self.end_session();
+        }
+    }
+
+    fn end_session(&self) {
+        self.shared.queue.borrow_mut().end_session(self.id);
+    }
+
+    /// Marks the connection to be closed after `answer`, and returns that answer.
+    fn close(&mut self, answer: Value) -> Value {
+        self.is_closing = true;
+        answer
+    }
+
+    /// Admits the connection as client or operator. Returns false if that role's connection limit
+    /// is reached.
+    fn admit(&mut self, role: Role) -> bool {
+        let is_admitted = self.link.slot.admit(role);
+        if is_admitted {
+            self.role = role;
+        }
+        is_admitted
+    }
+
+    /// Returns the plan of a command: its steps on the keyspace, and how to make its reply. Only
+    /// commands that can be pipelined have steps. Any other command is executed here, after all
+    /// earlier ones, and its plan only holds the reply.
+    async fn take(&mut self, name: &str, words: &[Bytes]) -> Plan {
+        let is_new_client = self.role == Role::Anonymous
+            && self.shared.settings.password.is_none()
+            && name != "AUTH";
+        if is_new_client && !self.admit(Role::Client) {
+            return self.close(error(FULL)).into();
+        }
+        if self.role != Role::Anonymous
+            && let Some(plan) = self.plan(name, words).await
+        {
+            return plan;
+        }
+        self.settle().await;
+        let texts: Option<Vec<&str>> = words
+            .iter()
+            .map(|it| it.text().filter(|it| it.len() <= TEXT_BYTES_MAX))
+            .collect();
+        Plan::from(match (name, texts) {
+            ("EXPORT", _) if self.role == Role::Operator => {
+                self.request(RequestKind::Export(words.first().cloned()))
+                    .await
+            }
+            (_, Some(texts)) => self.handle(name, &texts).await,
+            (_, None) if self.names().any(|it| it == name) => error(&format!(
+                "REFUSED {name} takes short UTF-8 text here: only raft and pbft store any bytes"
+            )),
+            (_, None) => self.unknown(name),
+        })
+    }
+
+    async fn handle(&mut self, name: &str, rest: &[&str]) -> Value {
+        self.has_session |= name == "SESSION";
+        match (name, rest) {
+            ("QUIT", _) => self.close(done()),
+            ("AUTH", [password] | [_, password]) => self.authenticate(password).await,
+            ("HELLO", options) => self.hello(options).await,
+            _ if self.role == Role::Anonymous => error("NOAUTH Authentication required."),
+            ("MEMBERS" | "TRANSFER" | "EXPORT" | "FENCE" | "FETCH" | "CHAOS", _)
+                if self.role != Role::Operator =>
+            {
+                error(&format!(
+                    "NOPERM {name} is for operators: send AUTH with the password in the file that \
+                     the setting `operator_password` names"
+                ))
+            }
+            ("CLIENT", [what, rest @ ..]) => self.client(what, rest),
+            ("COMMAND" | "CONFIG", _) => self.describe(name, rest),
+            ("SELECT", ["0"]) => done(),
+            ("SELECT", [_]) => error("ERR the only database is number 0"),
+            // Libraries ask for this section to find the server that accepts writes. Every member
+            // does.
+            ("INFO", [section]) if section.eq_ignore_ascii_case("replication") => {
+                Value::Bulk("# Replication\r\nrole:master\r\nconnected_slaves:0\r\n".into())
+            }
+            ("INFO", _) => self.info().await,
+            ("SESSION", []) => self.token(None).await,
+            ("SESSION", [what, key]) if what.eq_ignore_ascii_case("KEY") => {
+                self.token(Some(key)).await
+            }
+            ("SESSION", [text]) => self.resume(text).await,
+            ("CONSISTENCY", [chosen]) => {
+                self.request(RequestKind::Consistency(chosen.to_ascii_uppercase()))
+                    .await
+            }
+            ("MEMBERS", [what, id]) => self
+                .change_members(what, id)
+                .await
+                .unwrap_or_else(Value::Error),
+            ("TRANSFER", [id]) => match self.member(id) {
+                Ok(to) => self.command(Command::TransferLeadership(to)).await,
+                Err(why) => Value::Error(why),
+            },
+            ("FENCE" | "FETCH", rest) => self.step(name, rest).await.unwrap_or_else(Value::Error),
+            ("CHAOS", what) => self.inject_fault(what).await,
+            ("MGET" | "EXISTS", [_, ..]) | ("STRLEN" | "TYPE", [_]) => self.read(name, rest).await,
+            ("GETSET", [key, value]) => self.set(key, value, &["GET"]).await,
+            ("SET", [key, value, options @ ..]) if !options.is_empty() => {
+                self.set(key, value, options).await
+            }
+            (name, rest) => match command(name, rest) {
+                Ok(Some(command)) => redis_value(name, self.command(command).await),
+                Ok(None) => self.unknown(name),
+                Err(wrong) => error(&wrong),
+            },
+        }
+    }
+
+    fn names(&self) -> impl Iterator<Item = &'static str> {
+        let names = if self.shared.has_keyspace.get() {
+            [NAMES, TRANSACTION_NAMES, OTHER_NAMES]
+        } else {
+            [TEXT_NAMES, "PING ECHO", OTHER_NAMES]
+        };
+        names.into_iter().flat_map(|names| names.split(' '))
+    }
+
+    fn unknown(&self, name: &str) -> Value {
+        let names: Vec<_> = self.names().collect();
+        Value::Error(if names.contains(&name) {
+            format!(
+                "ERR wrong number of arguments for '{name}' with {}",
+                self.shared.settings.protocol
+            )
+        } else {
+            format!("ERR unknown command '{name}': use {}", names.join(" "))
+        })
+    }
+
+    fn client(&mut self, what: &str, rest: &[&str]) -> Value {
+        match (what.to_ascii_uppercase().as_str(), rest) {
+            ("ID", []) => Value::Number(self.link.slot.number.cast_signed()),
+            ("GETNAME", []) => self.name.clone().map_or(Value::Nil, Value::Bulk),
+            ("SETNAME", [name]) => self.set_name(name),
+            ("SETINFO", [_, _]) | ("NO-EVICT" | "NO-TOUCH", [_]) => done(),
+            _ => error(
+                "ERR unknown subcommand or wrong number of arguments: use CLIENT ID, GETNAME, \
+                 SETNAME name or SETINFO attribute value",
+            ),
+        }
+    }
+
+    /// Names the connection. An empty name removes the present one.
+    fn set_name(&mut self, name: &str) -> Value {
+        if !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return error(
+                "ERR Client names cannot contain spaces, newlines or special characters.",
+            );
+        }
+        self.name = (!name.is_empty()).then(|| name.into());
+        done()
+    }
+
+    /// Answers `COMMAND` and `CONFIG`. Only the names of the commands are reported, and no
+    /// configuration parameters.
+    fn describe(&self, name: &str, words: &[&str]) -> Value {
+        let what = words.first().unwrap_or(&"").to_ascii_uppercase();
+        match (name, what.as_str()) {
+            ("COMMAND", "COUNT") if 1 < words.len() => error("ERR COMMAND COUNT takes no argument"),
+            ("CONFIG", "GET") if words.len() < 2 => error("ERR CONFIG GET needs a parameter"),
+            ("COMMAND", "" | "INFO") => Value::Array(Vec::new()),
+            ("COMMAND", "DOCS") | ("CONFIG", "GET") => Value::Map(Vec::new()),
+            ("COMMAND", "COUNT") => Value::Number(self.names().map(|_| 1).sum()),
+            ("COMMAND", "LIST") => Value::Array(
+                self.names()
+                    .map(str::to_lowercase)
+                    .map(Value::Bulk)
+                    .collect(),
+            ),
+            _ => error(
+                "ERR unknown subcommand: use COMMAND COUNT, LIST, INFO or DOCS, or CONFIG GET",
+            ),
+        }
+    }
+
+    /// The node with this number, if the settings list it.
+    fn member(&self, id: &str) -> Result<NodeId, String> {
+        let node = NodeId(
+            id.parse()
+                .map_err(|_| "ERR give the number of a member, such as 3")?,
+        );
+        let is_listed = locked(&self.shared.settings.cluster)
+            .members
+            .contains_key(&node);
+        is_listed.then_some(node).ok_or_else(|| {
+            format!(
+                "ERR this member's settings do not list {node}: list it (`quorate extend`), and \
+                 send the members SIGHUP"
+            )
+        })
+    }
+
+    async fn change_members(&mut self, what: &str, id: &str) -> Result<Value, String> {
+        let node = self.member(id)?;
+        let change = match what.to_ascii_uppercase().as_str() {
+            "ADD" => MemberChange::AddLearner(node),
+            "PROMOTE" => MemberChange::Promote(node),
+            "REMOVE" => MemberChange::Remove(node),
+            "FORGET" => return Ok(self.request(RequestKind::Forget(node)).await),
+            _ => return Err("ERR use MEMBERS ADD, MEMBERS PROMOTE or MEMBERS REMOVE".into()),
+        };
+        Ok(self.command(Command::Members(change)).await)
+    }
+
+    /// Executes `FENCE` or `FETCH`, which are steps of `quorate replace` and `quorate export`.
+    async fn step(&mut self, name: &str, rest: &[&str]) -> Result<Value, String> {
+        let journal = rest.last().and_then(|number| number.parse().ok());
+        Ok(self
+            .request(match (name, rest, journal) {
+                ("FENCE", [id, _], Some(journal)) => RequestKind::Fence(self.member(id)?, journal),
+                ("FETCH", ["DISK", id, _], Some(journal)) => {
+                    RequestKind::FetchDisk(self.member(id)?, journal)
+                }
+                ("FETCH", ["REQUESTS"], _) => RequestKind::FetchRequests,
+                ("FETCH", ["NEXT"], _) => RequestKind::FetchNext,
+                _ => return Err("ERR use `quorate replace` or `quorate export`".into()),
+            })
+            .await)
+    }
+
+    /// The suffix of this cluster's session tokens, which distinguishes them from the tokens of
+    /// other clusters.
+    fn origin(&self) -> String {
+        let name = format!(
+            "{} {}",
+            self.shared.settings.protocol,
+            locked(&self.shared.settings.cluster).id
+        );
+        format!("{:08x}", crc32fast::hash(name.as_bytes()))
+    }
+
+    async fn token(&mut self, key: Option<&str>) -> Value {
+        self.foreign
+            .take_if(|it| key.is_some() || it.entry.is_none());
+        if let Some(foreign) = &self.foreign {
+            return Value::Bulk(foreign.token.clone());
+        }
+        let mut token = self
+            .request(RequestKind::Session(key.map(String::from)))
+            .await;
+        if let Value::Bulk(text) = &mut token {
+            *text += &format!(".{}", self.origin());
+        } else if let Value::Simple(text) = token {
+            return Value::Bulk(text);
+        }
+        token
+    }
+
+    async fn resume(&mut self, token: &str) -> Value {
+        let own = self.origin();
+        let Some((session, origin)) = token.split_once('.') else {
+            let protocol = self.shared.settings.protocol;
+            return error(&format!(
+                "ERR that is no session of {protocol}: give what SESSION printed"
+            ));
+        };
+        let foreign = ForeignRequest::parse(token).filter(|_| origin != own);
+        let reply = match foreign {
+            // A new session begins, because the current one may belong to another client that used
+            // this connection before.
+            Some(_) => random().map_or_else(
+                |why| error(&format!("ERR {why}")),
+                |id| {
+                    self.end_session();
+                    self.id = id;
+                    done()
+                },
+            ),
+            None if origin == own => self.request(RequestKind::Resume(session.into())).await,
+            None => error("ERR that is no session of this cluster: continue without it"),
+        };
+        if reply == done() {
+            self.foreign = foreign;
+        }
+        reply
+    }
+
+    async fn info(&mut self) -> Value {
+        let mut info = self.request(RequestKind::Status).await;
+        if let Value::Bulk(text) = &mut info {
+            let connections = &self.link.slot.connections;
+            text.push_str(&format!(
+                "client_connections:{}\r\nclient_connections_max:{}\r\n",
+                connections.count(),
+                connections.clients_max()
+            ));
+        }
+        info
+    }
+
+    /// Executes `MGET`, `EXISTS`, `STRLEN` or `TYPE` by reading one key after the other. Stops at
+    /// the first error.
+    async fn read(&mut self, name: &str, keys: &[&str]) -> Value {
+        let mut values = Vec::new();
+        for key in keys {
+            let value = self.command(Command::Get { key: (*key).into() }).await;
+            if let Value::Error(_) = value {
+                return value;
+            }
+            values.push(value);
+        }
+        match (name, &values[..]) {
+            ("MGET", _) => Value::Array(values),
+            ("TYPE", [Value::Nil]) => Value::Simple("none".into()),
+            ("TYPE", _) => Value::Simple("string".into()),
+            ("STRLEN", [Value::Bulk(text)]) => Value::Number((text.len() as u64).cast_signed()),
+            ("STRLEN", [Value::Array(_)]) => {
+                error("REFUSED the reply would not be one value: use GET")
+            }
+            _ => Value::Number(values.iter().map(|it| i64::from(*it != Value::Nil)).sum()),
+        }
+    }
+
+    /// Executes `SET` with options, by repeating a read and a compare-and-swap until no other write
+    /// interferes.
+    async fn set(&mut self, key: &str, value: &str, options: &[&str]) -> Value {
+        let has = |name: &str| (options.iter()).any(|option| option.eq_ignore_ascii_case(name));
+        let absent = has("NX");
+        let present = has("XX");
+        let get = has("GET");
+        let known = [absent, present, get].into_iter().filter(|it| *it).count();
+        if known != options.len() || absent && present {
+            return error("ERR SET supports the options NX, XX and GET, and not NX with XX");
+        }
+        if absent && !get {
+            return redis_value("SET", self.command(swap(key, None, value)).await);
+        }
+        for _ in 0..SWAP_ATTEMPTS_MAX {
+            let before = match self.command(Command::Get { key: key.into() }).await {
+                Value::Nil => None,
+                Value::Bulk(text) => Some(text),
+                other @ Value::Error(_) => return other,
+                Value::Simple(_)
+                | Value::Number(_)
+                | Value::Array(_)
+                | Value::Map(_)
+                | Value::Bytes(_)
+                | Value::NilArray => {
+                    return error(
+                        "REFUSED the key has several conflicting values: overwrite them with a SET \
+                         without options",
+                    );
+                }
+            };
+            let reply = || match (get, &before) {
+                (true, Some(text)) => Value::Bulk(text.clone()),
+                (true, None) => Value::Nil,
+                (false, _) => done(),
+            };
+            if absent && before.is_some() || present && before.is_none() {
+                return if get { reply() } else { Value::Nil };
+            }
+            let swapped = self.command(swap(key, before.as_deref(), value)).await;
+            match &swapped {
+                // Another client changed the key in between.
+                Value::Number(0) => {}
+                Value::Number(_) => return reply(),
+                Value::Simple(_)
+                | Value::Error(_)
+                | Value::Bulk(_)
+                | Value::Nil
+                | Value::Array(_)
+                | Value::Map(_)
+                | Value::Bytes(_)
+                | Value::NilArray => return swapped,
+            }
+        }
+        error("BUSY other clients keep changing this key; it was not written")
+    }
+
+    async fn authenticate(&mut self, given: &str) -> Value {
+        let is = |password: &Option<Password>| password.as_ref().is_some_and(|it| it.is(given));
+        let role = if is(&self.shared.settings.operator_password) {
+            Role::Operator
+        } else if is(&self.shared.settings.password) {
+            Role::Client
+        } else {
+            self.link
+                .wait(tokio::time::sleep(WRONG_PASSWORD_DELAY))
+                .await;
+            self.wrong_passwords += 1;
+            self.is_closing = self.wrong_passwords >= WRONG_PASSWORDS_MAX;
+            return error(match self.shared.settings.password {
+                Some(_) => "WRONGPASS invalid username-password pair or user is disabled.",
+                None => "WRONGPASS clients need no password, and this is not that of the operators",
+            });
+        };
+        if self.admit(role) {
+            done()
+        } else {
+            self.close(error(FULL))
+        }
+    }
+
+    async fn hello(&mut self, rest: &[&str]) -> Value {
+        let (version, mut options) = match rest.split_first() {
+            None => (self.version, rest),
+            Some((&"2", options)) => (Version::Two, options),
+            Some((&"3", options)) => (Version::Three, options),
+            Some((version, _)) if version.parse::<i64>().is_err() => {
+                return error("ERR Protocol version is not an integer or out of range");
+            }
+            Some(_) => return error("NOPROTO unsupported protocol version"),
+        };
+        while let [option, more @ ..] = options {
+            options = match more {
+                [_, password, more @ ..] if option.eq_ignore_ascii_case("AUTH") => {
+                    let authenticated = self.authenticate(password).await;
+                    if matches!(authenticated, Value::Error(_)) {
+                        return authenticated;
+                    }
+                    more
+                }
+                [name, more @ ..] if option.eq_ignore_ascii_case("SETNAME") => {
+                    let named = self.set_name(name);
+                    if matches!(named, Value::Error(_)) {
+                        return named;
+                    }
+                    more
+                }
+                _ => return error("ERR HELLO supports the options AUTH and SETNAME"),
+            };
+        }
+        if self.role == Role::Anonymous {
+            return error(
+                "NOAUTH HELLO must be called with the client already authenticated, or with AUTH",
+            );
+        }
+        self.version = version;
+        let entry = |key: &str, value: Value| (Value::Bulk(key.into()), value);
+        let proto = match self.version {
+            Version::Two => 2,
+            Version::Three => 3,
+        };
+        Value::Map(std::vec![
+            entry("server", Value::Bulk("quorate".into())),
+            entry("version", Value::Bulk(env!("CARGO_PKG_VERSION").into())),
+            entry("proto", Value::Number(proto)),
+            entry(
+                "id",
+                Value::Number(i64::try_from(self.link.slot.number).unwrap_or(i64::MAX))
+            ),
+            entry("mode", Value::Bulk("standalone".into())),
+            entry("role", Value::Bulk("master".into())),
+            entry("modules", Value::Array(Vec::new())),
+        ])
+    }
+
+    async fn inject_fault(&mut self, rest: &[&str]) -> Value {
+        if !self.shared.settings.faults_allowed {
+            return error("ERR fault injection is disabled: start the node with --chaos");
+        }
+        match rest {
+            [what] if what.eq_ignore_ascii_case("HEAL") => {
+                self.request(RequestKind::Chaos(Chaos::Heal)).await
+            }
+            [what, percent] if what.eq_ignore_ascii_case("LOSE") => match percent.parse() {
+                Ok(percent @ 0..=100) => {
+                    self.request(RequestKind::Chaos(Chaos::Lose(percent))).await
+                }
+                Ok(_) | Err(_) => error("ERR give a percentage from 0 to 100"),
+            },
+            [what, ms] if what.eq_ignore_ascii_case("DELAY") => match ms.parse() {
+                Ok(ms) => self.request(RequestKind::Chaos(Chaos::Delay(ms))).await,
+                Err(_) => error("ERR give milliseconds, up to 65535"),
+            },
+            [what, ms] if what.eq_ignore_ascii_case("CLOCK") => match ms.parse() {
+                Ok(ms) => {
+                    crate::clock::set_error(ms);
+                    done()
+                }
+                Err(_) => error("ERR give milliseconds, such as -5000"),
+            },
+            [what, names @ ..] if what.eq_ignore_ascii_case("CUT") && !names.is_empty() => {
+                self.cut_links(names, Chaos::Cut).await
+            }
+            [what, names @ ..] if what.eq_ignore_ascii_case("DEAF") && !names.is_empty() => {
+                self.cut_links(names, Chaos::Deaf).await
+            }
+            _ => error(
+                "ERR use CHAOS CUT or DEAF with the numbers of members, LOSE, DELAY or CLOCK with \
+                 a number, or HEAL",
+            ),
+        }
+    }
+
+    async fn cut_links(&mut self, names: &[&str], fault: fn(NodeSet) -> Chaos) -> Value {
+        let others: Option<NodeSet> = names
+            .iter()
+            .map(|name| self.member(name).ok().filter(|it| it.0 < 64))
+            .collect();
+        match others {
+            Some(others) => self.request(RequestKind::Chaos(fault(others))).await,
+            None => error("ERR give the numbers of members up to 63, such as CHAOS CUT 1 2"),
+        }
+    }
+
+    async fn command(&mut self, command: Command) -> Value {
+        let reply = self.execute(command).await;
+        self.value(reply)
+    }
+
+    async fn execute(&mut self, command: Command) -> Reply {
+        let Some(retry) = self.foreign.as_ref().filter(|it| it.is_for(&command)) else {
+            return self.ask(RequestKind::Command(command)).await;
+        };
+        let Some(key) = retry.entry.clone() else {
+            return Reply::Answer(Answer::Forgotten);
+        };
+        let entry = self
+            .request(RequestKind::Command(Command::Get { key }))
+            .await;
+        if let Value::Error(_) = entry {
+            return Reply::Value(entry);
+        }
+        self.foreign.iter_mut().for_each(|retry| retry.entry = None);
+        Reply::Answer(imported::answer(
+            command,
+            &entry.bytes().unwrap_or_default(),
+        ))
+    }
+
+    async fn request(&mut self, kind: RequestKind) -> Value {
+        let reply = self.ask(kind).await;
+        self.value(reply)
+    }
+
+    async fn ask(&mut self, kind: RequestKind) -> Reply {
+        // Only a command shares the deadline of the client's current wait. The other requests get a
+        // fresh one, because they concern only this member, and work even while it has no quorum.
+        let patience = if let RequestKind::Command(_) = kind {
+            self.patience()
+        } else {
+            Patience::from_now()
+        };
+        let reply = self.shared.queue.borrow_mut().ask(self.id, kind, patience);
+        let reply = self.link.wait(reply).await;
+        if let Reply::Answer(answer) = &reply
+            && !matches!(
+                answer,
+                Answer::Busy | Answer::NotLeader(_) | Answer::Unanswered | Answer::Unknown
+            )
+        {
+            self.link.note_progress();
+        }
+        reply
+    }
+
+    /// The limits on the wait of the current command.
+    fn patience(&self) -> Patience {
+        Patience {
+            since: self.waits_since,
+            peer: Some(Rc::clone(&self.link.peer)),
+        }
+    }
+
+    fn value(&self, reply: Reply) -> Value {
+        let answer = match reply {
+            Reply::Answer(answer) => answer,
+            Reply::Value(value) => return value,
+        };
+        match answer {
+            // A batch is the answer here only if it is a reply that was imported from another
+            // cluster, for a command on one key.
+            Answer::Batch(verdicts) => verdicts
+                .iter()
+                .flatten()
+                .flatten()
+                .next()
+                .map_or_else(|| error(FORGOTTEN), commands::plain),
+            Answer::Done => done(),
+            Answer::Stored => Value::Simple("STORED".into()),
+            Answer::Aged { value, age_ms } => {
+                let age = i64::try_from(age_ms).unwrap_or(i64::MAX);
+                Value::Array(std::vec![
+                    value.map_or(Value::Nil, Value::Bulk),
+                    Value::Number(age)
+                ])
+            }
+            Answer::Value(None) => Value::Nil,
+            Answer::Value(Some(text)) => Value::Bulk(text),
+            Answer::Siblings(mut texts) if texts.len() < 2 => {
+                texts.pop().map_or(Value::Nil, Value::Bulk)
+            }
+            Answer::Siblings(texts) | Answer::Items(texts) => {
+                Value::Array(texts.into_iter().map(Value::Bulk).collect())
+            }
+            Answer::Number(number) => Value::Number(number),
+            Answer::Swapped(swapped) => Value::Number(i64::from(swapped)),
+            Answer::NotLeader(leader) => {
+                let address = leader.and_then(|leader| {
+                    locked(&self.shared.settings.cluster)
+                        .clients
+                        .get(&leader)
+                        .copied()
+                });
+                error(&match (leader, address) {
+                    (Some(leader), Some(address)) => format!("NOTLEADER {leader} {address}"),
+                    (Some(leader), None) => format!("NOTLEADER {leader}"),
+                    (None, _) => "NOTLEADER this node knows no leader; try again".into(),
+                })
+            }
+            Answer::Busy => {
+                error("BUSY other requests are still in progress; this one was not executed")
+            }
+            Answer::Refused(why) => error(&format!("REFUSED {why}")),
+            Answer::Unanswered => error("UNANSWERED no answer in time; nothing was changed"),
+            Answer::Unknown => error(
+                "UNKNOWN outcome: no acknowledgement in time; it may or may not take effect, now \
+                 or later",
+            ),
+            Answer::Forgotten => error(&format!(
+                "{FORGOTTEN}: this attempt had no effect; an earlier one with the same request id \
+                 may have had one"
+            )),
+        }
+    }
+}
+
+fn command(name: &str, rest: &[&str]) -> Result<Option<Command>, String> {
+    let number = |text: &str| {
+        let number: Option<i64> = text.parse().ok();
+        number.ok_or(NOT_A_NUMBER)
+    };
+    let add = |key: &str, by: i64| Command::Add {
+        key: key.into(),
+        by,
+    };
+    Ok(Some(match (name, rest) {
+        ("CALL", words) => Command::Call(words.join(" ")),
+        ("GET", [key]) => Command::Get { key: (*key).into() },
+        ("SET", [key, value]) => Command::Set {
+            key: (*key).into(),
+            value: (*value).into(),
+        },
+        ("SETNX", [key, value]) => swap(key, None, value),
+        ("CAS", [key, old, new]) => swap(key, Some(old), new),
+        ("DEL" | "UNLINK", [key]) => Command::Delete { key: (*key).into() },
+        ("INCR", [key]) => add(key, 1),
+        ("DECR", [key]) => add(key, -1),
+        ("INCRBY", [key, by]) => add(key, number(by)?),
+        ("DECRBY", [key, by]) => {
+            let by = number(by)?.checked_neg();
+            add(key, by.ok_or(NOT_A_NUMBER)?)
+        }
+        ("RPUSH", [key, value]) => Command::Append {
+            key: (*key).into(),
+            value: (*value).into(),
+        },
+        ("LRANGE", [key, first, last]) => page(key, number(first)?, number(last)?)?,
+        _ => return Ok(None),
+    }))
+}
+
+/// Converts an answer to the one that Redis gives to the same command.
+fn redis_value(name: &str, value: Value) -> Value {
+    match (name, value) {
+        ("SET", Value::Number(0)) => Value::Nil,
+        ("SET", Value::Number(_)) => done(),
+        // Not every protocol knows whether the key existed.
+        ("DEL" | "UNLINK", Value::Simple(_)) => Value::Number(1),
+        (_, value) => value,
+    }
+}
+
+/// Builds the command that reads the log from position `first` to `last`, or to the end if `last`
+/// is -1. The machine limits the size of the page.
+fn page(key: &str, first: i64, last: i64) -> Result<Command, String> {
+    let first_position = u64::try_from(first);
+    let count = if last == -1 {
+        u32::MAX
+    } else {
+        let count = last.saturating_sub(first).saturating_add(1);
+        u32::try_from(count.clamp(0, i64::from(u32::MAX))).unwrap_or(u32::MAX)
+    };
+    match first_position {
+        Ok(first) if last >= -1 => Ok(Command::Page {
+            key: key.into(),
+            first,
+            count,
+        }),
+        Ok(_) | Err(_) => Err("ERR positions start at 0; -1 as the last one means the end".into()),
+    }
+}
+
+fn swap(key: &str, expected: Option<&str>, new: &str) -> Command {
+    Command::CompareAndSwap {
+        key: key.into(),
+        expected: expected.map(Into::into),
+        new: new.into(),
+    }
+}

@@ -1,0 +1,297 @@
+//! The commands of a connection that go to the node together, and its open transaction.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::take;
+use std::time::Instant;
+
+use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::transaction::{
+    Abort, Action, BYTES_MAX, Batch, Outcome, Transaction, size, writes,
+};
+
+use super::Connection;
+use super::commands::{self, NAMES, Plan, TOO_LONG, done, error, fits, integer, wrong_arity};
+use super::queue::{Verdicts, fitting};
+use crate::clock;
+use crate::member::Value;
+use crate::member::requests::Reply;
+use crate::served::{Answer, Command};
+
+const NO_TRANSACTIONS: &str = "ERR there are no transactions but with raft and pbft, and nothing \
+    is executed until EXEC or DISCARD: send the commands without MULTI";
+
+/// A command that has not been answered yet.
+pub(super) struct Pending {
+    pub(super) plan: Plan,
+    /// The command's name in the metrics.
+    pub(super) label: &'static str,
+    /// The time at which the command arrived.
+    pub(super) since: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Pipeline {
+    /// The commands that have not been answered yet, in the order of their arrival.
+    pub(super) plans: VecDeque<Pending>,
+    open: Open,
+}
+
+/// The watched keys and the open transaction of a connection. `EXEC` and `DISCARD` reset them.
+#[derive(Default)]
+struct Open {
+    /// The watched keys, each with the stamp (the version) that it had when it was first watched.
+    stamps: BTreeMap<Bytes, i64>,
+    /// The commands since `MULTI`.
+    queued: Option<Vec<Plan>>,
+    /// The size of the watched keys and the queued commands together, in bytes.
+    bytes: usize,
+    /// True if an error has occurred that makes `EXEC` discard the transaction.
+    is_doomed: bool,
+}
+
+impl Pipeline {
+    /// Returns an error reply. If a transaction is open, `EXEC` will discard it.
+    fn refuse(&mut self, why: &str) -> Value {
+        self.open.is_doomed |= self.open.queued.is_some();
+        error(why)
+    }
+
+    /// Refuses a command that was too long to read.
+    pub(super) fn skip(&mut self, name: &[u8]) -> Plan {
+        self.open.is_doomed |= name.eq_ignore_ascii_case(b"WATCH");
+        self.refuse(TOO_LONG).into()
+    }
+
+    fn has_room(&mut self, words: &[Bytes]) -> bool {
+        let bytes: usize = words.iter().map(|word| word.len() + 8).sum();
+        self.open.bytes = self.open.bytes.saturating_add(bytes + 16);
+        self.open.bytes <= BYTES_MAX
+    }
+
+    fn queue(&mut self, plan: Plan, words: &[Bytes]) -> Plan {
+        if !fits(&plan.steps) || self.open.queued.is_some() && !self.has_room(words) {
+            return self.refuse(TOO_LONG).into();
+        }
+        let Some(queued) = &mut self.open.queued else {
+            return plan;
+        };
+        queued.push(plan);
+        Value::Simple("QUEUED".into()).into()
+    }
+
+    fn exec(&mut self) -> Plan {
+        let open = take(&mut self.open);
+        if open.is_doomed {
+            return error("EXECABORT Transaction discarded because of previous errors.").into();
+        }
+        let checks = open
+            .stamps
+            .into_iter()
+            .map(|(key, stamp)| (key, Action::Unchanged(stamp)));
+        self.queue(
+            Plan::joined(checks.collect(), open.queued.unwrap_or_default()),
+            &[],
+        )
+    }
+}
+
+impl Connection {
+    /// Returns the plan of a command, and handles `MULTI`, `EXEC` and `WATCH`. Returns `None` for a
+    /// command that cannot be pipelined, which the caller must execute itself.
+    pub(super) async fn plan(&mut self, name: &str, words: &[Bytes]) -> Option<Plan> {
+        let pipeline = &mut self.pipeline;
+        let has_keyspace = self.shared.has_keyspace.get();
+        let reply = match (name, words, pipeline.open.queued.is_some()) {
+            ("QUIT", ..) => return None,
+            ("EXEC" | "DISCARD", [], false) => error(&format!("ERR {name} without MULTI")),
+            ("EXEC", [], true) => return Some(pipeline.exec()),
+            // As in Redis, even an invalid EXEC ends the transaction and its watches.
+            ("EXEC", [_, ..], _) => {
+                pipeline.open = Open::default();
+                let why = wrong_arity(name);
+                error(&format!(
+                    "EXECABORT Transaction discarded because of: {why}"
+                ))
+            }
+            ("MULTI" | "DISCARD" | "UNWATCH", [_, ..], _) | ("WATCH", [], _) => {
+                pipeline.refuse(&format!("ERR {}", wrong_arity(name)))
+            }
+            ("DISCARD", [], true) | ("UNWATCH", [], false) => {
+                pipeline.open = Open::default();
+                done()
+            }
+            // A transaction is opened even if it is refused. Libraries send a whole transaction
+            // before they read the answer to MULTI, and its commands must not run one by one.
+            ("MULTI", [], false) => {
+                pipeline.open.queued = Some(Vec::new());
+                if has_keyspace {
+                    done()
+                } else {
+                    pipeline.refuse(NO_TRANSACTIONS)
+                }
+            }
+            (_, _, true) if !has_keyspace => pipeline.refuse(NO_TRANSACTIONS),
+            _ if !has_keyspace && !matches!(name, "PING" | "ECHO") => return None,
+            ("MULTI" | "WATCH", _, true) => {
+                error(&format!("ERR {name} inside MULTI is not allowed"))
+            }
+            ("UNWATCH", [], true) => return Some(pipeline.queue(done().into(), words)),
+            ("WATCH", [_, ..], false) => self.watch(words).await,
+            (_, _, is_open) => match commands::plan(name, words, &self.shared.cursors) {
+                Ok(Some(plan)) => return Some(pipeline.queue(plan, words)),
+                Err(why) if commands::is_unsupported(name) => pipeline.refuse(why),
+                Err(why) => return Some(pipeline.queue(error(why).into(), words)),
+                Ok(None) if NAMES.split(' ').any(|it| it == name) => {
+                    pipeline.refuse(&format!("ERR {}", wrong_arity(name)))
+                }
+                Ok(None) if is_open => pipeline.refuse(&format!(
+                    "ERR unknown command '{name}' in a transaction: use {NAMES}"
+                )),
+                Ok(None) => return None,
+            },
+        };
+        Some(reply.into())
+    }
+
+    /// Executes `WATCH`. A failure makes the next `EXEC` discard its transaction, because the
+    /// client may have sent that transaction already, without waiting for this reply.
+    async fn watch(&mut self, keys: &[Bytes]) -> Value {
+        self.settle().await;
+        let steps: Transaction = keys
+            .iter()
+            .map(|key| (key.clone(), Action::Watch))
+            .collect();
+        let mut refusal = error(TOO_LONG);
+        if fits(&steps) && self.pipeline.has_room(keys) {
+            match self.share(vec![steps]).await.as_deref() {
+                Ok([Ok(stamps)]) => {
+                    for (key, stamp) in keys.iter().zip(stamps.iter().filter_map(integer)) {
+                        self.pipeline
+                            .open
+                            .stamps
+                            .entry(key.clone())
+                            .or_insert(stamp);
+                    }
+                    return done();
+                }
+                Ok(_) => {}
+                Err(failure) => refusal = self.failure(failure, false),
+            }
+        }
+        self.pipeline.open.is_doomed = true;
+        refusal
+    }
+
+    /// Executes and answers all commands so far.
+    pub(super) async fn settle(&mut self) {
+        let mut results = VecDeque::new();
+        while let Some(Pending { plan, label, since }) = self.pipeline.plans.pop_front() {
+            while results.is_empty() && !plan.steps.is_empty() {
+                self.waits_since = self.link.start_of_wait(since);
+                let all = [&plan]
+                    .into_iter()
+                    .chain(self.pipeline.plans.iter().map(|pending| &pending.plan))
+                    .map(|plan| &plan.steps)
+                    .filter(|it| !it.is_empty());
+                let count = if self.has_session {
+                    1
+                } else {
+                    fitting(all.clone().map(|it| size(it)))
+                };
+                let transactions = all.take(count).cloned().collect();
+                let verdicts = if self.has_session && writes(&plan.steps) {
+                    self.execute_alone(transactions).await
+                } else {
+                    self.share(transactions).await
+                };
+                match verdicts {
+                    Ok(verdicts) => results.extend(verdicts.into_iter().map(Ok)),
+                    Err(failure) => results.resize(count, Err(failure)),
+                }
+            }
+            let reply = match plan.steps.first().and_then(|_| results.pop_front()) {
+                None => (plan.reply)(&[]),
+                Some(Ok(Ok(outcomes))) if outcomes.len() == plan.steps.len() => {
+                    (plan.reply)(&outcomes)
+                }
+                // The number of outcomes can be wrong only in a reply that was imported from
+                // another cluster. Such a reply is stored as an ordinary value, which any client
+                // can overwrite.
+                Some(Ok(Ok(_))) => self.value(Reply::Answer(Answer::Forgotten)),
+                Some(Ok(Err(Abort::Changed))) => Value::NilArray,
+                Some(Ok(Err(Abort::TooLarge))) => error(TOO_LONG),
+                Some(Ok(Err(Abort::OverQuota))) if plan.hides_errors => {
+                    self.unmistakable_failure(&Reply::Value(error(commands::OVER_QUOTA)))
+                }
+                Some(Ok(Err(Abort::OverQuota))) => error(commands::OVER_QUOTA),
+                Some(Err(failure)) if plan.hides_errors => self.unmistakable_failure(&failure),
+                Some(Err(failure)) => self.failure(&failure, writes(&plan.steps)),
+            };
+            let code = if let Value::Error(text) = &reply {
+                text.split(' ').next()
+            } else {
+                None
+            };
+            self.shared.metrics.observe(label, code, since.elapsed());
+            self.link.write(reply, self.version).await;
+        }
+        // The caller may still execute the command that was parsed last.
+        self.waits_since = self.link.start_of_wait(self.link.arrived);
+    }
+
+    /// Reports the failure of a command whose library [hides errors](Plan::hides_errors), either as
+    /// a `LOADING` error or by closing the connection. redis-py raises a `ConnectionError` for
+    /// both, and such a library passes that error on.
+    fn unmistakable_failure(&mut self, reply: &Reply) -> Value {
+        let failure = self.failure(reply, true);
+        if let Value::Error(why) = &failure
+            && !why.starts_with("UNKNOWN")
+        {
+            return error(&format!("LOADING the command was not executed: {why}"));
+        }
+        // Libraries take LOADING to mean "not executed". The only way to tell them that the outcome
+        // is unknown is to drop the connection.
+        self.is_closing = true;
+        self.link.hang_up();
+        failure
+    }
+
+    fn failure(&self, reply: &Reply, writes: bool) -> Value {
+        let is_harmless = !writes && *reply == Reply::Answer(Answer::Unknown);
+        self.value(if is_harmless {
+            Reply::Answer(Answer::Unanswered)
+        } else {
+            reply.clone()
+        })
+    }
+
+    async fn share(&mut self, transactions: Vec<Transaction>) -> Verdicts {
+        let patience = self.patience();
+        let verdicts = self
+            .shared
+            .queue
+            .borrow_mut()
+            .submit(transactions, patience);
+        let verdicts = self.link.wait(verdicts).await;
+        if verdicts.is_ok() {
+            self.link.note_progress();
+        }
+        verdicts
+    }
+
+    /// Executes a transaction under the session's next request id. After an import, a retry may get
+    /// a reply that a cluster of another protocol recorded, so those replies are converted.
+    async fn execute_alone(&mut self, transactions: Vec<Transaction>) -> Verdicts {
+        let batch = Batch::new(clock::now(), transactions.into());
+        let outcome = match self.execute(Command::Batch(batch)).await {
+            Reply::Answer(Answer::Batch(verdicts)) => {
+                return Ok(verdicts.iter().take(1).cloned().collect());
+            }
+            Reply::Answer(Answer::Done) => Outcome::Flag(true),
+            Reply::Answer(Answer::Swapped(flag)) => Outcome::Flag(flag),
+            Reply::Answer(Answer::Number(sum)) => Outcome::Number(sum),
+            failure @ (Reply::Answer(_) | Reply::Value(_)) => return Err(failure),
+        };
+        Ok(vec![Ok(vec![outcome])])
+    }
+}

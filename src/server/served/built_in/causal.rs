@@ -1,0 +1,183 @@
+//! Clients' access to the causal store. The `SESSION` command returns a token with the updates that
+//! the client has seen, which the client carries from member to member.
+//!
+//! The store has no delete: a deleted key has an empty value, and reads as absent.
+
+use std::ops::Bound;
+
+use crate::served::calls::unsupported;
+use crate::served::export::page_of_keys;
+use crate::served::health::format_vector;
+use crate::served::{
+    Answer, Calls, Command, Export, FromSettings, Health, Rebuilder, Served, Stored,
+};
+use crate::settings::Cluster;
+use crate::settings::profile::{Profile, Replication};
+use quorate_machine::{CallId, NodeId, NodeSet, State};
+use quorate_protocols::storage::causal::{
+    Call, Causal, Event, KEY_BYTES_MAX, Refusal, VALUE_BYTES_MAX,
+};
+use quorate_protocols::storage::replace::Rebuild as _;
+use quorate_protocols::timeouts::Timeout;
+use quorate_protocols::values::clock::Vector;
+
+pub(super) const PROFILE: Profile = Profile {
+    replication: Replication::Local,
+    ..Profile::new("causal", 1..=64)
+};
+
+impl FromSettings for Causal {
+    const VERSION: &'static str = "causal/1";
+    const REVISION: u32 = 1;
+    type ClusterParameters = NodeSet;
+
+    fn cluster_parameters(cluster: &Cluster) -> NodeSet {
+        cluster.quorums.members()
+    }
+
+    fn machine(cluster: &Cluster, node: NodeId) -> Self {
+        Self::new(node, cluster.quorums.members())
+    }
+}
+
+impl Served for Causal {
+    const REBUILD: Option<Rebuilder<Self>> = Some(Self::rebuild);
+
+    fn timeouts(&mut self) -> Vec<Timeout<'_>> {
+        self.timeouts.by_name()
+    }
+
+    fn timeouts_conflict(&self) -> Option<&'static str> {
+        self.timeouts.conflict()
+    }
+
+    fn as_export(&self) -> Option<&dyn Export<Self>> {
+        Some(self)
+    }
+}
+
+impl Calls for Causal {
+    const NAME: &'static str = "causal";
+    type Session = Vector;
+
+    fn session(_: u64) -> Vector {
+        Vector::new()
+    }
+
+    fn call(
+        &self,
+        call_id: CallId,
+        token: &mut Vector,
+        _: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        let token = token.clone();
+        match command {
+            Command::Get { key } => Ok(Call::Get {
+                call_id,
+                token,
+                key,
+            }),
+            Command::Set { key, value } => Ok(Call::Put {
+                call_id,
+                token,
+                key,
+                value,
+            }),
+            Command::Delete { key } => Ok(Call::Put {
+                call_id,
+                token,
+                key,
+                value: String::new(),
+            }),
+            Command::CompareAndSwap { .. } | Command::Add { .. } => Err(unsupported::<Self>(
+                &command,
+                "each member answers on its own; use raft",
+            )),
+            Command::Members(_)
+            | Command::TransferLeadership(_)
+            | Command::Append { .. }
+            | Command::Page { .. }
+            | Command::Call(_)
+            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
+        }
+    }
+
+    fn call_id(event: &Event) -> Option<u64> {
+        match event {
+            Event::Done { call_id, .. }
+            | Event::Got { call_id, .. }
+            | Event::Refused { call_id, .. } => Some(*call_id),
+            Event::Sent(_) | Event::Delivered(_) => None,
+        }
+    }
+
+    fn answer(event: Event, session: &mut Vector, _: &State<Self>) -> Answer {
+        match event {
+            Event::Done { token, .. } => {
+                session.merge(&token);
+                Answer::Done
+            }
+            Event::Got { value, token, .. } => {
+                session.merge(&token);
+                Answer::Value(value.filter(|value| !value.is_empty()))
+            }
+            Event::Refused { refusal, .. } => match refusal {
+                Refusal::TooLong => Answer::Refused(std::format!(
+                    "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
+                )),
+                Refusal::UnknownMember => {
+                    Answer::Refused("that session belongs to a cluster with other members".into())
+                }
+                Refusal::Busy => Answer::Busy,
+                // Another member may have the updates that the client has seen.
+                Refusal::Behind => Answer::Unanswered,
+                Refusal::Exhausted => Answer::Refused(
+                    "this member has used up its update numbers: use another member".into(),
+                ),
+            },
+            Event::Sent(_) | Event::Delivered(_) => Answer::Unknown,
+        }
+    }
+}
+
+impl Health for Causal {
+    fn is_ready(&self, _: &State<Self>, _: NodeSet) -> bool {
+        true
+    }
+
+    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+        let durable = &state.durable;
+        std::vec![
+            (
+                "keys",
+                (durable.store.len() - deleted_keys(state)).to_string()
+            ),
+            ("delivered", format_vector(&durable.clock)),
+            ("held", state.volatile.held.len().to_string()),
+            ("log", durable.log.len().to_string()),
+            ("waiting", state.volatile.waiting.len().to_string()),
+        ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        std::vec![
+            Stored::freed("logged_updates", state.durable.log.len()),
+            Stored::freed("held_updates", state.volatile.held.len()),
+            Stored::freed("waiting_calls", state.volatile.waiting.len()),
+            Stored::per_key("tombstones", deleted_keys(state)),
+        ]
+    }
+}
+
+impl Export<Self> for Causal {
+    fn keys(&self, state: &State<Self>, start: Bound<String>) -> Vec<String> {
+        page_of_keys(&state.durable.store, start)
+    }
+}
+
+/// The number of keys with an empty value, which read as absent.
+fn deleted_keys(state: &State<Causal>) -> usize {
+    let versions = state.durable.store.values();
+    versions.filter(|version| version.value.is_empty()).count()
+}

@@ -1,0 +1,556 @@
+//! Clients' access to the database, whose hash ring can change while clients read and write.
+//!
+//! A key may end in `@` and a consistency level, such as `colour@ONE`. The default level is a
+//! quorum. An unknown level in capitals is an error. Some commands need the agreement of a
+//! majority, and so accept no level: those that compare, add or carry a request id. With `@SERIAL`,
+//! a get or a set needs such an agreement too. A key that is accessed only by commands with
+//! agreement is linearizable.
+//!
+//! All members except the spares are in the initial ring, and the spares may join it later. A
+//! majority of the members agrees on each step of a change of the ring. Without spares, the ring
+//! never changes, and tombstones are garbage-collected.
+
+use std::ops::Bound;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ParseError;
+use crate::clock::now;
+use crate::served::calls::unsupported;
+use crate::served::export::page_of_keys;
+use crate::served::health::has_majority;
+use crate::served::request_ids::KeyedSession;
+use crate::served::request_ids::remembered;
+use crate::served::{
+    Answer, Audit, Calls, Command, Export, FromSettings, Health, Members, Rebuilder,
+    RememberedRequest, RequestIds, Served, Stored,
+};
+use crate::settings::Cluster;
+use crate::settings::profile::{
+    Deduplication, KeySuffixes, MemberChanges, Profile, Replication, StaleReads,
+};
+use quorate_machine::{CallId, NodeId, NodeSet, State};
+use quorate_protocols::consensus::raft::MemberChange;
+use quorate_protocols::storage::database::{
+    self, Attempt, CompareAndSet, Failure, KEY_BYTES_MAX, Level, Outcome, Stamp, Token, Tombstones,
+    UnknownLevel, VALUE_BYTES_MAX, moment, physical,
+};
+use quorate_protocols::storage::rebalance::{
+    Call, Event, FACTOR, Proposal, Rebalance, Refusal, Stream, VIRTUAL_NODES, View,
+};
+use quorate_protocols::storage::replace::Rebuild as _;
+use quorate_protocols::timeouts::Timeout;
+use quorate_protocols::values::clock::HybridTime;
+use quorate_protocols::values::kv::{self, Operation};
+use quorate_protocols::values::ring::Rack;
+
+/// The key suffix that makes a get or a set go through the agreement of a majority.
+const SERIAL: &str = "@SERIAL";
+/// The maximum time by which a request id may be ahead of this member's clock, in milliseconds.
+/// This is the assumed maximum skew between the members' clocks.
+const LEEWAY_MS: u64 = 10_000;
+
+/// The session of a client: the versions that it has seen, and its request ids.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Client {
+    token: Token,
+    keyed: KeyedSession,
+    /// The consistency level for commands whose key has no level.
+    level: Level,
+}
+
+/// Splits a key into its name and its consistency level, if it has one.
+fn split(key: String) -> Result<(String, Option<Level>), Answer> {
+    let Some((name, word)) = key.rsplit_once('@') else {
+        return Ok((key, None));
+    };
+    let is_word = |letter: char| letter.is_ascii_uppercase() || letter == '_';
+    if word.is_empty() || !word.chars().all(is_word) {
+        return Ok((key, None));
+    }
+    match word.parse() {
+        Ok(level) => Ok((name.into(), Some(level))),
+        Err(unknown) => Err(Answer::Refused(unknown.to_string())),
+    }
+}
+
+/// Returns the key of a command that needs the agreement of a majority, without any `@SERIAL`.
+/// Refuses a key with any other level.
+fn key_of_agreed(key: String) -> Result<String, Answer> {
+    if let Some(name) = key.strip_suffix(SERIAL) {
+        return Ok(name.into());
+    }
+    let (name, _) = split(key.clone())?;
+    if name != key {
+        return Err(Answer::Refused(
+            "a majority agrees on commands that compare, add or carry a request id: leave out the \
+             level"
+                .into(),
+        ));
+    }
+    Ok(name)
+}
+
+impl Client {
+    /// Builds a call that carries a request id, so that it takes effect once, by agreement of a
+    /// majority.
+    fn agreed_call(
+        &mut self,
+        call_id: CallId,
+        state: &State<Rebalance>,
+        operation: Operation,
+    ) -> database::Call {
+        let attempt = if self.keyed.may_be_retry(operation.key()) {
+            Attempt::Retry
+        } else {
+            Attempt::First
+        };
+        let request_id = self.keyed.issue(&operation, self.known(state));
+        // The ballot must be later than the request id, and this member's clock may be behind that
+        // of the member that assigned the id.
+        let now = now();
+        let named = physical(request_id.since);
+        let is_early = now <= named && moment(state.durable.database.time) < request_id.since;
+        let now = if is_early && named < now.max(state.durable.database.time.physical) + LEEWAY_MS {
+            named + 1
+        } else {
+            now
+        };
+        database::Call::Command {
+            call_id,
+            now,
+            request_id,
+            attempt,
+            operation,
+        }
+    }
+
+    /// Returns the timestamp for a new request id. It is the latest of the end of the previous
+    /// millisecond, the last time that the client has seen, and the last time that this member has
+    /// seen.
+    fn known(&self, state: &State<Rebalance>) -> u64 {
+        let before = HybridTime {
+            physical: now().saturating_sub(1),
+            counter: u32::MAX,
+        };
+        moment(state.durable.database.time.max(self.token.time).max(before))
+    }
+}
+
+/// The settings on which all members must agree. Journals and datagrams carry a digest of the
+/// encoded fields, so their order must not change.
+#[derive(Debug, Serialize)]
+pub struct ClusterParameters {
+    members: NodeSet,
+    spares: NodeSet,
+    replication_factor: u32,
+    virtual_nodes_per_member: u32,
+}
+
+pub(super) const PROFILE: Profile = Profile {
+    replication: Replication::Ring,
+    deduplication: Deduplication::PerAgreedKey,
+    member_changes: MemberChanges::Spares,
+    suffixes: KeySuffixes {
+        quorum: "@QUORUM",
+        linearizable: SERIAL,
+        stale: StaleReads::OneReplica("@ONE"),
+    },
+    ..Profile::new("database", 1..=64)
+};
+
+impl FromSettings for Rebalance {
+    const VERSION: &'static str = "database/3";
+    type ClusterParameters = ClusterParameters;
+
+    fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
+        let members = cluster.quorums.members();
+        ClusterParameters {
+            members,
+            spares: cluster.spares,
+            replication_factor: FACTOR,
+            virtual_nodes_per_member: VIRTUAL_NODES,
+        }
+    }
+
+    fn machine(cluster: &Cluster, me: NodeId) -> Self {
+        Self::new(me, cluster.quorums.members(), cluster.spares)
+            .expect("the settings were checked: there is a member, and none is listed twice")
+    }
+}
+
+impl Served for Rebalance {
+    const REBUILD: Option<Rebuilder<Self>> = Some(Self::rebuild);
+
+    fn timeouts(&mut self) -> Vec<Timeout<'_>> {
+        let mut all = self.database.timeouts.by_name();
+        all.extend(self.timeouts.by_name());
+        all
+    }
+
+    fn timeouts_conflict(&self) -> Option<&'static str> {
+        self.database.conflict()
+    }
+
+    fn as_request_ids(&self) -> Option<&dyn RequestIds<Self>> {
+        Some(self)
+    }
+
+    fn as_members(&self) -> Option<&dyn Members<Self>> {
+        Some(self)
+    }
+
+    fn as_export(&self) -> Option<&dyn Export<Self>> {
+        Some(self)
+    }
+
+    fn as_audit(&self) -> Option<&dyn Audit<Self>> {
+        Some(self)
+    }
+}
+
+impl Calls for Rebalance {
+    const NAME: &'static str = "database";
+    const STAMPS_WRITES: bool = true;
+    type Session = Client;
+
+    fn session(unique: u64) -> Client {
+        Client {
+            token: Token::default(),
+            keyed: KeyedSession::new(unique),
+            level: Level::Quorum,
+        }
+    }
+
+    fn set_consistency(client: &mut Client, consistency: &str) -> Result<(), ParseError> {
+        let unknown = |error: UnknownLevel| ParseError::Consistency {
+            reason: error.to_string(),
+        };
+        client.level = consistency.parse().map_err(unknown)?;
+        Ok(())
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one table of short cases")]
+    fn call(
+        &self,
+        call_id: CallId,
+        client: &mut Client,
+        state: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        let now = now();
+        let write = |key, level: Option<Level>, value, client: &Client| database::Call::Write {
+            call_id,
+            now,
+            writes: std::vec![(key, value)],
+            level: level.unwrap_or(client.level),
+            token: client.token.clone(),
+        };
+        let has_id = |client: &Client, key: &str| {
+            split(key.into()).is_ok_and(|(key, _)| client.keyed.has_id_for(&key))
+        };
+        let propose = |proposal| Ok(Call::Change { call_id, proposal });
+        let call = match command {
+            Command::Get { key } if key.ends_with(SERIAL) => database::Call::Transact {
+                call_id,
+                now,
+                key: key_of_agreed(key)?,
+                change: None,
+            },
+            Command::Get { key } => {
+                let (key, level) = split(key)?;
+                database::Call::Read {
+                    call_id,
+                    key,
+                    level: level.unwrap_or(client.level),
+                    token: client.token.clone(),
+                }
+            }
+            Command::Set { key, value } if key.ends_with(SERIAL) || has_id(client, &key) => {
+                let key = key_of_agreed(key)?;
+                client.agreed_call(call_id, state, Operation::Put { key, value })
+            }
+            Command::Set { key, value } => {
+                let (key, level) = split(key)?;
+                write(key, level, Some(value), client)
+            }
+            Command::Delete { key } if has_id(client, &key) => {
+                let key = key_of_agreed(key)?;
+                client.agreed_call(call_id, state, Operation::Delete { key })
+            }
+            Command::Delete { key } => {
+                let (key, level) = split(key)?;
+                write(key, level, None, client)
+            }
+            Command::CompareAndSwap { key, expected, new } if has_id(client, &key) => {
+                let key = key_of_agreed(key)?;
+                let operation = Operation::CompareAndSwap { key, expected, new };
+                client.agreed_call(call_id, state, operation)
+            }
+            // A compare-and-swap without an assigned request id is not recorded for deduplication.
+            // A key keeps only a limited number of such records, and each new one displaces another
+            // client's.
+            Command::CompareAndSwap { key, expected, new } => database::Call::Transact {
+                call_id,
+                now,
+                key: key_of_agreed(key)?,
+                change: Some(CompareAndSet {
+                    expected,
+                    new: Some(new),
+                }),
+            },
+            Command::Add { key, by } => {
+                let key = key_of_agreed(key)?;
+                client.agreed_call(call_id, state, Operation::Increment { key, by })
+            }
+            Command::Members(MemberChange::AddLearner(node)) => {
+                return propose(Proposal::Join {
+                    node,
+                    rack: Rack(0),
+                    virtual_nodes: VIRTUAL_NODES,
+                });
+            }
+            Command::Members(MemberChange::Remove(node)) => {
+                return propose(Proposal::Leave { node });
+            }
+            Command::Members(MemberChange::Promote(_) | MemberChange::Replace(_)) => {
+                return Err(Answer::Refused(
+                    "an added member joins by itself once it has its data: INFO shows when".into(),
+                ));
+            }
+            Command::TransferLeadership(_)
+            | Command::Append { .. }
+            | Command::Page { .. }
+            | Command::Call(_)
+            | Command::Batch(_) => {
+                return Err(unsupported::<Self>(&command, "use raft"));
+            }
+        };
+        Ok(Call::Database(call))
+    }
+
+    fn call_id(event: &Event) -> Option<u64> {
+        match event {
+            Event::Database(
+                database::Event::Wrote { call_id, .. }
+                | database::Event::Read { call_id, .. }
+                | database::Event::Transacted { call_id, .. }
+                | database::Event::Replied { call_id, .. }
+                | database::Event::Refused { call_id, .. }
+                | database::Event::Failed { call_id, .. },
+            )
+            | Event::Decided { call_id, .. }
+            | Event::Refused { call_id, .. } => Some(*call_id),
+            Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => None,
+        }
+    }
+
+    fn answer(event: Event, client: &mut Client, _: &State<Self>) -> Answer {
+        match event {
+            Event::Database(event) => answer(event, client),
+            // The decision only announces or aborts the change. `INFO` shows when an announced
+            // change has finished.
+            Event::Decided { is_chosen, .. } => {
+                if is_chosen {
+                    Answer::Done
+                } else {
+                    Answer::Busy
+                }
+            }
+            Event::Refused { refusal, .. } => refused_change(refusal),
+            // These events answer no call.
+            Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => {
+                Answer::Unknown
+            }
+        }
+    }
+}
+
+impl Health for Rebalance {
+    /// Any two members may be replicas of the same key, and a key has at most three replicas. So
+    /// every key keeps a quorum only if at most one member is unreachable.
+    fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
+        let view = state.durable.view.as_ref();
+        let members = view.map_or_else(|| self.first.members(), View::members);
+        has_majority(members, reachable) && members.difference(reachable).len() <= 1
+    }
+
+    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+        let durable = &state.durable;
+        let cells = durable.database.table.cells.values();
+        let keys = cells.filter(|cell| !cell.is_tombstone()).count();
+        let mut status = std::vec![
+            ("keys", keys.to_string()),
+            ("changes", durable.changes.len().to_string()),
+            ("streams", streams(&state.volatile.stream).into()),
+        ];
+        if let Some(view) = &durable.view {
+            status.push(("ring", std::format!("{:?}", view.stage())));
+            status.push(("members", view.members().to_string()));
+        }
+        status
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let durable = &state.durable.database;
+        let memory = &state.volatile.database;
+        let cells = || durable.table.cells.values();
+        let tombstones = cells().filter(|cell| cell.is_tombstone()).count();
+        let records = cells().filter_map(|cell| cell.version()?.completions.as_deref());
+        let open = durable
+            .promises
+            .values()
+            .filter_map(database::Promise::open_version);
+        let with_value = durable
+            .promises
+            .keys()
+            .filter(|key| durable.table.has_value(key));
+        let with_value = with_value.count();
+        let collected = match self.database.tombstones {
+            Tombstones::Collected => Stored::freed,
+            Tombstones::Kept => Stored::per_key,
+        };
+        // Fences serve to collect tombstones, so only a ring that never changes has them. There is
+        // at most one for each replica set, and each token of the ring begins one replica set.
+        let replica_sets = self.first.tokens().count();
+        std::vec![
+            collected("tombstones", tombstones),
+            collected(
+                "promises_without_value",
+                durable.promises.len() - with_value
+            ),
+            Stored::per_key("promises_with_value", with_value),
+            Stored::freed("open_proposals", open.count()),
+            Stored::freed("displaced_proposals", durable.displaced.len()),
+            Stored::per_key("completions", records.map(kv::Records::len).sum()),
+            Stored::freed("hints", durable.hints.len()),
+            Stored::freed("operations", memory.pending.len()),
+            Stored::freed("collections", memory.sweeps.len()),
+            Stored::at_most("fences", durable.fences.len(), replica_sets),
+        ]
+    }
+}
+
+impl RequestIds<Self> for Rebalance {
+    fn assign_request_id(&self, client: &mut Client, state: &State<Self>, key: Option<&str>) {
+        let known = client.known(state);
+        let key = key.map(|key| split(key.into()).map_or_else(|_| key.into(), |(key, _)| key));
+        client.keyed.assign(key.as_deref(), |_| known);
+    }
+
+    fn next_request(&self, session: &Client) -> Option<String> {
+        session.keyed.next_request()
+    }
+
+    fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
+        let cells = state.durable.database.table.cells.values();
+        let records = cells.filter_map(|cell| cell.version()?.completions.as_deref());
+        records.flat_map(|it| remembered(it, (0, None))).collect()
+    }
+}
+
+impl Members<Self> for Rebalance {
+    fn describe(&self, state: &State<Self>) -> Option<String> {
+        let view = state.durable.view.as_ref()?;
+        Some(format!("{}; ring {:?}", view.members(), view.stage()))
+    }
+}
+
+impl Export<Self> for Rebalance {
+    fn keys(&self, state: &State<Self>, start: Bound<String>) -> Vec<String> {
+        page_of_keys(&state.durable.database.table.cells, start)
+    }
+}
+
+impl Audit<Self> for Rebalance {
+    fn orders_writes(&self) -> bool {
+        true
+    }
+
+    fn version(&self, event: &Event, key: &str) -> Option<Stamp> {
+        match event {
+            Event::Database(
+                database::Event::Wrote { token, .. } | database::Event::Read { token, .. },
+            ) => token.of(key).stamp,
+            Event::Database(
+                database::Event::Transacted { .. }
+                | database::Event::Replied { .. }
+                | database::Event::Refused { .. }
+                | database::Event::Failed { .. },
+            )
+            | Event::Proposed { .. }
+            | Event::Decided { .. }
+            | Event::Refused { .. }
+            | Event::Learned { .. }
+            | Event::Streamed { .. } => None,
+        }
+    }
+}
+
+/// Tells the operator why a change of the ring was not proposed.
+fn refused_change(refusal: Refusal) -> Answer {
+    match refusal {
+        Refusal::Busy => Answer::Busy,
+        Refusal::NoSuchRing => Answer::Refused(
+            "that change does not fit the current ring: INFO shows its members, and at least as \
+             many must stay as a key has replicas; without `spares` in the settings the ring never \
+             changes"
+                .into(),
+        ),
+        Refusal::Unreachable(nodes) => Answer::Refused(std::format!(
+            "this member does not hear from {nodes}, so that change could not end or would leave \
+             keys without a quorum: start those nodes, or first remove or replace a dead member"
+        )),
+    }
+}
+
+/// Translates an event of the database, and updates the client's token.
+fn answer(event: database::Event, client: &mut Client) -> Answer {
+    match event {
+        database::Event::Wrote { token, .. } => {
+            client.token.merge(&token);
+            Answer::Done
+        }
+        database::Event::Read { values, token, .. } => {
+            client.token.merge(&token);
+            Answer::Value(values.into_iter().next())
+        }
+        database::Event::Transacted { outcome, .. } => match outcome {
+            Outcome::Applied => Answer::Swapped(true),
+            Outcome::Unexpected(_) => Answer::Swapped(false),
+            Outcome::Found(value) => Answer::Value(value),
+        },
+        // The coordinator knows that this attempt did not take effect.
+        database::Event::Replied {
+            reply: kv::Reply::Forgotten,
+            ..
+        } => Answer::Forgotten,
+        database::Event::Replied { reply, .. } => client.keyed.answer(reply),
+        database::Event::Refused { refusal, .. } => match refusal {
+            database::Refusal::Busy => Answer::Busy,
+            database::Refusal::Unavailable => Answer::Refused(
+                "a key has fewer replicas than this level needs: use a lower level".into(),
+            ),
+            database::Refusal::Malformed => Answer::Refused(std::format!(
+                "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
+            )),
+            database::Refusal::NotHere | database::Refusal::Exhausted => {
+                Answer::Refused("this member's clock is at its last value: set it right".into())
+            }
+        },
+        database::Event::Failed { failure, .. } => match failure {
+            // The outcome of a write is unknown. A read gets the same answer, although it has no
+            // effect in any case.
+            Failure::TimedOut | Failure::TooOld => Answer::Unknown,
+            Failure::NoEffect => Answer::Unanswered,
+        },
+    }
+}
+
+fn streams(stream: &Stream) -> &'static str {
+    match stream {
+        Stream::Nothing => "nothing",
+        Stream::Pulling { .. } => "under way",
+        Stream::Done => "done",
+    }
+}

@@ -1,0 +1,275 @@
+//! Clients' access to the membership protocol. One worker at a time runs a singleton service, and
+//! only that worker accepts writes.
+//!
+//! The last member is the resource that the service writes to, the second to last is the lease
+//! authority, and the other members are workers. Only workers with ids up to 63 may run the
+//! service. A write is one line, `key=value`. The resource keeps the latest write and shows it in
+//! its status.
+
+use super::gossip::MemberIds;
+use crate::served::calls::unsupported;
+use crate::served::health::has_majority;
+use crate::served::{
+    Answer, Calls, Command, FromSettings, Health, Leadership, Members, Served, Stored,
+};
+use crate::settings::Cluster;
+use crate::settings::profile::Profile;
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
+use quorate_protocols::membership::lease::{self, Epoch, Outcome, VALUE_BYTES_MAX};
+use quorate_protocols::membership::singleton::{self, Role};
+use quorate_protocols::membership::swim::{RELAYS_MAX, Status};
+use quorate_protocols::membership::{Call, Event, Membership};
+use quorate_protocols::timeouts::Timeout;
+use quorate_runtime::net::MEMBERS_MAX;
+
+/// The protocol needs at least a worker, the lease authority, and the resource that the lease
+/// protects.
+pub(super) const PROFILE: Profile = Profile::new("membership", 3..=1_000);
+
+impl FromSettings for Membership {
+    const VERSION: &'static str = "membership/2";
+    type ClusterParameters = MemberIds;
+
+    fn cluster_parameters(cluster: &Cluster) -> MemberIds {
+        MemberIds::of(cluster)
+    }
+
+    fn machine(cluster: &Cluster, me: NodeId) -> Self {
+        Self::new(me, &cluster.group())
+    }
+}
+
+impl Served for Membership {
+    fn timeouts(&mut self) -> Vec<Timeout<'_>> {
+        self.timeouts_by_name()
+    }
+
+    fn timeouts_conflict(&self) -> Option<&'static str> {
+        self.conflict()
+    }
+
+    fn as_members(&self) -> Option<&dyn Members<Self>> {
+        Some(self)
+    }
+}
+
+impl Calls for Membership {
+    const NAME: &'static str = "membership";
+    type Session = ();
+
+    fn session(_: u64) {}
+
+    fn call(
+        &self,
+        call_id: CallId,
+        (): &mut (),
+        _: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        match command {
+            Command::Set { key, value } => {
+                let value = format!("{key}={value}");
+                Ok(Call::Write { call_id, value })
+            }
+            Command::Get { .. }
+            | Command::Delete { .. }
+            | Command::CompareAndSwap { .. }
+            | Command::Add { .. } => Err(unsupported::<Self>(
+                &command,
+                "SET writes at the member that runs the service, and INFO at the last member shows \
+                 the latest write",
+            )),
+            Command::Members(_)
+            | Command::TransferLeadership(_)
+            | Command::Append { .. }
+            | Command::Page { .. }
+            | Command::Call(_)
+            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
+        }
+    }
+
+    fn call_id(event: &Event) -> Option<u64> {
+        match event {
+            Event::Singleton(singleton::Event::Lease(lease::Event::Done { call_id, .. })) => {
+                Some(*call_id)
+            }
+            Event::Singleton(_) | Event::Swim(_) => None,
+        }
+    }
+
+    fn answer(event: Event, (): &mut (), state: &State<Self>) -> Answer {
+        let Event::Singleton(singleton::Event::Lease(lease::Event::Done { outcome, .. })) = event
+        else {
+            return Answer::Unknown;
+        };
+        match outcome {
+            Outcome::Written => Answer::Done,
+            Outcome::NotHolding => Answer::NotLeader(runner(state)),
+            Outcome::Busy => Answer::Busy,
+            Outcome::TooLong => Answer::Refused(format!(
+                "key and value have at most {} bytes together",
+                VALUE_BYTES_MAX - 1
+            )),
+            Outcome::NoHolder => {
+                Answer::Refused("this node cannot run the service: use a worker".into())
+            }
+            // The outcome is unknown, because the resource may have accepted an earlier
+            // transmission of the write.
+            Outcome::Fenced
+            | Outcome::Unknown
+            | Outcome::Acquired(_)
+            | Outcome::Renewed
+            | Outcome::GaveUp => Answer::Unknown,
+        }
+    }
+}
+
+impl Health for Membership {
+    fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
+        let lease = &self.singleton.lease;
+        if MEMBERS_MAX <= lease.resource.0 {
+            // In a large cluster, only SWIM's failure detector knows which members are reachable.
+            return !self.is_worker(lease.me)
+                || has_majority(lease.holders, self.seen(&state.volatile.swim));
+        }
+        reachable.contains(lease.authority)
+            && reachable.contains(lease.resource)
+            && has_majority(lease.holders, reachable)
+    }
+
+    /// The holder of the lease counts as the leader. Only the authority and the holder itself know
+    /// who that is.
+    fn leadership(&self, state: &State<Self>) -> Option<Leadership> {
+        let lease = &self.singleton.lease;
+        if lease.me == lease.authority {
+            let authority = &state.durable.lease.authority;
+            return Some(Leadership {
+                role: "authority",
+                leader: authority.grant.as_ref().map(|grant| grant.to),
+                term: authority.epoch.0,
+                term_name: "epoch",
+            });
+        }
+        let holding = state.volatile.singleton.lease.holding.as_ref();
+        self.is_worker(lease.me).then(|| Leadership {
+            role: "worker",
+            leader: holding.map(|_| lease.me),
+            term: holding.map_or(0, |holding| holding.epoch.0),
+            term_name: "epoch",
+        })
+    }
+
+    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+        let swim = &state.volatile.swim;
+        let service = &state.volatile.singleton;
+        let lease = &state.durable.lease;
+        if swim.view.is_empty() {
+            let grant = lease.authority.grant.as_ref();
+            let granted = grant.map_or_else(|| "nobody".to_string(), |grant| grant.to.to_string());
+            let token = lease.authority.epoch.max(lease.resource.epoch);
+            let passed_over = state.volatile.singleton.links.passed_over;
+            return std::vec![
+                ("token", token.0.to_string()),
+                ("granted", granted),
+                ("passed_over", passed_over.to_string()),
+                ("written", lease.resource.value.clone()),
+            ];
+        }
+        let role = match service.role {
+            Role::Aside => "aside",
+            Role::Second => "second",
+            Role::Runs => "runs",
+        };
+        let holding = service.lease.holding.as_ref();
+        let token = holding.map_or_else(
+            || "none".to_string(),
+            |holding| {
+                let Epoch(number) = holding.epoch;
+                number.to_string()
+            },
+        );
+        let view: Vec<String> = (swim.view.iter())
+            .map(|(node, member_state)| {
+                let status = match member_state.status {
+                    Status::Alive => "alive",
+                    Status::Suspect => "suspect",
+                    Status::Dead => "dead",
+                    Status::Left => "left",
+                };
+                format!("{node} {status} {}", member_state.incarnation)
+            })
+            .collect();
+        std::vec![
+            ("role", role.into()),
+            ("token", token),
+            ("view", view.join("; ")),
+        ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let swim = &state.volatile.swim;
+        let authority = &state.durable.lease.authority;
+        let holding = state.volatile.singleton.lease.holding.as_ref();
+        let is_writing = holding.is_some_and(|holding| holding.writing.is_some());
+        let workers = self.swim.members.ids().len();
+        let candidates = self.candidates().len();
+        std::vec![
+            Stored::at_most("member_states", swim.view.len(), workers),
+            // If there are only two workers, each keeps its update about the other, because there
+            // is no third worker to send it to.
+            Stored::at_most(
+                "member_updates",
+                swim.updates.len(),
+                usize::from(workers == 2)
+            ),
+            Stored::freed("suspicions", swim.suspicions.len()),
+            Stored::at_most("relays", swim.relays.len(), RELAYS_MAX),
+            Stored::at_most("grants", usize::from(authority.grant.is_some()), 1),
+            Stored::at_most("lease_requests", authority.latest.len(), candidates),
+            Stored::freed("pending_writes", usize::from(is_writing)),
+        ]
+    }
+}
+
+impl Members<Self> for Membership {
+    /// Lists the workers that are dead or have left. Suspects are not listed, because most
+    /// suspicions are refuted.
+    fn describe(&self, state: &State<Self>) -> Option<String> {
+        let view = state.volatile.swim.view.iter();
+        let gone = view.filter_map(|(node, member)| match member.status {
+            Status::Alive | Status::Suspect => None,
+            Status::Dead => Some(format!("{node} is dead")),
+            Status::Left => Some(format!("{node} has left")),
+        });
+        let gone: Vec<String> = gone.collect();
+        Some(if gone.is_empty() {
+            "no worker is dead or has left".into()
+        } else {
+            gone.join("; ")
+        })
+    }
+
+    /// Only a worker may lose its disk. Workers keep no data, and the resource uses the authority's
+    /// fencing tokens to reject their stale writes.
+    fn tolerates_empty_disk(&self, _: &State<Self>, node: NodeId) -> bool {
+        self.is_worker(node)
+    }
+
+    fn boots<'a>(&self, durable: &'a mut <Self as Machine>::Durable) -> Option<&'a mut u64> {
+        (self.singleton.lease.part() == lease::Part::Holder)
+            .then_some(&mut durable.lease.incarnation)
+    }
+}
+
+/// Returns the worker that runs the service, as far as this node knows: the live worker with the
+/// lowest id, leaving out those whose links are down (`passed_over`). Returns `None` if this node
+/// runs the service or is next in line for it.
+fn runner(state: &State<Membership>) -> Option<NodeId> {
+    let view = state.volatile.swim.view.iter();
+    let passed_over = state.volatile.singleton.links.passed_over;
+    let mut seen =
+        view.filter(|(node, member_state)| member_state.is_live() && !passed_over.contains(**node));
+    let lowest = seen.next().map(|(node, _)| *node);
+    let is_aside = state.volatile.singleton.role == Role::Aside;
+    lowest.filter(|_| is_aside)
+}

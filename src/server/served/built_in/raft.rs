@@ -1,0 +1,473 @@
+//! Clients' access to Raft.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use serde::Serialize;
+
+use crate::served::calls::unsupported;
+use crate::served::health::{has_majority, stored_watches};
+use crate::served::request_ids::remembered;
+use crate::served::request_ids::{self, ClientSession};
+use crate::served::{
+    Answer, Audit, Calls, Command, FromSettings, Health, Leadership, Members, RememberedRequest,
+    RequestIds, Salvaged, Served, Stored, Transactions,
+};
+use crate::settings::Cluster;
+use crate::settings::profile::{Data, Deduplication, MemberChanges, Profile, Replication};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
+use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
+use quorate_protocols::consensus::raft::{self, Outcome, Refusal, Role, Snapshots};
+use quorate_protocols::timeouts::Timeout;
+use quorate_protocols::values::wall_clock::Witnesses;
+use quorate_protocols::values::{keyspace::Keyspace, transaction::BYTES_MAX};
+use quorate_runtime::net::Membership;
+
+/// The settings on which a lease depends. All members must agree on them, because a leader relies
+/// on the others not to vote for another candidate during `election_ms`.
+#[derive(Debug, Serialize)]
+struct LeaseParameters {
+    drift_ms: u32,
+    election_ms: u32,
+}
+
+/// The settings on which all members must agree. Journals and datagrams carry a digest of the
+/// encoded fields, so their order must not change.
+#[derive(Debug, Serialize)]
+pub struct ClusterParameters {
+    initial_members: NodeSet,
+    spares: NodeSet,
+    /// `None` if the cluster has no lease reads.
+    lease: Option<LeaseParameters>,
+}
+
+pub(super) const PROFILE: Profile = Profile {
+    data: Data::Keyspace,
+    replication: Replication::LeaderLog,
+    deduplication: Deduplication::PerClient,
+    member_changes: MemberChanges::Voters,
+    has_lease_reads: true,
+    ..Profile::new("raft", 1..=64)
+};
+
+impl FromSettings for Server {
+    const VERSION: &'static str = "raft/5";
+    type ClusterParameters = ClusterParameters;
+
+    fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
+        let members = cluster.quorums.members();
+        let election_ms = cluster.timeouts.get("election_ms").copied();
+        let lease = cluster.lease_drift_ms.map(|drift_ms| LeaseParameters {
+            drift_ms,
+            election_ms: election_ms.unwrap_or(raft::ELECTION_MIN_MS),
+        });
+        ClusterParameters {
+            initial_members: members,
+            spares: cluster.spares,
+            lease,
+        }
+    }
+
+    fn machine(cluster: &Cluster, node: NodeId) -> Self {
+        let members = cluster.quorums.members();
+        Self::new(
+            node,
+            members,
+            cluster.snapshot_entries,
+            cluster.lease_drift_ms,
+        )
+    }
+}
+
+impl Served for Server {
+    fn timeouts(&mut self) -> Vec<Timeout<'_>> {
+        let mut timeouts = self.raft.timeouts.by_name();
+        timeouts.extend(self.timeouts.by_name());
+        timeouts
+    }
+
+    fn timeouts_conflict(&self) -> Option<&'static str> {
+        (self.raft.timeouts_conflict()).or_else(|| self.timeouts.conflict())
+    }
+
+    fn is_heartbeat(message: &Message) -> bool {
+        message.is_heartbeat()
+    }
+
+    fn as_request_ids(&self) -> Option<&dyn RequestIds<Self>> {
+        Some(self)
+    }
+
+    fn as_members(&self) -> Option<&dyn Members<Self>> {
+        Some(self)
+    }
+
+    fn as_transactions(&self) -> Option<&dyn Transactions<Self>> {
+        Some(self)
+    }
+
+    fn as_audit(&self) -> Option<&dyn Audit<Self>> {
+        Some(self)
+    }
+}
+
+impl Calls for Server {
+    const NAME: &'static str = "raft";
+    const UNIQUE_CALL_IDS: bool = true;
+    type Session = ClientSession;
+
+    fn session(unique: u64) -> ClientSession {
+        ClientSession::new(unique)
+    }
+
+    fn call(
+        &self,
+        call_id: CallId,
+        client: &mut ClientSession,
+        state: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        let operation = match request_ids::operation_or_batch(command) {
+            Ok(operation) if BYTES_MAX < operation.bytes() => {
+                return Err(Answer::Refused(format!(
+                    "a command has at most {BYTES_MAX} bytes"
+                )));
+            }
+            Ok(key) if key.is_read() => {
+                client.expect_value();
+                return Ok(Call::Read { call_id, key });
+            }
+            Ok(operation) => operation,
+            Err(Command::Members(change)) => {
+                client.expect_value();
+                return Ok(Call::Members { call_id, change });
+            }
+            Err(Command::TransferLeadership(to)) => {
+                client.expect_value();
+                return Ok(Call::Transfer { call_id, to });
+            }
+            Err(other) => return Err(unsupported::<Self>(&other, "")),
+        };
+        let request_id = client.issue(&operation, state.volatile.raft.commit.0);
+        Ok(Call::Command {
+            call_id,
+            request_id,
+            operation,
+        })
+    }
+
+    fn call_id(event: &Event) -> Option<u64> {
+        match event {
+            Event::Replied { call_id, .. }
+            | Event::Abandoned { call_id }
+            | Event::Transferred { call_id, .. }
+            | Event::Refused { call_id, .. } => Some(*call_id),
+            Event::Elected { .. }
+            | Event::Proposed { .. }
+            | Event::Decided { .. }
+            | Event::Installed { .. }
+            | Event::Leased { .. }
+            | Event::LeaseEnded { .. }
+            | Event::Committed { .. } => None,
+        }
+    }
+
+    fn answer(event: Event, client: &mut ClientSession, state: &State<Self>) -> Answer {
+        let reply = match event {
+            Event::Replied { reply, .. } => reply,
+            Event::Refused { refusal, .. } => {
+                return match refusal {
+                    Refusal::NotLeader => Answer::NotLeader(leader(state)),
+                    Refusal::NoReads => {
+                        Answer::Refused("this cluster reads through the log".into())
+                    }
+                    Refusal::Busy | Refusal::TransferUnderWay | Refusal::NoCommitInTerm => {
+                        Answer::Busy
+                    }
+                    Refusal::FixedMembers => {
+                        Answer::Refused("the members of this cluster never change".into())
+                    }
+                    Refusal::ChangeUnderWay => Answer::Refused(
+                        "another membership change is in progress: try again when it is finished"
+                            .into(),
+                    ),
+                    Refusal::Invalid => Answer::Refused(misfit(state)),
+                    Refusal::NoQuorumAfterChange { voters, silent } => Answer::Refused(format!(
+                        "that change would stop the cluster: the voters would be {voters}, of \
+                         which {silent} did not answer the leader, and the rest are no majority. \
+                         Nothing was changed. Start or reconnect {silent} and try again, or first \
+                         remove the members that are gone permanently"
+                    )),
+                };
+            }
+            Event::Transferred { outcome, .. } => {
+                return match outcome {
+                    Outcome::Yielded => Answer::Done,
+                    Outcome::TimedOut => Answer::Refused(
+                        "the other member did not take over in time; this node still leads. See \
+                         that the other member runs and has the log, or choose another one"
+                            .into(),
+                    ),
+                };
+            }
+            Event::Abandoned { .. }
+            | Event::Elected { .. }
+            | Event::Proposed { .. }
+            | Event::Decided { .. }
+            | Event::Installed { .. }
+            | Event::Leased { .. }
+            | Event::LeaseEnded { .. }
+            | Event::Committed { .. } => return Answer::Unknown,
+        };
+        client.answer(reply)
+    }
+}
+
+impl Health for Server {
+    /// A leader is always ready, because a leader without a quorum steps down, and its followers
+    /// then time out. A follower is ready only if its link to the leader works in both directions:
+    /// it remains a follower for as long as it hears the leader, even if its forwarded commands do
+    /// not arrive.
+    fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
+        match state.volatile.raft.role {
+            Role::Leader(_) => true,
+            Role::Follower { leader } => leader.is_some_and(|it| reachable.contains(it)),
+            Role::PreCandidate { .. } | Role::Candidate { .. } => false,
+        }
+    }
+
+    fn is_quorum(&self, state: &State<Self>, members: NodeSet) -> bool {
+        has_majority(state.volatile.raft.members.membership.voters, members)
+    }
+
+    fn leadership(&self, state: &State<Self>) -> Option<Leadership> {
+        let role = &state.volatile.raft.role;
+        let leads = matches!(role, Role::Leader(_));
+        Some(Leadership {
+            role: role_name(role),
+            leader: leads.then_some(self.raft.me).or(leader(state)),
+            term: state.durable.term.0,
+            term_name: "term",
+        })
+    }
+
+    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+        let durable = &state.durable;
+        let volatile = &state.volatile.raft;
+        let role = role_name(&volatile.role);
+        let mut status = std::vec![
+            ("role", role.into()),
+            ("term", durable.term.0.to_string()),
+            ("last", durable.log.last().index.0.to_string()),
+            ("commit", volatile.commit.0.to_string()),
+            ("snapshot", durable.snapshot.position.index.0.to_string()),
+            ("keys", volatile.store.values.count().to_string()),
+            ("voters", volatile.members.membership.voters.to_string()),
+            ("learners", volatile.members.membership.learners.to_string()),
+            ("lease", lease(&volatile.role).into()),
+        ];
+        status.extend(lags(state));
+        status
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let log = &state.durable.log;
+        let memory = &state.volatile;
+        let entries = log.last().index.0 - log.base().index.0;
+        let entries = usize::try_from(entries).unwrap_or(usize::MAX);
+        let mut leader_calls = usize::from(memory.poll.is_some());
+        let mut snapshot_transfers = usize::from(memory.raft.receiving.is_some());
+        if let Role::Leader(leader) = &memory.raft.role {
+            leader_calls += leader.waiting.len() + leader.reads.len();
+            leader_calls += usize::from(leader.transfer.is_some());
+            let followers = leader.progress.values();
+            snapshot_transfers += followers.filter(|it| it.sending.is_some()).count();
+        }
+        let sessions = memory.raft.store.sessions.len();
+        std::vec![
+            Stored::at_most("log_entries", entries, log_entries_max(self)),
+            Stored::at_most("sessions", sessions, self.raft.clients_max as usize),
+            stored_watches(&memory.raft.store.values),
+            Stored::freed("pending_calls", memory.pending.len()),
+            Stored::freed("leader_calls", leader_calls),
+            Stored::freed("call_origins", memory.origins.len()),
+            Stored::freed("snapshot_transfers", snapshot_transfers),
+        ]
+    }
+}
+
+impl RequestIds<Self> for Server {
+    fn assign_request_id(&self, client: &mut ClientSession, state: &State<Self>, _: Option<&str>) {
+        client.assign(state.volatile.raft.commit.0);
+    }
+
+    fn next_request(&self, session: &ClientSession) -> Option<String> {
+        session.next_request()
+    }
+
+    fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
+        remembered(&state.volatile.raft.store.sessions, (0, None))
+    }
+}
+
+impl Members<Self> for Server {
+    fn describe(&self, state: &State<Self>) -> Option<String> {
+        let members = state.volatile.raft.members.membership;
+        let mut parts = vec![format!("voters {}", members.voters)];
+        if !members.outgoing.is_empty() {
+            parts.push(format!("outgoing voters {}", members.outgoing));
+        }
+        if !members.learners.is_empty() {
+            parts.push(format!("learners {}", members.learners));
+        }
+        Some(parts.join("; "))
+    }
+
+    fn membership(&self, state: &State<Self>) -> Option<Membership> {
+        let members = state.volatile.raft.members;
+        Some(Membership {
+            index: members.index.0,
+            nodes: members.membership.everyone(),
+            is_committed: members.index <= state.volatile.raft.commit,
+        })
+    }
+}
+
+impl Transactions<Self> for Server {
+    fn keyspace<'a>(&self, state: &'a State<Self>) -> &'a Keyspace {
+        &state.volatile.raft.store.values
+    }
+
+    /// Applies the whole log, as the member would if it were elected. Entries that are not known to
+    /// be committed are included: the commit index is not on the disk, and a leader acknowledges a
+    /// write before its followers learn that it is committed.
+    fn salvage(&self, durable: <Self as Machine>::Durable) -> Salvaged {
+        let mut store = durable.snapshot.store;
+        let mut last = durable.snapshot.position;
+        while let Some(entry) = durable.log.get(last.index.next()) {
+            last.index = last.index.next();
+            last.term = entry.term;
+            store.apply(last.index, &entry.command, self.raft.clients_max);
+        }
+        Salvaged {
+            requests: remembered(&store.sessions, (0, None)),
+            keyspace: store.values,
+            position: format!("term {} and index {}", last.term.0, last.index.0),
+        }
+    }
+
+    /// Only one other clock has to agree, because a follower must keep serving while it reaches
+    /// only the leader.
+    fn clock_witnesses(&self, state: &State<Self>) -> Witnesses {
+        let voters = state.volatile.raft.members.membership.voters;
+        Witnesses {
+            others: voters.difference(self.raft.me.into()),
+            needed: 1,
+        }
+    }
+}
+
+impl Audit<Self> for Server {
+    fn executed(&self, event: &Event) -> Option<(u64, String)> {
+        match event {
+            Event::Committed { index, entry, .. } => Some((index.0, std::format!("{entry:?}"))),
+            Event::Elected { .. }
+            | Event::Proposed { .. }
+            | Event::Decided { .. }
+            | Event::Installed { .. }
+            | Event::Leased { .. }
+            | Event::LeaseEnded { .. }
+            | Event::Transferred { .. }
+            | Event::Replied { .. }
+            | Event::Abandoned { .. }
+            | Event::Refused { .. } => None,
+        }
+    }
+}
+
+/// The maximum length of a log whose entries are all applied.
+fn log_entries_max(server: &Server) -> usize {
+    let Snapshots::Every {
+        entries, kept_max, ..
+    } = server.raft.snapshots
+    else {
+        return usize::MAX;
+    };
+    // A snapshot that is due by size keeps up to 32 times the entries that it covers.
+    let before_snapshot = kept_max.max(entries.saturating_mul(32));
+    before_snapshot.saturating_add(entries) as usize
+}
+
+/// At a leader, the number of entries that each follower is not known to have: `lag_n1`, and so on.
+fn lags(state: &State<Server>) -> Vec<(&'static str, String)> {
+    static NAMES: LazyLock<BTreeMap<NodeId, String>> = LazyLock::new(|| {
+        NodeSet::first(64)
+            .iter()
+            .map(|node| (node, format!("lag_{node}")))
+            .collect()
+    });
+    let Role::Leader(leader) = &state.volatile.raft.role else {
+        return Vec::new();
+    };
+    let last = state.durable.log.last().index.0;
+    let lags = leader.progress.iter().filter_map(|(node, progress)| {
+        Some((
+            NAMES.get(node)?.as_str(),
+            (last - progress.matching.0).to_string(),
+        ))
+    });
+    lags.collect()
+}
+
+/// Explains why the leader finds a change of the members invalid.
+fn misfit(state: &State<Server>) -> String {
+    let members = state.volatile.raft.members.membership;
+    let commit = state.volatile.raft.commit;
+    let mut why = format!(
+        "that change does not fit the voters {} and the learners {}: a node is added, then \
+         promoted, and only then can lead; the last voter stays",
+        members.voters, members.learners
+    );
+    if let Role::Leader(leader) = &state.volatile.raft.role {
+        for (node, progress) in &leader.progress {
+            if members.learners.contains(*node) && progress.matching < commit {
+                why += &format!(
+                    "; {node} has {} of {} committed entries: see that it runs, and promote it \
+                     when it has all",
+                    progress.matching.0, commit.0
+                );
+            }
+        }
+    }
+    why
+}
+
+/// Whether this node holds the leader's lease, which lets it answer reads without contacting a
+/// quorum: `held` or `none`.
+fn lease(role: &Role<Keyspace>) -> &'static str {
+    match role {
+        Role::Leader(leader) if leader.lease.held.is_some() => "held",
+        Role::Leader(_)
+        | Role::Follower { .. }
+        | Role::PreCandidate { .. }
+        | Role::Candidate { .. } => "none",
+    }
+}
+
+/// The leader that this node follows, if it knows one.
+fn leader(state: &State<Server>) -> Option<NodeId> {
+    match state.volatile.raft.role {
+        Role::Follower { leader } => leader,
+        Role::PreCandidate { .. } | Role::Candidate { .. } | Role::Leader(..) => None,
+    }
+}
+
+/// The name of a role, for operators.
+fn role_name(role: &Role<Keyspace>) -> &'static str {
+    match role {
+        Role::Follower { .. } => "follower",
+        Role::PreCandidate { .. } => "pre-candidate",
+        Role::Candidate { .. } => "candidate",
+        Role::Leader(..) => "leader",
+    }
+}

@@ -1,0 +1,137 @@
+//! Clients' access to the quorum register.
+
+use std::ops::Bound;
+
+use crate::served::calls::unsupported;
+use crate::served::export::page_of_keys;
+use crate::served::{
+    Answer, Calls, Command, Export, FromSettings, Health, Rebuilder, Served, Stored,
+};
+use crate::settings::profile::{Profile, Replication};
+use crate::settings::{self, Cluster};
+use quorate_machine::{CallId, NodeId, NodeSet, Quorums, State};
+use quorate_protocols::storage::register::{
+    Call, Event, KEY_BYTES_MAX, Reads, Refusal, Register, Timeouts, VALUE_BYTES_MAX,
+};
+use quorate_protocols::storage::replace::Rebuild as _;
+use quorate_protocols::timeouts::Timeout;
+
+pub(super) const PROFILE: Profile = Profile {
+    replication: Replication::Quorums,
+    ..Profile::new("register", 1..=64)
+};
+
+impl FromSettings for Register {
+    const VERSION: &'static str = "register/1";
+    // Nodes that disagree on the quorums could use quorums that do not intersect.
+    type ClusterParameters = Quorums;
+
+    fn cluster_parameters(cluster: &Cluster) -> Quorums {
+        cluster.quorums
+    }
+
+    fn machine(cluster: &Cluster, node: NodeId) -> Self {
+        Self {
+            me: node,
+            quorums: cluster.quorums,
+            reads: match cluster.reads {
+                settings::Reads::Atomic => Reads::Atomic,
+                settings::Reads::Regular => Reads::Regular,
+            },
+            timeouts: Timeouts::DEFAULT,
+        }
+    }
+}
+
+impl Served for Register {
+    const REBUILD: Option<Rebuilder<Self>> = Some(Self::rebuild);
+
+    fn timeouts(&mut self) -> Vec<Timeout<'_>> {
+        self.timeouts.by_name()
+    }
+
+    fn as_export(&self) -> Option<&dyn Export<Self>> {
+        Some(self)
+    }
+}
+
+impl Calls for Register {
+    const NAME: &'static str = "register";
+    type Session = ();
+
+    fn session(_: u64) {}
+
+    fn call(
+        &self,
+        call_id: CallId,
+        (): &mut (),
+        _: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        match command {
+            Command::Get { key } => Ok(Call::Get { call_id, key }),
+            Command::Set { key, value } => Ok(Call::Put {
+                call_id,
+                key,
+                value,
+            }),
+            Command::CompareAndSwap { .. } | Command::Delete { .. } | Command::Add { .. } => {
+                let why = "a read/write register cannot support it (Herlihy 1991: its consensus \
+                    number is 1); use raft";
+                Err(unsupported::<Self>(&command, why))
+            }
+            Command::Members(_)
+            | Command::TransferLeadership(_)
+            | Command::Append { .. }
+            | Command::Page { .. }
+            | Command::Call(_)
+            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
+        }
+    }
+
+    fn call_id(event: &Event) -> Option<u64> {
+        match event {
+            Event::Done { call_id }
+            | Event::Got { call_id, .. }
+            | Event::Refused { call_id, .. } => Some(*call_id),
+        }
+    }
+
+    fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
+        match event {
+            Event::Done { .. } => Answer::Done,
+            Event::Got { value, .. } => Answer::Value(value),
+            Event::Refused { refusal, .. } => match refusal {
+                Refusal::Busy => Answer::Busy,
+                Refusal::TooLong => Answer::Refused(std::format!(
+                    "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
+                )),
+            },
+        }
+    }
+}
+
+impl Health for Register {
+    fn is_ready(&self, _: &State<Self>, reachable: NodeSet) -> bool {
+        self.quorums.can_read(reachable) && self.quorums.can_write(reachable)
+    }
+
+    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+        let durable = &state.durable;
+        std::vec![
+            ("boot", durable.incarnation.to_string()),
+            ("keys", durable.versions.len().to_string()),
+        ]
+    }
+
+    fn stored(&self, state: &State<Self>) -> Vec<Stored> {
+        let pending = state.volatile.pending.len();
+        std::vec![Stored::freed("pending_operations", pending)]
+    }
+}
+
+impl Export<Self> for Register {
+    fn keys(&self, state: &State<Self>, start: Bound<String>) -> Vec<String> {
+        page_of_keys(&state.durable.versions, start)
+    }
+}

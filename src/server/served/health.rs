@@ -1,0 +1,136 @@
+//! The operators' view of a machine: whether it would serve, who leads, and what it stores.
+
+use std::collections::BTreeMap;
+
+use quorate_machine::{Machine, NodeId, NodeSet, State};
+use quorate_protocols::values::clock::Vector;
+use quorate_protocols::values::keyspace::{Keyspace, WATCHES_MAX};
+
+/// A machine that operators monitor. Every served machine says whether it is ready. The rest fills
+/// `INFO`, the metrics and the log.
+pub trait Health: Machine {
+    /// True if this member would serve a command, or redirect it to the member that does.
+    /// `reachable` contains this member and the members to which its links work in both directions.
+    fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool;
+
+    /// True if this member would serve a command through others, though it reaches no quorum.
+    /// `others` are the reachable members, each with the members that are reachable from there.
+    fn is_ready_through(&self, _: &State<Self>, _others: &BTreeMap<NodeId, NodeSet>) -> bool {
+        false
+    }
+
+    /// True if `members` could serve commands without any other member, perhaps after an election.
+    fn is_quorum(&self, state: &State<Self>, members: NodeSet) -> bool {
+        self.is_ready(state, members)
+    }
+
+    /// The node's view of who leads, if the protocol has leaders. The server logs each change. This
+    /// is called after every batch, so it must take constant time.
+    fn leadership(&self, _: &State<Self>) -> Option<Leadership> {
+        None
+    }
+
+    /// The node's state as operators see it, in `INFO` and the metrics.
+    fn status(_: &State<Self>) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// The items that the node keeps besides live data, for `INFO` and the metrics.
+    fn stored(&self, _: &State<Self>) -> Vec<Stored> {
+        Vec::new()
+    }
+
+    /// The machine's own counters, for operators.
+    fn counters(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+}
+
+/// A node's view of who leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leadership {
+    /// The node's own role, such as `follower`.
+    pub role: &'static str,
+    /// The leader, which may be the node itself. `None` if the node knows of none.
+    pub leader: Option<NodeId>,
+    /// The number that grows with each election.
+    pub term: u64,
+    /// The protocol's word for that number, such as `term` or `view`.
+    pub term_name: &'static str,
+}
+
+/// The number of items of one kind that a node keeps besides live data, such as its tombstones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stored {
+    /// The name of the items, as a plural in snake case. `INFO` and the metrics show it after
+    /// `stored_`.
+    pub name: &'static str,
+    /// The number of items now.
+    pub count: usize,
+    /// The reason why the number does not grow without end.
+    pub limit: Limit,
+}
+
+/// The reason why the number of some [`Stored`] items does not grow without end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    /// The protocol frees them: none is left in an idle cluster whose members all run and reach
+    /// each other.
+    Freed,
+    /// Some may stay in an idle cluster, but never more than this.
+    AtMost(usize),
+    /// Nothing frees them. Each key that was ever written may keep a bounded number of them.
+    PerKey,
+}
+
+impl Stored {
+    /// The number of items that the protocol has yet to free.
+    pub fn uncollected(&self) -> usize {
+        match self.limit {
+            Limit::Freed => self.count,
+            Limit::AtMost(bound) => self.count.saturating_sub(bound),
+            Limit::PerKey => 0,
+        }
+    }
+
+    /// Items that are [freed](Limit::Freed).
+    pub fn freed(name: &'static str, count: usize) -> Self {
+        let limit = Limit::Freed;
+        Self { name, count, limit }
+    }
+
+    /// Items of which [at most](Limit::AtMost) `bound` stay.
+    pub fn at_most(name: &'static str, count: usize, bound: usize) -> Self {
+        let limit = Limit::AtMost(bound);
+        Self { name, count, limit }
+    }
+
+    /// Items that stay [for each key](Limit::PerKey).
+    pub fn per_key(name: &'static str, count: usize) -> Self {
+        let limit = Limit::PerKey;
+        Self { name, count, limit }
+    }
+}
+
+/// Counts the keys for which a keyspace keeps a version stamp because of `WATCH`.
+pub(super) fn stored_watches(keyspace: &Keyspace) -> Stored {
+    let bound = usize::try_from(WATCHES_MAX).unwrap_or(usize::MAX);
+    Stored::at_most("watches", keyspace.watches(), bound)
+}
+
+/// A version vector as text for operators.
+pub(super) fn format_vector(vector: &Vector) -> String {
+    let counts = vector
+        .iter()
+        .map(|(node, count)| std::format!("{node} {count}"));
+    let counts: Vec<String> = counts.collect();
+    if counts.is_empty() {
+        return "nothing".into();
+    }
+    counts.join("; ")
+}
+
+/// True if `reachable` includes a majority of `members`.
+pub(super) fn has_majority(members: NodeSet, reachable: NodeSet) -> bool {
+    members.majority() <= members.intersection(reachable).len()
+}

@@ -1,0 +1,44 @@
+//! Members that come and go, and members that lose their disks.
+
+use quorate_machine::{Machine, NodeId, State};
+use quorate_protocols::storage::replace::Copies;
+pub(crate) use quorate_protocols::storage::replace::Mark;
+pub use quorate_protocols::storage::replace::Refusal as RebuildRefusal;
+use quorate_runtime::net::Membership;
+
+/// The capability of a protocol whose members can change, or can return with an empty disk.
+pub trait Members<M: Machine> {
+    /// A description of the membership, if it can change. This is called ten times a second, and
+    /// each change of the text is logged.
+    fn describe(&self, _: &State<M>) -> Option<String> {
+        None
+    }
+
+    /// Returns the membership in use, if the protocol does not itself tell a removed member of its
+    /// removal. The runtime then reports the membership to the other nodes, so that a removed
+    /// member finds out.
+    fn membership(&self, _: &State<M>) -> Option<Membership> {
+        None
+    }
+
+    /// The number of Byzantine members that the protocol tolerates.
+    fn byzantine_max(&self) -> usize {
+        0
+    }
+
+    /// True if the protocol stays safe when `node` takes part with an empty disk from now on.
+    fn tolerates_empty_disk(&self, state: &State<M>, node: NodeId) -> bool {
+        self.membership(state)
+            .is_some_and(|it| it.is_committed && !it.nodes.contains(node))
+    }
+
+    /// Returns the boot count in the durable state, if the protocol's members ignore requests with
+    /// a lower boot count than they have seen before. On a new disk, the server sets the count to
+    /// the current time in milliseconds, so that it exceeds the count of a lost disk.
+    fn boots<'a>(&self, _: &'a mut M::Durable) -> Option<&'a mut u64> {
+        None
+    }
+}
+
+/// A function that rebuilds a node's durable state from copies of the other members' states.
+pub type Rebuilder<M> = fn(&M, &Copies<M>) -> Result<<M as Machine>::Durable, RebuildRefusal>;

@@ -1,0 +1,60 @@
+//! The Ed25519 keys of members, and the passwords of clients and operators.
+//!
+//! A member's secret key is in a file that only its owner can read. The public keys of all members
+//! are in the settings. The transport uses the keys to authenticate members, whatever the protocol.
+
+use std::fmt;
+use std::path::Path;
+
+pub use quorate_runtime::net::{KeyError, PublicKey, SecretKey};
+use quorate_runtime::net::{read_secret, write_secret};
+use sha2::{Digest as _, Sha256};
+use zeroize::Zeroizing;
+
+/// A password with which TCP clients authenticate. It is never printed.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Password(Zeroizing<String>);
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a password")
+    }
+}
+
+impl Password {
+    /// Writes a password of 128 random bits to a new file that only its owner can read.
+    ///
+    /// # Errors
+    ///
+    /// If the file exists, or cannot be written.
+    pub(crate) fn create(path: &Path) -> Result<(), KeyError> {
+        let half = || crate::random().map_err(KeyError::Random);
+        let text = Zeroizing::new(format!("{:016x}{:016x}\n", half()?, half()?));
+        write_secret(path, &text)
+    }
+
+    /// Reads the password from the first line of a file that only its owner can read.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read, is accessible to users other than its owner, or begins with an
+    /// empty line.
+    pub fn read(path: &Path) -> Result<Self, KeyError> {
+        let text = read_secret(path)?;
+        match text.lines().next() {
+            None | Some("") => Err(KeyError::Empty(path.into())),
+            Some(line) => Ok(Self(Zeroizing::new(line.into()))),
+        }
+    }
+
+    /// True if `given` is the password. Digests are compared, so that the time of the comparison
+    /// does not reveal how much of `given` is right.
+    pub(crate) fn is(&self, given: &str) -> bool {
+        Sha256::digest(given.as_bytes()) == Sha256::digest(self.0.as_bytes())
+    }
+
+    /// The password as text.
+    pub(crate) fn text(&self) -> &str {
+        &self.0
+    }
+}
