@@ -33,8 +33,9 @@ pub enum Counts {
 }
 
 impl Check {
-    /// Makes the check fail unless its search gives exactly these counts, which the command `check`
-    /// prints. Counts of another kind of check are ignored, and leave this one as it was.
+    /// Makes the check fail unless its search gives exactly these counts, which the command
+    /// `check --format json` prints: `unique` is the number of states, and `generated` that of
+    /// transitions. Counts of another kind of check are ignored, and leave this one as it was.
     ///
     /// ```
     /// # use quorate_checker::check::{Check, Counts};
