@@ -651,11 +651,17 @@ fn members_have_host_names_and_reload_only_what_may_change() {
     members.serve(1, "");
     assert!(members.log(0).contains("a host name of n2 has no address"));
     let text = fs::read_to_string(&members.settings[1]).unwrap();
-    fs::write(&members.settings[1], format!("read_quorum = 3\n{text}")).unwrap();
-    members.signal(1, "HUP");
-    eventually("a refusal", || {
-        members.log(1).contains("event=reload_failed")
-    });
+    let changes = [
+        format!("read_quorum = 3\n{text}"),
+        text.replace("\"register\"", "\"store\""),
+    ];
+    for (refusals, changed) in (1..).zip(changes) {
+        fs::write(&members.settings[1], changed).unwrap();
+        members.signal(1, "HUP");
+        eventually("a refusal", || {
+            members.log(1).matches("event=reload_failed").count() == refusals
+        });
+    }
     put(&members, "colour green");
 }
 

@@ -173,7 +173,8 @@ impl Reloader {
             .cluster(&self.protocols)
             .map_err(|error| error.to_string())?;
         let old = locked(&self.cluster);
-        if (self.identity)(&new) != (self.identity)(&old) {
+        // Both identities are those of the running protocol, so they do not show a change of it.
+        if new.protocol != old.protocol || (self.identity)(&new) != (self.identity)(&old) {
             return Err(
                 "the cluster, its protocol, its first members or its quorums differ".into(),
             );
