@@ -19,6 +19,7 @@ use quorate_protocols::storage::{
     cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store,
 };
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
+use quorate_server::settings::profile::{Deduplication, MemberChanges};
 use quorate_server::settings::{Cluster, Member, Settings};
 
 /// The fields that name nodes or hold their keys. They are not compared, except for the sizes of
@@ -115,7 +116,7 @@ impl Visitor for Build {
 ///
 /// An operator can also give the register other quorums and regular reads. The worlds of `register`
 /// have those under other names.
-fn served(protocol: BuiltIn) -> Vec<String> {
+fn clusters(protocol: BuiltIn) -> Vec<Cluster> {
     let member = |id| Member {
         id,
         address: format!("127.0.0.1:{}", 7000 + id),
@@ -144,8 +145,40 @@ fn served(protocol: BuiltIn) -> Vec<String> {
     };
     let clusters = [default, with_lease, with_spare, large]
         .map(|settings| settings.cluster(&BuiltIn::profiles()));
-    let valid = clusters.into_iter().flatten();
-    valid.map(|it| protocol.visit(Build(it))).collect()
+    clusters.into_iter().flatten().collect()
+}
+
+fn served(protocol: BuiltIn) -> Vec<String> {
+    let clusters = clusters(protocol).into_iter();
+    clusters.map(|it| protocol.visit(Build(it))).collect()
+}
+
+/// Asserts that the machine announces the capabilities which its profile promises to clients.
+struct KeepsProfile(Cluster);
+
+impl Visitor for KeepsProfile {
+    type Output = ();
+
+    fn visit<M: FromSettings>(self, factory: Factory<M>) {
+        let profile = factory.profile();
+        let name = profile.name;
+        let machine = factory.machine(&self.0, NodeId(0));
+        let has_transactions = machine.as_transactions().is_some();
+        assert_eq!(has_transactions, profile.has_keyspace(), "{name}");
+        if profile.deduplication != Deduplication::None {
+            assert!(machine.as_request_ids().is_some(), "{name}");
+        }
+        if profile.member_changes != MemberChanges::Never {
+            assert!(machine.as_members().is_some(), "{name}");
+        }
+    }
+}
+
+#[test]
+fn machines_have_the_capabilities_that_their_profiles_promise() {
+    for protocol in BuiltIn::ALL {
+        protocol.visit(KeepsProfile(clusters(protocol).swap_remove(0)));
+    }
 }
 
 /// The first machine of a world, if that is of a kind that can be served.
