@@ -138,6 +138,8 @@ pub struct Check {
     make: Box<dyn Fn() -> AnyWorld + Send + Sync>,
     /// True if the world is always searched by subsumption.
     subsumes: bool,
+    /// Pinned counts that belong to another kind of check. They fail this one.
+    misfit: Option<Counts>,
     /// The expected result.
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
@@ -326,6 +328,7 @@ impl Check {
         Self {
             make: Box::new(make),
             subsumes: false,
+            misfit: None,
             expected,
             depth: Depth::Default,
             is_cross_checked: false,
@@ -492,6 +495,9 @@ impl Check {
             .and_then(|(property, path)| Trace::new(protocol, world, property, path, source));
         let (trace, counterexample) = trace.map(|it| (it.text, it.data)).unzip();
         let mut mismatch = self.mismatch(&outcome, steps, compared);
+        if mismatch.is_none() && compared != Compared::Nothing {
+            mismatch = self.misfit();
+        }
         if let (Some(finding), None) = (others.first(), violation) {
             mismatch = Some(format!(
                 "{:?} is violated, but the search for a trace was stopped",

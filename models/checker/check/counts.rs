@@ -35,7 +35,7 @@ pub enum Counts {
 impl Check {
     /// Makes the check fail unless its search gives exactly these counts, which the command
     /// `check --format json` prints: `unique` is the number of states, and `generated` that of
-    /// transitions. Counts of another kind of check are ignored, and leave this one as it was.
+    /// transitions. Counts that belong to another kind of check make this one fail.
     ///
     /// ```
     /// # use quorate_checker::check::{Check, Counts};
@@ -46,29 +46,50 @@ impl Check {
     /// ```
     #[must_use]
     pub fn pinned(self, counts: Counts) -> Self {
-        let expected = match (self.expected, counts) {
-            (Expected::Violates { property, .. }, Counts::Trace { steps }) => Expected::Violates {
-                property,
-                steps: Some(steps),
-            },
-            (Expected::Violates { .. }, _) | (_, Counts::Trace { .. }) => self.expected,
-            (_, Counts::States { .. }) if self.subsumes => self.expected,
-            (_, Counts::Subsumed { .. }) if !self.subsumes => self.expected,
+        let is_bug = matches!(self.expected, Expected::Violates { .. });
+        let expected = match (counts, self.expected) {
+            (Counts::Trace { steps }, Expected::Violates { property, .. }) => {
+                let steps = Some(steps);
+                Expected::Violates { property, steps }
+            }
             (
-                _,
                 Counts::States {
                     states,
                     transitions,
                 },
-            ) => Expected::Holds(Size::States {
+                _,
+            ) if !is_bug && !self.subsumes => Expected::Holds(Size::States {
                 unique: states,
                 generated: transitions,
             }),
-            (_, Counts::Subsumed { cores, maximal }) => {
+            (Counts::Subsumed { cores, maximal }, _) if self.subsumes => {
                 Expected::Holds(Size::Subsumed(Subsumed { cores, maximal }))
             }
+            _ => {
+                return Self {
+                    misfit: Some(counts),
+                    ..self
+                };
+            }
         };
-        Self { expected, ..self }
+        Self {
+            expected,
+            misfit: None,
+            ..self
+        }
+    }
+
+    /// Describes the mistake, if the check was given the counts of another kind of check.
+    pub(super) fn misfit(&self) -> Option<String> {
+        let counts = self.misfit?;
+        let owner = match counts {
+            Counts::States { .. } => "Check::holds",
+            Counts::Subsumed { .. } => "Check::holds_by_subsumption",
+            Counts::Trace { .. } => "Check::violates",
+        };
+        Some(format!(
+            "{counts:?} is pinned, which only a `{owner}` can have"
+        ))
     }
 
     /// The pinned counts, if there are any.
@@ -101,7 +122,7 @@ impl Check {
         world.validate()?;
         let mut settings = settings.clone();
         settings.options.subsumption = self.counting_search();
-        let (report, _) = self.search(
+        let (mut report, _) = self.search(
             protocol,
             &world,
             Compared::Nothing,
@@ -121,6 +142,10 @@ impl Check {
                 transitions: report.generated,
             },
         };
+        if self.subsumes && report.cores.is_none() && report.mismatch.is_none() {
+            report.mismatch =
+                Some("this world cannot be searched by subsumption: use `Check::holds`".to_owned());
+        }
         Ok((report, counts))
     }
 
