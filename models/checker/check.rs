@@ -37,6 +37,7 @@ use crate::rules::inspector::SAMPLES;
 use crate::world::action::Action;
 use crate::world::network::Network;
 use crate::world::property::Kind;
+use crate::world::transition_kind::{TransitionKind, expression_for};
 use crate::world::{AnyWorld, NO_PANIC};
 pub use counts::Counts;
 pub use second_opinion::Confirmation;
@@ -598,18 +599,20 @@ impl Check {
         if outcome.verdict != Verdict::Exhausted {
             return None;
         }
-        let met: Vec<&str> = outcome.coverage.iter().map(|it| it.kind.as_str()).collect();
-        let mut declared = world.never.iter();
-        if let Some(mistake) = declared.find_map(|kind| world.kinds.mistake_in(kind, &met)) {
-            return Some(mistake);
-        }
         if self.expected != Expected::Unpinned {
             return uncovered(world, outcome);
         }
         let is_fault = |kind: &str| {
-            ["crash", "restart", "cut", "heal", "reset"]
-                .iter()
-                .any(|it| kind.starts_with(it))
+            [
+                TransitionKind::CRASH,
+                TransitionKind::RESTART,
+                TransitionKind::RESTART_WRITES_LOST,
+                TransitionKind::CUT,
+                TransitionKind::HEAL,
+                TransitionKind::RESET,
+            ]
+            .iter()
+            .any(|fault| fault.name() == kind)
         };
         let mut kinds = outcome.coverage.iter();
         let is_idle = kinds.all(|count| count.times == 0 || is_fault(&count.kind));
@@ -776,14 +779,19 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
         .coverage
         .iter()
         .filter_map(|TransitionCount { kind, times }| {
-            match (*times, world.never.contains(&kind.as_str())) {
-                (0, false) => Some(format!("\"{kind}\" never changed anything")),
-                (0, true) | (_, false) => None,
-                (times, true) => Some(format!("\"{kind}\" happened {times} times")),
-            }
+            let is_declared = world.never.iter().any(|never| never.name() == kind);
+            let (surprise, remedy) = match (*times, is_declared) {
+                (0, false) => ("never changed anything".to_owned(), "add"),
+                (0, true) | (_, false) => return None,
+                (times, true) => (format!("happened {times} times"), "remove"),
+            };
+            let expression = expression_for(kind);
+            Some(format!(
+                "\"{kind}\" {surprise} (if that is right, {remedy} `.never({expression})`)"
+            ))
         });
     let wrong: Vec<String> = wrong.collect();
-    (!wrong.is_empty()).then(|| wrong.join(", ") + "; if that is right, see `World::never`")
+    (!wrong.is_empty()).then(|| wrong.join(", "))
 }
 
 /// The number of states of a world with its reductions and without.

@@ -14,9 +14,9 @@ pub use serde;
 pub use crate::check::Check;
 #[cfg(feature = "cli")]
 pub use crate::cli::Main;
-pub use crate::world::World;
 pub use crate::world::action::Cut;
 pub use crate::world::calls::{LINEARIZABLE, RETURNS, WorldOf};
 pub use crate::world::ghost::{Ghost, NoGhost};
 pub use crate::world::network::Network;
 pub use crate::world::scope::{observed, of_clients, of_nodes};
+pub use crate::world::{TransitionKind, World, kind};

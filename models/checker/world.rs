@@ -32,6 +32,7 @@ pub mod ghost;
 pub mod prefix;
 pub mod property;
 pub mod scope;
+pub(crate) mod transition_kind;
 
 // Wrappers that give a machine a bound, a clock or a seeded bug.
 pub mod bounded;
@@ -40,7 +41,6 @@ pub mod variant;
 
 // The meaning of a world: its states, its actions and their effects, and its fair schedule.
 pub mod action;
-mod kinds;
 pub(crate) mod network;
 pub mod recovery;
 pub mod state;
@@ -61,6 +61,8 @@ use std::ops::Deref;
 
 use quorate_machine::Machine;
 
+#[doc(inline)]
+pub use crate::__kind as kind;
 pub use crate::world::builder::faults::{Byzantine, FaultBudget};
 pub(crate) use crate::world::builder::reductions::{IsObsolete, Steps};
 pub use crate::world::erased::{AnyWorld, INVARIANTS, NO_PANIC};
@@ -68,6 +70,8 @@ use crate::world::ghost::{AnyGhost, Ghost};
 pub use crate::world::node::DiskModel;
 use crate::world::node::{downcast_machines, erase_machines};
 use crate::world::state::{Snapshot, WorldState};
+#[doc(inline)]
+pub use crate::world::transition_kind::TransitionKind;
 
 /// A finite model: nodes, scripted clients, a budget of faults, a ghost (history variable), and the
 /// properties to check.

@@ -102,7 +102,8 @@ fn a_stored_trace_is_dropped_once_it_is_no_counterexample() {
 
 #[test]
 fn other_counts_fail_a_check_and_a_recount_gives_the_right_ones() {
-    let holds = || World::of("tokens", 3, Tokens { forgets: false }).never("deliver Noise");
+    let holds =
+        || World::of("tokens", 3, Tokens { forgets: false }).never(kind!(deliver Message::Noise));
     let states = |states, transitions| Counts::States {
         states,
         transitions,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use quorate_checker::action::{Action, Cut};
 use quorate_checker::brute_force::count;
-use quorate_checker::check::{Check, Settings};
 use quorate_checker::engine::{Options, Outcome, Stop, Verdict, ignore_progress, search};
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::prefix::{N1, PrefixStep, fire, pattern};
@@ -327,30 +326,6 @@ fn a_trace_is_a_shortest_one_and_the_same_in_every_run() {
         page("two-phase", &world, property, &path, Source::Search)
     };
     assert_eq!(trace(), trace());
-}
-
-#[test]
-fn never_refuses_a_name_that_no_kind_has() {
-    let mismatch = |kind: &'static str| {
-        // Without the manager's timer `Commit`, no message `Commit` is ever sent.
-        let is_commit = |timer: &Timer| *timer == Timer::Commit;
-        let check =
-            Check::holds(move || two_phase(2).fires_only_in_recovery(is_commit).never(kind));
-        let report = check.run("two-phase", &Settings::default(), &mut ignore_progress);
-        report.unwrap().mismatch
-    };
-    assert_eq!(mismatch("deliver Commit"), None);
-    assert_eq!(mismatch("crash"), None);
-    for (kind, advice) in [
-        ("deliver Committed", r#"["Prepared", "Commit", "Abort"]"#),
-        (
-            "receive Commit",
-            "begin it with `call`, `deliver` or `fire`",
-        ),
-    ] {
-        let mismatch = mismatch(kind).unwrap();
-        assert!(mismatch.contains(advice), "{mismatch}");
-    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::space::Space;
 use super::storage::numbers::{Input, short};
+use crate::world::TransitionKind;
 
 /// A kind of event, and the number of transitions in which it changed the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,21 +53,21 @@ impl Space<'_> {
         let [cuts, heals] = self.cuts_and_healings;
         let rules = &self.rules;
         if rules.crashes > 0 && !rules.can_crash.is_empty() {
-            times.insert("crash".to_owned(), 0);
-            times.insert("restart".to_owned(), 0);
+            times.insert(TransitionKind::CRASH.name().to_owned(), 0);
+            times.insert(TransitionKind::RESTART.name().to_owned(), 0);
             if rules.lying_disk {
-                times.insert("restart, writes lost".to_owned(), 0);
+                times.insert(TransitionKind::RESTART_WRITES_LOST.name().to_owned(), 0);
             }
         }
         if rules.cut_budget > 0 && !rules.cuts.is_empty() {
-            times.insert("cut".to_owned(), cuts);
-            times.insert("heal".to_owned(), heals);
+            times.insert(TransitionKind::CUT.name().to_owned(), cuts);
+            times.insert(TransitionKind::HEAL.name().to_owned(), heals);
         }
         if rules.network.resets() > 0 || self.resets > 0 {
-            times.insert("reset".to_owned(), self.resets);
+            times.insert(TransitionKind::RESET.name().to_owned(), self.resets);
         }
         if !rules.byzantine.is_empty() {
-            times.insert("forge".to_owned(), 0);
+            times.insert(TransitionKind::FORGE.name().to_owned(), 0);
         }
         let interner = &self.interner;
         for call in interner.calls() {
@@ -88,7 +89,9 @@ impl Space<'_> {
         for (input, fired) in inputs {
             *times.entry(interner.name(input)).or_insert(0) += fired;
             if self.is_forged(input) {
-                *times.entry("forge".to_owned()).or_insert(0) += fired;
+                *times
+                    .entry(TransitionKind::FORGE.name().to_owned())
+                    .or_insert(0) += fired;
             }
         }
         by_kind(times)

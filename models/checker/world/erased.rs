@@ -17,12 +17,12 @@ use crate::world::builder::faults::Faults;
 use crate::world::builder::reductions::{Obsolete, Steps};
 use crate::world::encoded::EncodedMachine;
 use crate::world::ghost::AnyGhost;
-use crate::world::kinds::Kinds;
 use crate::world::memo::Memo;
 use crate::world::node::AnyMachine;
 use crate::world::prefix::AnyStep;
 use crate::world::property::{Condition, Kind, Property, Scope};
 use crate::world::state::{FailureKind, Parts};
+use crate::world::transition_kind::TransitionKind;
 use crate::world::value::AnyValue;
 
 /// The name of a property that every world has: no handler panics, whatever its input.
@@ -50,9 +50,7 @@ pub struct AnyWorld {
     /// The sets of interchangeable nodes: see [`World::symmetric`].
     pub(crate) symmetric: Vec<NodeSet>,
     pub(crate) permute: Option<Arc<dyn Permute>>,
-    pub(crate) never: Vec<&'static str>,
-    /// The kinds that `never` may name.
-    pub(crate) kinds: Kinds,
+    pub(crate) never: Vec<TransitionKind>,
     /// The steps that precede the initial state: see [`World::begins_after`].
     pub(crate) prefix: Vec<AnyStep>,
     pub(crate) assumption: Option<Assumption>,
@@ -100,7 +98,6 @@ impl Clone for AnyWorld {
             symmetric: self.symmetric.clone(),
             permute: self.permute.clone(),
             never: self.never.clone(),
-            kinds: self.kinds,
             prefix: self.prefix.clone(),
             assumption: self.assumption.clone(),
             probes: self.probes.clone(),
@@ -136,7 +133,6 @@ impl AnyWorld {
             symmetric: Vec::new(),
             permute: None,
             never: Vec::new(),
-            kinds: Kinds::default(),
             prefix: Vec::new(),
             assumption: None,
             probes: Vec::new(),

@@ -11,7 +11,7 @@ pub use quorate_checker::ghost::{Ghost, Violations};
 pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 pub use quorate_checker::variant::{Make, Modification, Variant};
-pub use quorate_checker::world::{DiskModel, World};
+pub use quorate_checker::world::{DiskModel, TransitionKind, World, kind};
 pub use quorate_machine::{CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 pub use serde::{Deserialize, Serialize};
 

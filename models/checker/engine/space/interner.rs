@@ -32,7 +32,7 @@ use crate::world::state::{
     Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState,
 };
 use crate::world::value::{AnyValue, Shared, fingerprint, variant};
-use crate::world::{AnyWorld, DiskModel};
+use crate::world::{AnyWorld, DiskModel, TransitionKind};
 
 /// Combines a content hash with an index, so that equal content at different indices has different
 /// fingerprints.
@@ -720,9 +720,9 @@ impl<'w> Interner<'w> {
             }
             Input::Call(call) => named("call", self.call(call)),
             Input::Timer(timer) => named("fire", self.timers.get(timer)),
-            Input::Boot(0) => "restart".to_owned(),
-            Input::Boot(_) => "restart, writes lost".to_owned(),
-            Input::Crash => "crash".to_owned(),
+            Input::Boot(0) => TransitionKind::RESTART.name().to_owned(),
+            Input::Boot(_) => TransitionKind::RESTART_WRITES_LOST.name().to_owned(),
+            Input::Crash => TransitionKind::CRASH.name().to_owned(),
         }
     }
 

@@ -8,10 +8,10 @@ use quorate_machine::{Machine, State};
 use crate::Network;
 use crate::world::bounded::TimerBound;
 use crate::world::ghost::{AnyGhost, Ghost};
-use crate::world::kinds::Kinds;
 use crate::world::prefix::PrefixStep;
 use crate::world::property::Condition;
 use crate::world::state::{Snapshot, WorldState};
+use crate::world::transition_kind::TransitionKind;
 use crate::world::value::AnyValue;
 use crate::world::variant::Variant;
 use crate::world::{AnyWorld, World};
@@ -75,30 +75,28 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.boundary = Some(Condition::whole(boundary)))
     }
 
-    /// Declares that a kind of transition never changes the state in this world. `kind` is its name
-    /// in the [coverage](crate::engine::TransitionCount). The check fails if this kind does change
-    /// a state. Without such a declaration, a check with recorded counts fails if some kind never
-    /// changes a state, since the world may then test less than intended.
+    /// Declares that a kind of transition never changes the state in this world. The check fails if
+    /// this kind does change a state. Without such a declaration, a check with recorded counts
+    /// fails if some kind in its [coverage](crate::engine::TransitionCount) never changes a state,
+    /// since the world may then test less than intended.
     ///
-    /// The check also fails if no kind can have this name: if its first word is unknown, or if its
-    /// second word is not a variant of the enum of calls, messages or timers.
+    /// Name a call, a message or a timer with [`kind!`](crate::world::kind), and a fault with a
+    /// constant such as [`TransitionKind::CRASH`].
     ///
     /// A [search by subsumption](crate::subsumption) may overlook a step of this kind if the step
     /// only sends messages that other steps also send.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
+    /// # enum Message { Conflict }
     /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
     /// // One client alone causes no conflict.
-    /// world.never("deliver Conflict")
+    /// world.never(kind!(deliver Message::Conflict))
     /// # }
     /// ```
     #[must_use]
-    pub fn never(self, kind: &'static str) -> Self {
-        self.with(|world| {
-            world.never.push(kind);
-            world.kinds = Kinds::of::<M>();
-        })
+    pub fn never(self, kind: TransitionKind) -> Self {
+        self.with(|world| world.never.push(kind))
     }
 
     /// Starts the search after a fixed sequence of [steps](crate::prefix), the *prefix*. Use this

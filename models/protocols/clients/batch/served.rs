@@ -147,7 +147,7 @@ fn misfits() -> Model {
         .drop_obsolete(|_, _| true, is_obsolete)
         .client_at(NodeId(1), [read(100, 0, 9)])
         .byzantine(NodeSet::from_iter([FAULTY, STRANGER]), Misfits)
-        .never("forge");
+        .never(TransitionKind::FORGE);
     reaches(
         world,
         "a batcher is read",

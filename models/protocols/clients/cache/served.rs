@@ -117,7 +117,7 @@ fn stranger() -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .contacts(NodeId(1).into())
         .byzantine_any_of(NodeId(3), forged)
-        .never("forge")
+        .never(TransitionKind::FORGE)
 }
 
 fn keeps_its_tick(node: &Trial<Cache>) -> bool {

@@ -7,6 +7,7 @@
 
 use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, pattern};
 use quorate_commit::paxos_commit::{Message, PaxosCommit, Timer};
+use quorate_commit::two_phase_commit::Call;
 
 use crate::prelude::*;
 use crate::two_phase_commit::specification::{Stage, refines};
@@ -35,7 +36,7 @@ type Model = World<Participant, History>;
 /// The kind of step in which the retry timer fires. The step normally changes no state, because a
 /// retry repeats messages that are already in the network. It matters only when progress is
 /// checked.
-const RETRY: &str = "fire Retry";
+const RETRY: TransitionKind = kind!(fire Timer::Retry);
 
 /// Applies the reductions: drops obsolete messages, and treats acceptors without another role as
 /// symmetric.
@@ -169,8 +170,8 @@ fn lasting_cuts() -> Vec<Check> {
         Check::holds(|| {
             with_lasting_cuts(correct("lasting-cuts", PAIR, &[&[Transact("A")]]))
                 .begins_after(&VOTED[..3])
-                .never("call Begin")
-                .never("deliver Prepare")
+                .never(kind!(call Call::Begin))
+                .never(kind!(deliver Message::Prepare))
                 .describe(
                     "two participants, which have voted, and a third node, all acceptors; then \
                      any cut lasts",
@@ -187,10 +188,10 @@ fn lasting_cuts() -> Vec<Check> {
                 &[&[Transact("A")]],
             ))
             .begins_after(&VOTED)
-            .never("call Begin")
-            .never("deliver Prepare")
+            .never(kind!(call Call::Begin))
+            .never(kind!(deliver Message::Prepare))
             .only(&[AC1, AC2, RECOVERY, UNDER_CUTS])
-            .never("fire Lead")
+            .never(kind!(fire Timer::Lead))
             .describe("the same with five acceptors, and no ballot before the cut")
         }),
     ]

@@ -2,7 +2,9 @@
 //! [`crate::paxos_commit`] shares.
 
 use quorate_checker::property::Recovery;
-use quorate_commit::two_phase_commit::{Branches, Call, Commit, Event, Outcome, Timeouts, Writes};
+use quorate_commit::two_phase_commit::{
+    Branches, Call, Commit, Event, Message, Outcome, Timeouts, Timer, Writes,
+};
 
 mod bugs;
 mod crash_stop;
@@ -255,7 +257,7 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Mo
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // A retry only repeats messages that are already in the network, so retries matter only
         // when progress is checked.
-        .never("fire Retry")
+        .never(kind!(fire Timer::Retry))
 }
 
 fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
@@ -272,7 +274,7 @@ fn crash_stop(name: &str) -> Model {
     .except(RECOVERY)
     // A client may call a node that has stopped.
     .except(CALLS_RETURN)
-    .never("fire Retry")
+    .never(kind!(fire Timer::Retry))
     .recovers_with(
         AC5,
         ROUNDS,
@@ -356,7 +358,7 @@ fn conflicts_and_lasting_cuts() -> Vec<Check> {
             .describe("two participants, any of them the coordinator; two conflicting transactions")
             // A participant would ask the coordinator, whose decision is in the network
             // already.
-            .never("deliver Inquire")
+            .never(kind!(deliver Message::Inquire))
         })
         .cross_checked(),
         Check::holds(|| {

@@ -8,7 +8,7 @@
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::ghost::NoGhost;
-use quorate_consensus::pbft::{self, Event, Message, Pbft, Sizes, Watermarks};
+use quorate_consensus::pbft::{self, Event, Message, Pbft, Sizes, Timer, Watermarks};
 use quorate_values::kv::{Operation, RequestId};
 use quorate_values::transaction::{Action, Batch, Condition, Expiry};
 use quorate_values::wall_clock::Comparison;
@@ -86,7 +86,7 @@ struct Bounds {
 }
 
 impl Bound<Replica> for Bounds {
-    fn is_beyond(&self, _: &State<Replica>, _: &pbft::Timer) -> bool {
+    fn is_beyond(&self, _: &State<Replica>, _: &Timer) -> bool {
         true
     }
 
@@ -157,10 +157,10 @@ fn world(faulty: NodeId, others: Host) -> Model {
                     .without_messages()
             },
         )
-        .never("deliver Answer")
-        .never("fire Resend")
-        .never("fire Retry")
-        .never("fire Suspect")
+        .never(kind!(deliver Message::Answer))
+        .never(kind!(fire Timer::Resend))
+        .never(kind!(fire Timer::Retry))
+        .never(kind!(fire Timer::Suspect))
 }
 
 pub(super) fn worlds() -> Vec<Check> {

@@ -73,7 +73,7 @@ pub(super) fn after(command: Command, world: Model) -> Model {
     world
         .client([command])
         .begins_after(&[client_calls(0, N0)])
-        .never("call Transactions")
+        .never(kind!(call Command::Transactions))
 }
 
 fn conditions() -> Model {
@@ -165,7 +165,7 @@ fn transactions() -> Model {
         })));
     }
     world(replica(2), commands)
-        .never("deliver Reload")
+        .never(kind!(deliver Command::Reload))
         .sometimes(observed("an escaped key stands beside a deadline"), |it| {
             let keys = &it.ghost.keys;
             keys.values.contains_key(&ESCAPED.into()) && !keys.deadlines.is_empty()
@@ -402,7 +402,7 @@ fn pattern_costs() -> Model {
     };
     world(replica, Vec::new())
         .client(script.concat())
-        .never("forge")
+        .never(TransitionKind::FORGE)
 }
 
 fn retries() -> Model {
@@ -464,7 +464,7 @@ fn sessions(commands_per_moment: u64) -> Model {
         ..replica(5)
     };
     world(replica, commands)
-        .never("deliver Reload")
+        .never(kind!(deliver Command::Reload))
         .sometimes(observed("a session expires"), |it| {
             0 < it.ghost.sessions.forgotten
         })
@@ -482,7 +482,7 @@ fn transfers() -> Model {
         commands.extend([1, 2].map(|client| Command::Install(client, record.clone())));
         commands.push(Command::Forget(moment));
     }
-    after(Command::Forget(1), world(replica(0), commands)).never("call Forget")
+    after(Command::Forget(1), world(replica(0), commands)).never(kind!(call Command::Forget))
 }
 
 #[rustfmt::skip]

@@ -29,7 +29,7 @@ use quorate_checker::prefix::{N0, N1, Pattern, PrefixStep, client_calls, deliver
 use quorate_checker::scope::observed;
 use quorate_checker::state::nobody_waits;
 use quorate_checker::variant::{Modification, Variant};
-use quorate_checker::world::World;
+use quorate_checker::world::{World, kind};
 use quorate_consensus::pbft::{self, Pbft, Sizes, Watermarks};
 use quorate_consensus::raft::server::{Call, Message, Server, Timer};
 use quorate_consensus::raft::{self, Role};
@@ -318,11 +318,15 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
     );
     // These kinds of steps never change the state in a cluster of two. `deliver Vote` is not among
     // them, because a late vote, like any message, makes the leader write its log to disk.
-    let elections = "deliver RequestVote,fire Raft Election,fire Raft Quorum";
+    let elections = [
+        kind!(deliver raft::Message::RequestVote),
+        kind!(fire Timer::Raft, raft::Timer::Election),
+        kind!(fire Timer::Raft, raft::Timer::Quorum),
+    ];
     let idle = elections
-        .split(',')
+        .into_iter()
         .filter(|_| members == 2)
-        .chain((!gives_up).then_some("fire GiveUp"));
+        .chain((!gives_up).then_some(kind!(fire Timer::GiveUp)));
     idle.fold(world, World::never)
         .always(DURABLE, move |it| {
             it.running().all(|(_, node)| {
@@ -337,8 +341,8 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
                         .count()
             })
         })
-        .never("fire Raft Heartbeat")
-        .never("fire Resend")
+        .never(kind!(fire Timer::Raft, raft::Timer::Heartbeat))
+        .never(kind!(fire Timer::Resend))
         .recovery_machines(all.iter().map(server).collect())
         .begins_after(&PREFIX[..7])
 }
@@ -408,9 +412,9 @@ fn pbft() -> Model<Pbft<Symbolic>> {
         Duration::from_secs(10),
     )
     .timers_fire_if(|_, _| false)
-    .never("fire Resend")
-    .never("fire Retry")
-    .never("fire Suspect")
+    .never(kind!(fire pbft::Timer::Resend))
+    .never(kind!(fire pbft::Timer::Retry))
+    .never(kind!(fire pbft::Timer::Suspect))
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
@@ -438,7 +442,7 @@ pub fn protocol() -> Suite {
             Check::holds(move || {
                 failover()
                     .named("forwarding")
-                    .never("deliver Conflict")
+                    .never(kind!(deliver raft::Message::Conflict))
                     .describe(
                         "three members, of which the third only listens; it forwards a transfer \
                          while the leader changes",

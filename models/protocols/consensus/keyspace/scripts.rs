@@ -95,9 +95,9 @@ pub(super) fn snapshots() -> Model<Server> {
     let delete = at(4, &[on("x", Action::Delete(Condition::Expiring))]);
     with_client(world, 0, vec![delete])
         .timers_fire_if(|_, timer| *timer == Timer::Raft(Election))
-        .never("fire GiveUp")
-        .never("fire Raft Heartbeat")
-        .never("fire Raft Quorum")
+        .never(kind!(fire Timer::GiveUp))
+        .never(kind!(fire Timer::Raft, raft::Timer::Heartbeat))
+        .never(kind!(fire Timer::Raft, raft::Timer::Quorum))
         .crashes(all, 1)
         .begins_after(&PREFIX[..1])
         .sometimes("a snapshot holds a deadline", |it| {

@@ -4,7 +4,7 @@ use quorate_checker::property::Recovery;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::variant::Variant;
-use quorate_checker::world::{Byzantine, World};
+use quorate_checker::world::{Byzantine, TransitionKind, World, kind};
 use quorate_consensus::pbft::{
     Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer,
 };
@@ -83,7 +83,9 @@ pub(super) fn clients(
             forger.batches = Vec::new();
         }
         world = match cluster.behaviour {
-            Behaviour::Silent => world.byzantine(cluster.byzantine, Silent).never("forge"),
+            Behaviour::Silent => world
+                .byzantine(cluster.byzantine, Silent)
+                .never(TransitionKind::FORGE),
             Behaviour::Replies | Behaviour::Votes | Behaviour::All => {
                 world.byzantine(cluster.byzantine, forger)
             }
@@ -93,7 +95,7 @@ pub(super) fn clients(
         world = world.symmetric(cluster.symmetric());
     }
     if cluster.last_view.0 == 0 {
-        world = world.never("fire Suspect");
+        world = world.never(kind!(fire Timer::Suspect));
     }
     let obsolete = cluster.obsolete(Scope::Whole);
     cluster
@@ -116,7 +118,7 @@ pub(super) fn clients(
             move |envelope, to| obsolete.holds(envelope, to),
         )
         .fires_only_in_recovery(|timer| *timer == Timer::Resend)
-        .never("deliver Status")
+        .never(kind!(deliver Message::Status))
         .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
 }
 

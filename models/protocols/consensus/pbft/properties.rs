@@ -5,8 +5,8 @@ use quorate_checker::check::Check;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::Variant;
-use quorate_checker::world::World;
-use quorate_consensus::pbft::{Durable, Sequence, View, ViewStatus};
+use quorate_checker::world::{World, kind};
+use quorate_consensus::pbft::{Durable, Message, Sequence, View, ViewStatus};
 use quorate_machine::NodeSet;
 
 use super::bounds::Scope;
@@ -28,17 +28,19 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
     let mut world = World::new(name, machines, History::default())
         .byzantine(byzantine.union(clients), cluster.forger())
         // Byzantine clients need no answers, and nobody requests retransmission.
-        .never("deliver Answer")
-        .never("deliver Status");
+        .never(kind!(deliver Message::Answer))
+        .never(kind!(deliver Message::Status));
     let last_view = cluster.last_view.0;
     let has_byzantine_primaries = |mut views: std::ops::RangeInclusive<u64>| {
         views.all(|view| byzantine.contains(sizes.primary(View(view))))
     };
     if has_byzantine_primaries(0..=last_view) {
-        world = world.never("deliver Request"); // A Byzantine primary orders the listed batches.
+        // A Byzantine primary orders the listed batches.
+        world = world.never(kind!(deliver Message::Request));
     }
     if 0 < last_view && has_byzantine_primaries(1..=last_view) {
-        world = world.never("deliver ViewChange"); // Only the forger uses them, for new views.
+        // Only the forger uses them, for new views.
+        world = world.never(kind!(deliver Message::ViewChange));
     }
     for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
         world = world.always(observed(property), move |seen| {

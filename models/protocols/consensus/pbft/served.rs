@@ -17,7 +17,7 @@ use quorate_checker::ghost::Ghost as _;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{FailureKind, NodeState, Snapshot as Now, nobody_waits};
 use quorate_checker::variant::{Modification, Variant};
-use quorate_checker::world::{NO_PANIC, World};
+use quorate_checker::world::{NO_PANIC, TransitionKind, World, kind};
 use quorate_consensus::pbft::{
     Assignment, Batch, Call, Checkpoint, Commit, Durable, Event, Message, OPERATION_BYTES_MAX,
     Operation, Pbft, PrePrepare, Prepare, Reading, Reply, Request, RequestId, Sequence, Signed,
@@ -422,7 +422,7 @@ fn is_in_turn(state: &State<Replica>, input: &Input<Replica>) -> bool {
 
 /// Declares that these kinds of steps change nothing in a world, because they wait for the recovery
 /// or are refused.
-fn without(world: Model, kinds: &[&'static str]) -> Model {
+fn without(world: Model, kinds: &[TransitionKind]) -> Model {
     kinds.iter().copied().fold(world, World::never)
 }
 
@@ -445,11 +445,11 @@ fn false_votes(name: &str, bug: Option<Bug>) -> Model {
     without(
         world,
         &[
-            "deliver Fetch",
-            "deliver Status",
-            "fire Resend",
-            "fire Retry",
-            "fire Suspect",
+            kind!(deliver Message::Fetch),
+            kind!(deliver Message::Status),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Retry),
+            kind!(fire Timer::Suspect),
         ],
     )
     .sometimes(observed("an optimistic read returns"), |it| {
@@ -485,13 +485,13 @@ fn false_orders(name: &str) -> Model {
     without(
         scenario.world(name),
         &[
-            "deliver Answer",
-            "deliver Fetch",
-            "deliver Read",
-            "deliver Request",
-            "deliver Status",
-            "fire Resend",
-            "fire Suspect",
+            kind!(deliver Message::Answer),
+            kind!(deliver Message::Fetch),
+            kind!(deliver Message::Read),
+            kind!(deliver Message::Request),
+            kind!(deliver Message::Status),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Suspect),
         ],
     )
     .sometimes(observed("a batch of two is executed"), |it| {
@@ -549,12 +549,12 @@ fn false_views(name: &str, bug: Option<Bug>) -> Model {
     without(
         scenario.world(name),
         &[
-            "deliver Fetch",
-            "deliver PrePrepare",
-            "deliver Prepare",
-            "deliver Status",
-            "fire Resend",
-            "forge",
+            kind!(deliver Message::Fetch),
+            kind!(deliver Message::PrePrepare),
+            kind!(deliver Message::Prepare),
+            kind!(deliver Message::Status),
+            kind!(fire Timer::Resend),
+            TransitionKind::FORGE,
         ],
     )
     .sometimes("all correct replicas enter the third view", |now| {
@@ -622,10 +622,10 @@ fn false_state(name: &str, bug: Option<Bug>) -> Model {
     // The request id of the last call is older than the session that has expired.
     let script = [first, again, conflicting, call(5, 1, put("x", "8"))];
     let world = scenario.world(name).client_at(N2, script).crashes(N2, 1);
-    without(
-        world,
-        &["deliver Answer", "deliver Checkpoint", "fire Suspect"],
-    )
+    world
+    .never(kind!(deliver Message::Answer))
+    .never(kind!(deliver Message::Checkpoint))
+    .never(kind!(fire Timer::Suspect))
     .sometimes("three pages are transferred, the first one full", |now| {
         now.durable_states().all(|(_, durable)| {
             let snapshot = durable.snapshots.get(&Sequence(4));
@@ -670,11 +670,11 @@ fn overtaken_transfer(name: &str, bug: Option<Bug>) -> Model {
     without(
         scenario.world(name),
         &[
-            "deliver Answer",
-            "deliver Checkpoint",
-            "deliver PrePrepare",
-            "deliver Prepare",
-            "fire Suspect",
+            kind!(deliver Message::Answer),
+            kind!(deliver Message::Checkpoint),
+            kind!(deliver Message::PrePrepare),
+            kind!(deliver Message::Prepare),
+            kind!(fire Timer::Suspect),
         ],
     )
     .sometimes("a replica with commits fetches a state", |now| {
@@ -723,11 +723,11 @@ fn stale_state(name: &str) -> Model {
     without(
         scenario.world(name).crashes(N0, 1),
         &[
-            "deliver Fetch",
-            "deliver PrePrepare",
-            "deliver Prepare",
-            "deliver Status",
-            "fire Resend",
+            kind!(deliver Message::Fetch),
+            kind!(deliver Message::PrePrepare),
+            kind!(deliver Message::Prepare),
+            kind!(deliver Message::Status),
+            kind!(fire Timer::Resend),
         ],
     )
     .sometimes("a view starts after what a replica has executed", |now| {
@@ -767,7 +767,11 @@ fn late_batch(name: &str) -> Model {
     let world = scenario.world(name).client_at(N0, [retry(&calls[0])]);
     without(
         world,
-        &["deliver Commit", "deliver PrePrepare", "fire Resend"],
+        &[
+            kind!(deliver Message::Commit),
+            kind!(deliver Message::PrePrepare),
+            kind!(fire Timer::Resend),
+        ],
     )
     .sometimes(
         observed("the batch is prepared again in the new view"),
@@ -818,11 +822,11 @@ fn relayed_votes(name: &str) -> Model {
     without(
         scenario.world(name),
         &[
-            "deliver Answer",
-            "deliver Fetch",
-            "deliver Status",
-            "fire Resend",
-            "fire Suspect",
+            kind!(deliver Message::Answer),
+            kind!(deliver Message::Fetch),
+            kind!(deliver Message::Status),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Suspect),
         ],
     )
     .sometimes("the replica that lagged reaches the checkpoint", |now| {
@@ -879,11 +883,11 @@ fn flood(name: &str) -> Model {
     without(
         scenario.world(name),
         &[
-            "deliver Answer",
-            "deliver Fetch",
-            "deliver Status",
-            "fire Resend",
-            "fire Suspect",
+            kind!(deliver Message::Answer),
+            kind!(deliver Message::Fetch),
+            kind!(deliver Message::Status),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Suspect),
         ],
     )
     .sometimes("a read waits", |now| {
@@ -906,11 +910,11 @@ fn batches(name: &str) -> Model {
     without(
         world,
         &[
-            "deliver PrePrepare",
-            "deliver Request",
-            "fire Resend",
-            "fire Retry",
-            "fire Suspect",
+            kind!(deliver Message::PrePrepare),
+            kind!(deliver Message::Request),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Retry),
+            kind!(fire Timer::Suspect),
         ],
     )
     .sometimes("a request waits for a batch", |now| {
@@ -956,7 +960,12 @@ fn limits(name: &str, bug: Option<Bug>) -> Model {
         .client_at(N2, [call(2, 1, put("w", "1"))]);
     without(
         world,
-        &["deliver Read", "fire Resend", "fire Retry", "fire Suspect"],
+        &[
+            kind!(deliver Message::Read),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Retry),
+            kind!(fire Timer::Suspect),
+        ],
     )
     .describe(
         "served settings, 2 replicas with a full window and room for 1 request, 4 callers at a \

@@ -10,6 +10,7 @@ use quorate_checker::prefix::{N0, N1, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::{Make, Variant};
+use quorate_checker::world::kind;
 use quorate_consensus::raft::{Elections, MemberChange, MemberChanges, Message, Raft, Role, Timer};
 use quorate_machine::{NodeId, NodeSet};
 
@@ -79,8 +80,8 @@ fn is_led_by_first(nodes: &[&NodeState<Member>]) -> bool {
 fn correct(name: &str, changes: &[MemberChange]) -> Model {
     drop_obsolete(healthy(name, HEALTHY, changes, &Variant::correct), HEALTHY)
         // The election is over.
-        .never("deliver PreVote")
-        .never("deliver Vote")
+        .never(kind!(deliver Message::PreVote))
+        .never(kind!(deliver Message::Vote))
 }
 
 pub(super) fn worlds() -> Vec<Check> {

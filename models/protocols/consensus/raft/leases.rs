@@ -20,7 +20,7 @@ use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::observed;
 use quorate_checker::timed::{Count, Timed, TimedEvent, TimedTimer, Timing};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::World;
+use quorate_checker::world::{World, kind};
 use quorate_consensus::raft::{
     Application, Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
 };
@@ -325,7 +325,7 @@ pub(super) fn worlds() -> Vec<Check> {
                      client puts",
                 )
                 // The leader has already begun its round.
-                .never("fire Heartbeat")
+                .never(kind!(fire Timer::Heartbeat))
         }),
     ]
 }

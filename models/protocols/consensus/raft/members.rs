@@ -4,6 +4,7 @@ use quorate_checker::check::{Check, Obligation};
 use quorate_checker::prefix::{N0, N1, client_calls, crash, restart};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::{Make, Modification, Variant};
+use quorate_checker::world::{TransitionKind, kind};
 use quorate_consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
     MemberChanges, Membership, Message, Raft, Reads, Role, Timer, Volatile,
@@ -240,10 +241,10 @@ fn corner_cases() -> Vec<Check> {
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
-                .never("crash")
-                .never("restart")
-                .never("deliver Vote")
-                .never("fire Election")
+                .never(TransitionKind::CRASH)
+                .never(TransitionKind::RESTART)
+                .never(kind!(deliver Message::Vote))
+                .never(kind!(fire Timer::Election))
                 .describe(
                     "two members; one is removed, gets an empty disk, and joins again in the \
                      same term",

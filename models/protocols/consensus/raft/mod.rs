@@ -18,7 +18,7 @@ use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fir
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::World;
+use quorate_checker::world::{World, kind};
 use quorate_consensus::raft::obsolete::{Rules, View};
 use quorate_consensus::raft::{
     Call, Elections, Event, FirstEntry, Flow, KeyValues, Leadership, MemberChanges, Message,
@@ -691,9 +691,9 @@ fn option_worlds() -> Vec<Check> {
             rules::with_duties(fair_runs("fair-runs", &Variant::correct))
                 .except(TWO_LEADERS)
                 .except(INDIRECTLY)
-                .never("fire Election")
-                .never("deliver RequestVote")
-                .never("deliver Vote")
+                .never(kind!(fire Timer::Election))
+                .never(kind!(deliver Message::RequestVote))
+                .never(kind!(deliver Message::Vote))
                 .describe(
                     "three members with divergent logs, in the last term; one more command, and a \
                      follower crashes",

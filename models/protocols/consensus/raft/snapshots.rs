@@ -6,6 +6,7 @@ use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Modification, Variant};
+use quorate_checker::world::kind;
 use quorate_consensus::raft::{
     Durable, Flow, Index, Message, Raft, Role, Snapshots, Store, Volatile,
 };
@@ -183,7 +184,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
-                .never("deliver Vote")
+                .never(kind!(deliver Message::Vote))
                 .describe(
                     "three members; one receives a pipelined snapshot and may crash, while the \
                      others commit",

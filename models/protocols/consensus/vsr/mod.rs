@@ -8,8 +8,9 @@ use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::prefix::{
     N0, N1, N2, N3, N4, PrefixStep, client_calls, crash, deliver, fire, pattern, restart,
 };
-use quorate_checker::world::{AnyWorld, World};
-use quorate_consensus::vsr::{Message, Timer, ViewChanges};
+use quorate_checker::world::{AnyWorld, TransitionKind, World, kind};
+use quorate_consensus::vsr::{Message, Request, Timer, ViewChanges};
+use quorate_values::kv::Operation;
 
 use bugs::Bug;
 use model::{AGREE, Bounds, PROGRESS, SERVES, SURVIVE, has_majority};
@@ -221,13 +222,13 @@ pub fn protocol() -> Suite {
             }),
             Check::holds(move || {
                 let over = [
-                    "call Increment",
-                    "crash",
-                    "restart",
-                    "deliver Recovery",
-                    "deliver RecoveryResponse",
-                    "deliver Request Request",
-                    "deliver Reply",
+                    kind!(call Operation::Increment),
+                    TransitionKind::CRASH,
+                    TransitionKind::RESTART,
+                    kind!(deliver Message::Recovery),
+                    kind!(deliver Message::RecoveryResponse),
+                    kind!(deliver Message::Request, Request),
+                    kind!(deliver Message::Reply),
                 ];
                 over.into_iter()
                     .fold(five.world("five-replicas"), World::never)

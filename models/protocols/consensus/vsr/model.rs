@@ -7,7 +7,7 @@ use quorate_checker::prefix::PrefixStep;
 use quorate_checker::prelude::*;
 use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
-use quorate_consensus::vsr::{Message, Timeouts, Timer, ViewChanges, Volatile, Vsr};
+use quorate_consensus::vsr::{Message, Request, Timeouts, Timer, ViewChanges, Volatile, Vsr};
 use quorate_machine::protocol::Member;
 use quorate_values::kv::Operation;
 
@@ -83,12 +83,12 @@ impl Bounds {
             );
         }
         if !self.heartbeats {
-            world = world.never("fire Resend");
+            world = world.never(kind!(fire Timer::Resend));
         }
         if self.last_view == 0 {
-            world = world.never("fire Timeout");
+            world = world.never(kind!(fire Timer::Timeout));
             if self.clients.iter().all(|(node, _)| *node == 0) {
-                world = world.never("deliver Request Request");
+                world = world.never(kind!(deliver Message::Request, Request));
             }
         }
         world

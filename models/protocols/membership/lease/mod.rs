@@ -299,14 +299,14 @@ pub fn protocol() -> Suite {
 fn correct(name: &str, bounds: Bounds) -> Model {
     // A retry only repeats messages that are already in the network, so it never changes the state
     // during the search. Retries matter only in the runs that check progress.
-    world(name, bounds, &Variant::correct).never("fire Retry")
+    world(name, bounds, &Variant::correct).never(kind!(fire Timer::Retry))
 }
 
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
             lasting_cuts("lasting-cuts", &Variant::correct)
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
                 .describe(
                     "one client acquires, renews and writes; at any point one link or one node is \
                      cut permanently",
@@ -352,7 +352,7 @@ fn worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(|| {
             succession("succession", bounds(&[&[Acquire]], 2, 1), &Variant::correct)
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
                 .describe(
                     "one client acquires, and one crash of any node; then a successor acquires, at \
                      its second attempt if need be",

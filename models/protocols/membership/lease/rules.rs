@@ -507,7 +507,7 @@ pub(super) fn worlds() -> Vec<Check> {
                         .durable_states()
                         .any(|(_, durable)| durable.incarnation == 2)
                 })
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
                 .describe(
                     "each step is judged: one node acquires, renews while it writes, and crashes",
                 )
@@ -516,7 +516,7 @@ pub(super) fn worlds() -> Vec<Check> {
             world("steps-of-two", &Variant::correct)
                 .client_at(NodeId(0), script(0, &[Acquire]))
                 .client_at(NodeId(1), script(1, &[Acquire, Write]))
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
                 .describe("each step is judged: two nodes acquire; one may ask twice, and writes")
         }),
     ]

@@ -15,7 +15,7 @@ use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::World;
+use quorate_checker::world::{TransitionKind, World, kind};
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_membership::lease::{self, Lease, Outcome};
 use quorate_membership::singleton::{self, Role, Singleton};
@@ -44,13 +44,14 @@ const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
 /// The name of the step in which the retry timer fires. That step never changes the state during
 /// the search, because a retry repeats messages that are already in the network.
-const RETRY: &str = "fire Singleton Lease Retry";
+const RETRY: TransitionKind =
+    kind!(fire Timer::Singleton, singleton::Timer::Lease, lease::Timer::Retry);
 /// The name of the step in which a node's timer asks for the lease again. In most worlds the bounds
 /// allow no further request, so that the step has no effect.
-const KEEP_LEASE: &str = "fire Singleton KeepLease";
+const KEEP_LEASE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::KeepLease);
 /// The name of the step in which SWIM asks a live member about a dead one. That matters only while
 /// a cut lasts, so the timer fires only in the runs that check progress.
-const INQUIRE: &str = "fire Swim Inquire";
+const INQUIRE: TransitionKind = kind!(fire Timer::Swim, swim::Timer::Inquire);
 /// The maximum number of timers that may fire between the last fault and the goal of a progress
 /// property.
 const ROUNDS: u32 = 400;

@@ -34,13 +34,13 @@ const FAILOVER: Duration = Duration::from_millis(3_100);
 
 /// The name of the step in which SWIM's probe timer fires. Worlds whose bounds allow no further
 /// probe declare that this step has no effect.
-const PROBE: &str = "fire Swim Probe";
+const PROBE: TransitionKind = kind!(fire Timer::Swim, swim::Timer::Probe);
 /// The name of the step in which a worker's ping timer fires. Worlds whose bounds allow no further
 /// ping declare that this step has no effect.
-const PING: &str = "fire Singleton Ping";
+const PING: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Ping);
 /// The name of the step in which the authority's timer fires because a worker's pings have stopped.
 /// The authority then tells the other workers to run the service without that worker.
-const SILENCE: &str = "fire Singleton Silence";
+const SILENCE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Silence);
 
 type Step<'a> = crate::trials::steps::Step<'a, Membership>;
 

@@ -48,7 +48,7 @@ const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
 /// The name of the step in which the retry timer fires. That step never changes the state during
 /// the search, because a retry repeats messages that are already in the network.
-const RETRY: &str = "fire Lease Retry";
+const RETRY: TransitionKind = kind!(fire Timer::Lease, lease::Timer::Retry);
 /// The maximum number of timers that may fire between the last fault and the goal of a progress
 /// property.
 const ROUNDS: u32 = 120;
@@ -283,7 +283,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
             matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease)
         })
         .never(RETRY)
-        .never("call ViewChanged")
+        .never(kind!(call Call::ViewChanged))
         .recovers_with(
             RUNS_AGAIN,
             within,

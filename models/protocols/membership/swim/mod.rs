@@ -8,7 +8,7 @@ use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::prefix::{N0, N1, N2, crash, deliver, fire, pattern};
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{DiskModel, World};
+use quorate_checker::world::{DiskModel, TransitionKind, World, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_membership::swim::{Call, Message, Swim, Timer};
 
@@ -168,7 +168,7 @@ fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
     let crashes = u32::from(!setting.can_crash.is_empty());
     let world = World::new(name, machines, history)
         .crashes(setting.can_crash, crashes)
-        .never("fire Inquire");
+        .never(kind!(fire Timer::Inquire));
     with_properties(world, setting, make)
 }
 
@@ -176,7 +176,7 @@ fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
 fn correct(name: &str, setting: Setting) -> Model {
     drop_obsolete(world(name, setting, &Variant::correct), setting)
         // Only a member that has lost its disk learns anything from this message.
-        .never("deliver Outdated")
+        .never(kind!(deliver Message::Outdated))
 }
 
 /// A world with a seeded bug. It keeps the obsolete messages (those that can no longer affect a
@@ -205,8 +205,8 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
             fire(N0, pattern!(Timer::Direct { .. })),
             crash(N0),
         ])
-        .never("crash")
-        .never("fire Suspicion")
+        .never(TransitionKind::CRASH)
+        .never(kind!(fire Timer::Suspicion))
 }
 
 fn with_two_symmetric(world: Model) -> Model {
@@ -268,7 +268,7 @@ fn worlds_of_three() -> Vec<Check> {
                 .except(BELIEVED_DEAD)
                 .except(REVIVED)
                 .except(RUNS_AND_BELIEVED_DEAD)
-                .never("fire Suspicion")
+                .never(kind!(fire Timer::Suspicion))
         }),
         Check::holds_by_subsumption(|| {
             let setting = Setting {
@@ -342,7 +342,7 @@ fn worlds_of_three() -> Vec<Check> {
                     deliver(N1, N0, pattern!(Message::Ack { .. })),
                     fire(N1, pattern!(Timer::Probe { peer: N2, .. })),
                 ])
-                .never("fire Probe")
+                .never(kind!(fire Timer::Probe))
                 .sometimes(observed("a suspicion is confirmed"), |seen| {
                     seen.ghost.any(|_, state| state.confirmations > 0)
                 })

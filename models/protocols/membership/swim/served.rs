@@ -5,7 +5,7 @@
 //! and partial views.
 
 use quorate_checker::prefix::{N0, N1, fire, pattern};
-use quorate_membership::swim::{Swim, Timer};
+use quorate_membership::swim::{Message, Swim, Timer};
 use quorate_values::group::Group;
 
 use super::bugs::Bug;
@@ -125,8 +125,8 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(|| {
             late_announcements(lasting_cuts("served-cuts", &Variant::correct))
-                .never("deliver Ping")
-                .never("deliver PingRequest")
+                .never(kind!(deliver Message::Ping))
+                .never(kind!(deliver Message::PingRequest))
                 .describe(
                     "three members as served; two probes of the first fail, and at any point one \
                      link or one member is cut permanently",
@@ -144,7 +144,7 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(|| {
             correct("served-two-helpers", FOUR)
-                .never("fire Probe")
+                .never(kind!(fire Timer::Probe))
                 .begins_after(&[
                     fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
                     fire(N0, pattern!(Timer::Direct { .. })),
@@ -184,8 +184,8 @@ pub(super) fn worlds() -> Vec<Check> {
             };
             late_announcements(without_deaths(correct("served-restart", setting)))
                 .except(REFUTED)
-                .never("fire Probe")
-                .never("deliver View")
+                .never(kind!(fire Timer::Probe))
+                .never(kind!(deliver Message::View))
                 .sometimes("a restarted member asks for views", |state| {
                     state.messages().any(|sent| sent.from == NodeId(0))
                 })
@@ -199,8 +199,8 @@ pub(super) fn worlds() -> Vec<Check> {
                 ..PARTIAL
             };
             late_announcements(cut_off("served-partial", setting))
-                .never("deliver Ping")
-                .never("deliver PingRequest")
+                .never(kind!(deliver Message::Ping))
+                .never(kind!(deliver Message::PingRequest))
                 .describe(
                     "six members with partial views; one probes twice, and all messages before the \
                      recovery are lost",

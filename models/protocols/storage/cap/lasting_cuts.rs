@@ -2,7 +2,7 @@
 //! `quorate serve`.
 
 use quorate_checker::prefix::{N0, N1, N2, client_calls, deliver, pattern};
-use quorate_storage::cap::{Cap, Epoch, Event, Message, Role, Setting};
+use quorate_storage::cap::{Call, Cap, Epoch, Event, Message, Role, Setting, Timer};
 
 use super::history::Detail;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
@@ -120,7 +120,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     let roles = state.running().map(|(_, node)| node.volatile.role);
                     roles.filter(|role| *role == Role::Leader).count() > 1
                 })
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
                 .named("served-cp-lasting-cuts")
                 .describe(
                     "CP as served: three nodes; n0 has a put under way, and n1 gets another; then \
@@ -139,9 +139,9 @@ pub(super) fn worlds() -> Vec<Check> {
                     deliver(N1, N2, pattern!(Message::Store { .. })),
                 ])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .never("fire Retry")
-                .never("call Put")
-                .never("deliver Answer")
+                .never(kind!(fire Timer::Retry))
+                .never(kind!(call Call::Put))
+                .never(kind!(deliver Message::Answer))
                 .named("served-cp-lasting-cuts-of-five")
                 .describe("CP as served: five nodes; n1 has a put under way; then any cut lasts")
         }),

@@ -222,7 +222,7 @@ fn leaderless(reads: Level, scripts: Scripts) -> Model {
         })
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // The network duplicates messages anyway, so retries matter only when progress is checked.
-        .never("fire Retry")
+        .never(kind!(fire Timer::Retry))
 }
 
 /// Builds the world of `make`, and adds `property`: the `required` nodes answer while faults

@@ -1,7 +1,9 @@
 //! The CAP store as `quorate serve` runs it: [`Setting::CP`] as `cap-cp`, and [`Setting::AP`] as
 //! `cap-ap`. No limit is scaled down.
 
-use quorate_storage::cap::{Call, Cap, Event, KEY_BYTES_MAX, Role, Setting, VALUE_BYTES_MAX};
+use quorate_storage::cap::{
+    Call, Cap, Event, KEY_BYTES_MAX, Role, Setting, Timer, VALUE_BYTES_MAX,
+};
 use quorate_values::kv::{Operation, RequestId};
 
 use super::during_faults::Required;
@@ -169,7 +171,7 @@ fn cp_worlds() -> Vec<Check> {
                 .client_at(NodeId(0), [increment(0)])
                 .client_at(NodeId(2), calls)
                 .begins_after(super::FIRST_WRITE_DONE)
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
                 .named("served-cp-two-keys")
                 .describe(
                     "CP as served: three nodes, after an increment that n2 has missed; n2 puts \

@@ -8,7 +8,7 @@
 //! has delivered the update's causes, and keeps it in a log until all members have it. A client's
 //! *token* is the vector clock of the updates that the client has seen.
 
-use quorate_storage::causal::{Call, Causal, Timeouts};
+use quorate_storage::causal::{Call, Causal, Timeouts, Timer};
 use quorate_values::clock::Vector;
 
 mod bugs;
@@ -200,7 +200,7 @@ pub fn protocol() -> Suite {
 
 /// The step that resends updates. With two nodes it changes nothing: each node resends only its own
 /// updates, and those messages are already in the network.
-const RESENT: &str = "fire Push";
+const RESENT: TransitionKind = kind!(fire Timer::Push);
 
 fn broadcast_worlds() -> Vec<Check> {
     let mut all = plain_broadcasts();

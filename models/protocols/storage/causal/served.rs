@@ -2,7 +2,7 @@
 //! and the properties of the broadcast and those of sessions are checked together.
 
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
-use quorate_storage::causal::{Causal, HELD_MAX, Timer};
+use quorate_storage::causal::{Call, Causal, HELD_MAX, Timer};
 
 use super::bugs::Bug;
 use super::member::Member;
@@ -78,7 +78,7 @@ pub(super) fn worlds() -> Vec<Check> {
             let world = served(3, &[&[Put("x", "A")], &[Put("y", "B")]], &Variant::correct)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .except("a call waits for what its session has seen")
-                .never("call Put")
+                .never(kind!(call Call::Put))
                 .begins_after(&[
                     client_calls(0, N0),
                     deliver(N0, N1, pattern!(_)),

@@ -5,7 +5,7 @@
 
 use quorate_storage::database::{
     Call, Conflicts, Database, Event, Hints, Level, Limits, Placement, Promises, QuorumMode,
-    ReadRepair, Timeouts, Token, Tombstones, Volatile,
+    ReadRepair, Timeouts, Timer, Token, Tombstones, Volatile,
 };
 use quorate_values::kv;
 use quorate_values::merkle::keyed::Shape;
@@ -349,7 +349,7 @@ fn correct(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // A retry only repeats messages that are already in the network, so retries matter only to
         // *calls return*.
-        .never("fire Retry");
+        .never(kind!(fire Timer::Retry));
     match cluster.read_repair {
         ReadRepair::Blocking => world,
         ReadRepair::Off => world.except(MONOTONIC),
@@ -462,7 +462,7 @@ fn worlds() -> Vec<Check> {
         .cross_checked(),
         Check::holds(|| {
             under_cuts("lasting-cuts", &Variant::correct)
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
                 .describe("a cut begins during a write and a read, and a transaction follows")
         }),
         Check::holds_by_subsumption(|| {

@@ -1,7 +1,7 @@
 //! Repair without reads: hints, anti-entropy, siblings, batches, and the collection of tombstones.
 
 use quorate_storage::database::{
-    Conflicts, Database, Durable, Hints, Level, ReadRepair, Timer, Tombstones,
+    Conflicts, Database, Durable, Hints, Level, Message, ReadRepair, Timer, Tombstones,
 };
 use quorate_values::ring::{self, Member, Rack, Ring};
 
@@ -138,8 +138,8 @@ fn batches(name: &str, make: Make<'_, Database>) -> Model {
     )
     .crashes(cluster.nodes(), 1)
     // A retry only repeats messages that are already in the network.
-    .never("fire Retry")
-    .never("fire Deliver")
+    .never(kind!(fire Timer::Retry))
+    .never(kind!(fire Timer::Deliver))
 }
 
 /// A world of two concurrent writes.
@@ -219,8 +219,8 @@ fn repair_worlds() -> Vec<Check> {
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             .fires_only_in_recovery(|_| true)
             .crashes(ANTI_ENTROPY.nodes(), 1)
-            .never("deliver Compare")
-            .never("deliver Entries")
+            .never(kind!(deliver Message::Compare))
+            .never(kind!(deliver Message::Entries))
         }),
         Check::holds(|| {
             hinted("hints", &[&[Write("A")], &[Write("B")]], &Variant::correct)
@@ -228,8 +228,8 @@ fn repair_worlds() -> Vec<Check> {
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .crashes(HINTS.nodes(), 1)
                 // A retry only repeats messages that are already in the network.
-                .never("fire Retry")
-                .never("fire Deliver")
+                .never(kind!(fire Timer::Retry))
+                .never(kind!(fire Timer::Deliver))
         }),
         Check::holds(|| {
             let repaired = Cluster {
@@ -252,7 +252,7 @@ fn repair_worlds() -> Vec<Check> {
 fn cell_worlds() -> Vec<Check> {
     let tombstones = |name, cluster, ops: Script| {
         // A retry only repeats messages that are already in the network.
-        collecting(name, cluster, &[ops]).never("fire Retry")
+        collecting(name, cluster, &[ops]).never(kind!(fire Timer::Retry))
     };
     let three = Cluster {
         replicas: 3,
@@ -296,11 +296,11 @@ fn cell_worlds() -> Vec<Check> {
         Check::holds(|| {
             concurrent("siblings", Conflicts::Siblings)
                 .describe("two concurrent writes, called at replicas")
-                .never("deliver Compare")
-                .never("deliver Entries")
+                .never(kind!(deliver Message::Compare))
+                .never(kind!(deliver Message::Entries))
                 // At level ONE the coordinator's own copy is enough, and there are no hints, so
                 // nobody waits for an acknowledgement.
-                .never("deliver Written")
+                .never(kind!(deliver Message::Written))
         })
         .cross_checked(),
     ]

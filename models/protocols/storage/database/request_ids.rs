@@ -6,8 +6,8 @@
 
 use quorate_checker::histories::OperationId;
 use quorate_storage::database::{
-    Attempt, Call, Database, Durable, Event, Failure, Level, Outcome, Pending, Phase, Task, Token,
-    Version,
+    Attempt, Call, Database, Durable, Event, Failure, Level, Outcome, Pending, Phase, Task, Timer,
+    Token, Version,
 };
 use quorate_values::clock::HybridTime;
 use quorate_values::kv::{self, Reply, RequestId};
@@ -381,7 +381,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 &Variant::correct,
             )
             // A retry only repeats messages that are already in the network.
-            .never("fire Retry")
+            .never(kind!(fire Timer::Retry))
             .sometimes("a client waits for another", |snapshot| {
                 let mut running = snapshot.running();
                 running.any(|(_, state)| state.volatile.pending.values().any(is_queued))
@@ -391,7 +391,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(|| {
             full_counter("counter-full", &Variant::correct)
                 .crashes(THREE.nodes(), 1)
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
                 .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
                 .eventually(of_clients(RETURN_ON_FAIR_RUNS), nobody_waits)
                 .describe(

@@ -303,7 +303,7 @@ fn with_tokens(name: &str, cluster: Cluster, ops: &[Script]) -> World<WithTokens
         // A token may be of use at any time.
         |sent, to| as_database(sent, to).is_some_and(|(sent, to)| to.is_obsolete_received(&sent)),
     )
-    .never("fire Retry")
+    .never(kind!(fire Timer::Retry))
 }
 
 /// A world of sessions without tokens. Such sessions violate all four session guarantees.

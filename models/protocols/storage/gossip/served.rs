@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::prefix::{N0, N1, N2, N3, client_calls, deliver, fire, pattern};
-use quorate_storage::gossip::{Call, Gossip, Message, Timer, VALUE_BYTES_MAX};
+use quorate_storage::gossip::{Call, Digest, Gossip, Message, Timer, Update, VALUE_BYTES_MAX};
 use quorate_values::group::Group;
 
 use super::bugs::Bug;
@@ -209,7 +209,7 @@ fn cut_off(name: &str, scenario: Scenario) -> Model {
     let make = |gossip| Variant::correct(gossip).within(CutOff);
     (world(name, scenario, &make).except(SPREADS))
         .except(COLLECTED)
-        .never("deliver Push Update")
+        .never(kind!(deliver Message::Push, Update))
 }
 
 /// Gives the input `first` to its node, and then delivers every resulting message for which
@@ -489,7 +489,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 ..TWO
             };
             correct_polling("served-polls", scenario)
-                .never("deliver Digest Digest")
+                .never(kind!(deliver Message::Digest, Digest))
                 .describe("two members as served; polls remove a tombstone")
         }),
         Check::holds_by_subsumption(|| {
@@ -499,7 +499,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 ..TWO
             };
             correct_polling("served-polls-crash", scenario)
-                .never("deliver Digest Digest")
+                .never(kind!(deliver Message::Digest, Digest))
                 .crashes(NodeSet::first(2), 1)
                 .describe("two members as served, one crash; polls race with a delete and a put")
         }),
@@ -510,9 +510,9 @@ pub(super) fn worlds() -> Vec<Check> {
                 ..THREE
             };
             correct_polling("served-polls-relayed", scenario)
-                .never("call Put")
-                .never("call Delete")
-                .never("deliver Summary")
+                .never(kind!(call Call::Put))
+                .never(kind!(call Call::Delete))
+                .never(kind!(deliver Message::Summary))
                 .except(COLLECTED)
                 .sometimes("polls make a time stable everywhere", |state| {
                     let mut nodes = state.running();
@@ -597,7 +597,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 ..PARTIAL
             };
             without_sweeps(correct("served-partial", scenario, 1))
-                .never("call Put")
+                .never(kind!(call Call::Put))
                 .begins_after(&[
                     client_calls(0, N0),
                     client_calls(1, N3),

@@ -6,6 +6,7 @@
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, pattern};
+use quorate_storage::database;
 use quorate_storage::rebalance::{
     Call, Durable, Log, Message, Proposal, Rebalance, Step, Timer, View, Volatile,
 };
@@ -124,7 +125,8 @@ fn world(
     let world = if matches!(scenario.clients, [[]]) {
         changing(name, scenario, vec![Vec::new()], History::default(), &make)
     } else {
-        worlds::world(name, scenario, &make).never("fire Database Deliver")
+        worlds::world(name, scenario, &make)
+            .never(kind!(fire Timer::Database, database::Timer::Deliver))
     };
     let proposals = scenario.proposals();
     let world = can_propose(scenario.reduce(world), CAN_CHANGE, proposals[0]);
@@ -190,9 +192,9 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
     })
     .begins_after(RACE)
     .except(OVER)
-    .never("call Change")
-    .never("deliver Chunk")
-    .never("deliver Ready")
+    .never(kind!(call Call::Change))
+    .never(kind!(deliver Message::Chunk))
+    .never(kind!(deliver Message::Ready))
     .sometimes(observed("the abort wins"), move |seen| {
         answers(seen.ghost, true)
     })
@@ -231,7 +233,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 1,
                 &Variant::correct,
             )
-            .never("fire Ballot")
+            .never(kind!(fire Timer::Ballot))
             .describe("a node joins three, which replicate the log; a client writes and reads")
         }),
         Check::holds_by_subsumption(|| {
@@ -240,12 +242,12 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(|| {
             race("race-crash", 1, 1, &Variant::correct)
-                .never("fire Ballot")
+                .never(kind!(fire Timer::Ballot))
                 .describe("the switch competes with an abort, in two ballots; an acceptor crashes")
         }),
         Check::holds(|| {
             dead_spare("dead-spare", &Variant::correct)
-                .never("fire Ballot")
+                .never(kind!(fire Timer::Ballot))
                 .describe(
                     "a node that never starts is added and removed; a client writes and reads",
                 )
@@ -256,7 +258,7 @@ pub(super) fn worlds() -> Vec<Check> {
             scenario
                 .reduce(worlds::world("aborted", scenario, &make))
                 .except(OVER)
-                .never("deliver Ready")
+                .never(kind!(deliver Message::Ready))
                 .describe(
                     "a node streams its keys, and its join is aborted; a client writes and reads",
                 )

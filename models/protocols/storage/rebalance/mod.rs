@@ -15,7 +15,8 @@ use quorate_storage::database::{
     Tombstones,
 };
 use quorate_storage::rebalance::{
-    self, Call, Durable, Event, Log, Proposal, Rebalance, Stage, Step, Timer, View, WriteQuorum,
+    self, Call, Durable, Event, Log, Message, Proposal, Rebalance, Stage, Step, Timer, View,
+    WriteQuorum,
 };
 use quorate_values::merkle::keyed::Shape;
 use quorate_values::ring::{Epoch, Member, Rack, Ring, Token};
@@ -273,9 +274,11 @@ impl Scenario {
     fn reduce<G: Ghost<Variant<Database>>>(self, world: Model<G>) -> Model<G> {
         let droppable = Droppable::with_crashes(self.crashes);
         // Polls and retries only repeat messages that are already in the network.
-        let world = droppable.drop_from(world, true).never("deliver Poll");
+        let world = droppable
+            .drop_from(world, true)
+            .never(kind!(deliver Message::Poll));
         match self.retries_max {
-            None => world.never("fire Database Retry"),
+            None => world.never(kind!(fire Timer::Database, database::Timer::Retry)),
             // With limited retries the retry timer has an effect: it ends the call.
             Some(_) => world,
         }

@@ -990,14 +990,15 @@ pub(super) fn worlds() -> Vec<Check> {
     let mut worlds = vec![
         Check::holds_by_subsumption(|| {
             commands("served-commands", &Variant::correct)
-                .never("call Database Command")
-                .never("call Database Write")
+                .never(kind!(call Call::Database, database::Call::Command))
+                .never(kind!(call Call::Database, database::Call::Write))
         }),
         Check::holds(alone),
         Check::holds_by_subsumption(quorum),
         Check::holds(|| hints("served-hints", &Variant::correct)),
         Check::holds(|| {
-            anti_entropy("served-anti-entropy", &Variant::correct).never("deliver Database")
+            anti_entropy("served-anti-entropy", &Variant::correct)
+                .never(kind!(deliver Message::Database))
         }),
         Check::holds_by_subsumption(many_keys),
         Check::holds_by_subsumption(|| tombstones("served-tombstones", &Variant::correct)),
@@ -1005,38 +1006,40 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(repaired_meanwhile),
         Check::holds(|| {
             groups()
-                .never("call Database Read")
-                .never("call Database Transact")
+                .never(kind!(call Call::Database, database::Call::Read))
+                .never(kind!(call Call::Database, database::Call::Transact))
         }),
         Check::holds(slow_clock),
         Check::holds(fast_clock),
         Check::holds(undecided),
         Check::holds_by_subsumption(|| {
             collected_change("served-collected-change", &Variant::correct)
-                .never("call Database Transact")
+                .never(kind!(call Call::Database, database::Call::Transact))
         }),
-        Check::holds(|| streams("served-streams", &Variant::correct).never("deliver Ready")),
+        Check::holds(|| {
+            streams("served-streams", &Variant::correct).never(kind!(deliver Message::Ready))
+        }),
         Check::holds(|| {
             streams("served-streams-crash", &Variant::correct)
                 .crashes(nodes(&[3]), 1)
-                .never("deliver Ready")
+                .never(kind!(deliver Message::Ready))
                 .describe("a spare streams in chunks from two of three members, and crashes")
         })
         .deep(),
         Check::holds(streams_of_four),
-        Check::holds(|| two_changes().never("deliver Learn")),
+        Check::holds(|| two_changes().never(kind!(deliver Message::Learn))),
         Check::holds(|| {
             restarts()
-                .never("call Database Read")
-                .never("call Database Transact")
-                .never("call Database Write")
+                .never(kind!(call Call::Database, database::Call::Read))
+                .never(kind!(call Call::Database, database::Call::Transact))
+                .never(kind!(call Call::Database, database::Call::Write))
         }),
-        Check::holds(|| redirected().never("deliver Prepare")),
+        Check::holds(|| redirected().never(kind!(deliver Message::Prepare))),
         Check::holds(|| {
             // Node 1 sends only messages about steps that the other nodes have already taken.
             missed_join()
-                .never("deliver Prepare")
-                .never("deliver Ready")
+                .never(kind!(deliver Message::Prepare))
+                .never(kind!(deliver Message::Ready))
         }),
         Check::holds(|| one_member("served-one-member", &Variant::correct)),
         Check::holds_by_subsumption(calls_during_join).deep(),

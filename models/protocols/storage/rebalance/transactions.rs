@@ -8,7 +8,7 @@ use quorate_checker::prefix::{
     N0, N1, N2, N3, Pattern, PrefixStep, client_calls, deliver, fire, pattern,
 };
 use quorate_storage::database;
-use quorate_storage::rebalance::{Log, Message, Rebalance, Step, Timer};
+use quorate_storage::rebalance::{Call, Log, Message, Rebalance, Step, Timer};
 
 use super::bugs::Bug;
 use super::{Change, Model, Scenario, changing, scenario};
@@ -175,7 +175,7 @@ impl Contention {
         correct(name, self.scenario(), self.clients)
             .begins_after(&self.prefix.concat())
             // The change was already requested in the fixed run from which the world begins.
-            .never("call Change")
+            .never(kind!(call Call::Change))
     }
 
     fn buggy(self, name: &str, bug: Bug) -> Model<History> {
@@ -209,7 +209,9 @@ fn correct(name: &str, scenario: Scenario, clients: &[TransactionScript]) -> Mod
     let world = world(name, scenario, clients, &Variant::correct);
     // The timer that delivers hints would only resend handed-over values that are already in the
     // network.
-    scenario.reduce(world).never("fire Database Deliver")
+    scenario
+        .reduce(world)
+        .never(kind!(fire Timer::Database, database::Timer::Deliver))
 }
 
 pub(super) fn worlds() -> Vec<Check> {

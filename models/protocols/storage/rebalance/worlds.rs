@@ -136,7 +136,9 @@ fn correct(name: &str, scenario: Scenario) -> Model<History> {
     let world = world(name, scenario, &Variant::correct);
     // The timer that delivers hints would only resend handed-over values that are already in the
     // network.
-    scenario.reduce(world).never("fire Database Deliver")
+    scenario
+        .reduce(world)
+        .never(kind!(fire Timer::Database, database::Timer::Deliver))
 }
 
 pub(super) fn buggy(name: &str, scenario: Scenario, bug: Bug) -> Model<History> {

@@ -2,7 +2,9 @@
 
 use quorate_checker::{obsolete as reduction, symmetry};
 use quorate_machine::Quorums;
-use quorate_storage::register::{Call, Event, Message, Reads, Register, Tag, Timeouts, Version};
+use quorate_storage::register::{
+    Call, Event, Message, Reads, Register, Tag, Timeouts, Timer, Version,
+};
 
 mod bugs;
 mod history;
@@ -189,7 +191,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     let world = world(name, cluster, clients, &Variant::correct);
     // The modelled network can deliver a sent message at any time, so a retry adds nothing. Retries
     // matter only to the progress properties, which may lose the messages in flight.
-    let world = (world.drop_obsolete(obsolete_at_sender, obsolete_at_receiver)).never("fire Retry");
+    let world = (world.drop_obsolete(obsolete_at_sender, obsolete_at_receiver))
+        .never(kind!(fire Timer::Retry));
     match cluster.reads {
         Reads::Atomic => world,
         Reads::Regular => world.except(LINEARIZABLE),

@@ -102,7 +102,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .named("served-crash")
                 .describe("as served: 3 replicas, n0 may crash; one client puts, another gets")
                 .crashes(0..1, 1)
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
         }),
         Check::holds(|| {
             correct(3, &[&[Put("A"), Put("B"), Get]])
@@ -114,14 +114,14 @@ pub(super) fn worlds() -> Vec<Check> {
                 .contacts(NodeSet::first(2))
                 .crashes(0..1, 1)
                 .except("operations overlap")
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
         }),
         Check::holds(|| {
             with_lasting_cuts(correct(3, &[&[Put("A")], &[Get]]))
                 .named("served-lasting-cuts")
                 .describe("as served: 3 replicas; a put and a get at n0 or n1; then any cut lasts")
                 .contacts(NodeSet::first(2))
-                .never("fire Retry")
+                .never(kind!(fire Timer::Retry))
         }),
         Check::holds(|| {
             correct(1, &[&[Get, Put("A"), Get], &[Put("B"), Get]])

@@ -76,14 +76,24 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
             |it| (it.despite(all.len() - all.majority(), all)).without_history(),
         )
         .recovery_machines(all.iter().map(server).collect())
-        .never("fire QuorumCheck")
+        .never(kind!(fire Timer::QuorumCheck))
         .begins_after(&[
             fire(N0, pattern!(Timer::Election)),
             deliver(N0, N1, pattern!(Message::RequestVote { .. })),
             deliver(N1, N0, pattern!(Message::Vote { .. })),
         ]);
-    let idle = ["fire Heartbeat", "fire Resend", "fire GiveUp"].into_iter();
-    let elections = ["fire Election", "deliver RequestVote", "deliver Vote"].into_iter();
+    let idle = [
+        kind!(fire Timer::Heartbeat),
+        kind!(fire Timer::Resend),
+        kind!(fire Timer::GiveUp),
+    ]
+    .into_iter();
+    let elections = [
+        kind!(fire Timer::Election),
+        kind!(deliver Message::RequestVote),
+        kind!(deliver Message::Vote),
+    ]
+    .into_iter();
     (idle.take(3 - usize::from(gives_up)))
         .chain(elections.filter(|_| members == 2))
         .fold(world, World::never)

@@ -49,7 +49,7 @@ fn world() -> Model {
             recovery.without_history().without_calls()
         })
         .begins_after(&ELECTION)
-        .never("fire Heartbeat")
+        .never(kind!(fire Timer::Heartbeat))
 }
 
 fn has_shrunk(state: &Seen<'_>) -> bool {

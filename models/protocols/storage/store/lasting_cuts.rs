@@ -108,7 +108,7 @@ fn world(members: usize, adversary: Adversary) -> Model {
                     })
             },
         )
-        .never("fire Heartbeat")
+        .never(kind!(fire Timer::Heartbeat))
 }
 
 /// True if no call is waiting, and all of these members follow the same leader or are that leader.
@@ -193,7 +193,7 @@ const N2_FOLLOWS: [PrefixStep<Message, Timer>; 3] = [
 fn with_a_campaign() -> Model {
     world(3, Adversary::TimesOutN1)
         .begins_after(&ELECTION)
-        .never("fire QuorumCheck")
+        .never(kind!(fire Timer::QuorumCheck))
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -205,14 +205,14 @@ pub(super) fn worlds() -> Vec<Check> {
                     let mut roles = state.running().map(|(_, node)| &node.volatile.role);
                     !roles.any(|role| matches!(role, Role::Leader(_)))
                 })
-                .never("fire Election")
-                .never("fire Resend")
-                .never("fire GiveUp")
-                .never("deliver Heartbeat")
-                .never("deliver PreVote")
-                .never("deliver RequestPreVote")
-                .never("deliver RequestVote")
-                .never("deliver Vote")
+                .never(kind!(fire Timer::Election))
+                .never(kind!(fire Timer::Resend))
+                .never(kind!(fire Timer::GiveUp))
+                .never(kind!(deliver Message::Heartbeat))
+                .never(kind!(deliver Message::PreVote))
+                .never(kind!(deliver Message::RequestPreVote))
+                .never(kind!(deliver Message::RequestVote))
+                .never(kind!(deliver Message::Vote))
                 .named("served-lasting-cuts")
                 .describe(
                     "as served: three members; n1 forwards a put to n0, which may fail a quorum \
@@ -235,15 +235,15 @@ pub(super) fn worlds() -> Vec<Check> {
                 .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
                 .begins_after(&ELECTION_OF_FIVE)
                 .sometimes(observed(DECIDED), |seen| !seen.ghost.decided.is_empty())
-                .never("fire Election")
-                .never("fire QuorumCheck")
-                .never("call Put")
-                .never("deliver Heartbeat")
-                .never("deliver HeartbeatReply")
-                .never("deliver PreVote")
-                .never("deliver Report")
-                .never("deliver RequestPreVote")
-                .never("deliver Vote")
+                .never(kind!(fire Timer::Election))
+                .never(kind!(fire Timer::QuorumCheck))
+                .never(kind!(call Call::Put))
+                .never(kind!(deliver Message::Heartbeat))
+                .never(kind!(deliver Message::HeartbeatReply))
+                .never(kind!(deliver Message::PreVote))
+                .never(kind!(deliver Message::Report))
+                .never(kind!(deliver Message::RequestPreVote))
+                .never(kind!(deliver Message::Vote))
                 .named("served-lasting-cuts-of-five")
                 .describe("as served: five members; n0 has a put under way; then any cut lasts")
         }),

@@ -10,7 +10,7 @@ use std::ops::RangeFrom;
 
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{
-    Call, Durable, Event, Operation, RequestId, Role, Store, Term, Timeouts,
+    Call, Durable, Event, Operation, RequestId, Role, Store, Term, Timeouts, Timer,
 };
 
 mod bounds;
@@ -223,7 +223,7 @@ fn reduced(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model
             obsolete_at_receiver(sent, to, crashes)
         })
         // The network duplicates messages anyway, so heartbeats matter only in recoveries.
-        .never("fire Heartbeat")
+        .never(kind!(fire Timer::Heartbeat))
         .symmetric(cluster.all())
 }
 

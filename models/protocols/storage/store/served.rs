@@ -135,8 +135,8 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
                 .then_serves(last.into(), put, is_done)
         })
         .sometimes(observed(DECIDED), |seen| !seen.ghost.decided.is_empty())
-        .never("fire Heartbeat")
-        .never("fire QuorumCheck")
+        .never(kind!(fire Timer::Heartbeat))
+        .never(kind!(fire Timer::QuorumCheck))
 }
 
 const ELECTION: [PrefixStep<Message, Timer>; 3] = [
@@ -163,12 +163,16 @@ const N1_MISSES_A_PUT: [PrefixStep<Message, Timer>; 9] = [
 fn led(cluster: Cluster) -> Model {
     let world = world(cluster, &Variant::correct)
         .begins_after(&ELECTION)
-        .never("fire Resend")
-        .never("fire GiveUp");
+        .never(kind!(fire Timer::Resend))
+        .never(kind!(fire Timer::GiveUp));
     if cluster.terms > 1 {
         return world;
     }
-    let elections = ["fire Election", "deliver RequestVote", "deliver Vote"];
+    let elections = [
+        kind!(fire Timer::Election),
+        kind!(deliver Message::RequestVote),
+        kind!(deliver Message::Vote),
+    ];
     elections.into_iter().fold(world, World::never)
 }
 
@@ -250,7 +254,7 @@ fn worlds_of_three() -> Vec<Check> {
                 .client_at(NodeId(0), script(0, &[Put("A"), Put("B")], &mut (0..)))
                 .client_at(NodeId(1), script(1, &[Put("C")], &mut (10..)))
                 .begins_after(&[&ELECTION[..], &N1_MISSES_A_PUT].concat())
-                .never("fire Election")
+                .never(kind!(fire Timer::Election))
                 .named("served-stale-leader")
                 .describe(
                     "as served: three members, after two puts; n1 has missed the second, \
@@ -271,7 +275,7 @@ fn small_worlds() -> Vec<Check> {
             trials::always(world(cluster, &Variant::correct), BUSY, is_busy_when_full)
                 .client_at(NodeId(1), script(0, &[Increment, Retry], &mut (0..)))
                 .sometimes(observed(RETRIED), |seen| seen.ghost.clients.has_retried())
-                .never("fire Resend")
+                .never(kind!(fire Timer::Resend))
                 .named("served-retry")
                 .describe(
                     "as served: two members, which lead in turn; the second may give up an \
@@ -319,7 +323,7 @@ fn small_worlds() -> Vec<Check> {
                 .client(every_command())
                 .crashes(0..1, 1)
                 .sometimes(observed(RETRIED), |seen| seen.ghost.clients.has_retried())
-                .never("fire GiveUp")
+                .never(kind!(fire Timer::GiveUp))
                 .named("served-alone")
                 .describe("as served: one member, one crash; a client sends every kind of command")
         }),

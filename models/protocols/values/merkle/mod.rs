@@ -96,7 +96,7 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
     let size = entries.len() as u64;
     followers(name, entries, clients, rules)
         // Publishing again only repeats answers that are already in the network.
-        .never("fire Publish")
+        .never(kind!(fire follower::Timer::Publish))
         .always(observed(NEVER_ACCUSED), |seen| !seen.ghost.has_accused)
         .recovers_with(
             CATCHES_UP,

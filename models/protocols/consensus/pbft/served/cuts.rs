@@ -7,6 +7,7 @@ use quorate_checker::action::Cut;
 use quorate_checker::check::Check;
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
+use quorate_checker::world::kind;
 use quorate_consensus::pbft::{Call, Message, Reply, Timer, View, ViewStatus};
 use quorate_machine::{Input, NodeId, NodeSet, State};
 
@@ -121,10 +122,10 @@ fn four_replicas(name: &str, bug: Option<Bug>) -> Model {
     without(
         world,
         &[
-            "deliver PrePrepare",
-            "deliver Prepare",
-            "fire Resend",
-            "fire Retry",
+            kind!(deliver Message::PrePrepare),
+            kind!(deliver Message::Prepare),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Retry),
         ],
     )
     .sometimes("a view starts while a write is under way", |now| {
@@ -151,10 +152,10 @@ fn five_replicas(name: &str) -> Model {
     without(
         under_cuts(name, scenario),
         &[
-            "deliver Request",
-            "deliver ViewChange",
-            "fire Resend",
-            "fire Retry",
+            kind!(deliver Message::Request),
+            kind!(deliver Message::ViewChange),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Retry),
         ],
     )
     .describe(

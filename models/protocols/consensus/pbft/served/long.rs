@@ -2,6 +2,7 @@
 //! that the byte limits on sending and retransmitting them apply.
 
 use quorate_checker::check::Check;
+use quorate_checker::world::kind;
 use quorate_consensus::pbft::{Message, Timer};
 use quorate_machine::Input;
 
@@ -30,11 +31,11 @@ fn batches(name: &str, bug: Option<Bug>) -> Model {
         world = world.client_at(contact, [call(client, 1, put("x", value))]);
     }
     let waiting = [
-        "deliver PrePrepare",
-        "deliver Request",
-        "deliver Status",
-        "fire Retry",
-        "fire Suspect",
+        kind!(deliver Message::PrePrepare),
+        kind!(deliver Message::Request),
+        kind!(deliver Message::Status),
+        kind!(fire Timer::Retry),
+        kind!(fire Timer::Suspect),
     ];
     without(world, &waiting)
         .sometimes("a request waits for room in bytes", |now| {
@@ -71,12 +72,12 @@ fn pages(name: &str) -> Model {
     let world = scenario.world(name);
     let world = world.client_at(N2, [since(4, call(0, 1, put("y", "long")))]);
     let waiting = [
-        "deliver Checkpoint",
-        "deliver Commit",
-        "deliver Fetch",
-        "deliver PrePrepare",
-        "deliver Request",
-        "fire Suspect",
+        kind!(deliver Message::Checkpoint),
+        kind!(deliver Message::Commit),
+        kind!(deliver Message::Fetch),
+        kind!(deliver Message::PrePrepare),
+        kind!(deliver Message::Request),
+        kind!(fire Timer::Suspect),
     ];
     without(world, &waiting)
         .sometimes("a replica waits for a long page", |now| {

@@ -15,7 +15,7 @@ use quorate_checker::scope::observed;
 use quorate_checker::state::NodeState;
 use quorate_checker::value::fingerprint;
 use quorate_checker::variant::{Modification, Variant};
-use quorate_checker::world::World;
+use quorate_checker::world::{World, kind};
 use quorate_consensus::pbft::{
     Call, Message, OPERATION_BYTES_MAX, Request, Signed, Timer, View, Watermarks,
 };
@@ -169,7 +169,14 @@ fn sending(
                 .then_reaches(OUTSIDER.into(), call(0, 1, get("x")), is_undisturbed)
         },
     );
-    without(world, &["deliver Read", "fire Resend", "fire Suspect"])
+    without(
+        world,
+        &[
+            kind!(deliver Message::Read),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Suspect),
+        ],
+    )
 }
 
 /// A request in which the client has chosen all fields except the signature.
@@ -283,7 +290,11 @@ fn stale_tokens(name: &str, bug: Option<Bug>) -> Model {
     ];
     without(
         scenario.world(name).client_at(N0, script),
-        &["deliver PrePrepare", "fire Resend", "fire Suspect"],
+        &[
+            kind!(deliver Message::PrePrepare),
+            kind!(fire Timer::Resend),
+            kind!(fire Timer::Suspect),
+        ],
     )
     .sometimes(observed("a call is answered as forgotten"), |seen| {
         seen.ghost.clients.0.forgotten

@@ -14,11 +14,13 @@ use quorate_checker::prefix::{
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::timed::TimedTimer;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{AnyWorld, World};
+use quorate_checker::world::{AnyWorld, TransitionKind, World, kind};
 use quorate_consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
 use quorate_consensus::raft::Timer::{Election, Heartbeat};
 use quorate_consensus::raft::server::{Call, Message, Server, Timer};
-use quorate_consensus::raft::{Leadership, MemberChanges, NO_WINDOW, Operation, Reads, Snapshots};
+use quorate_consensus::raft::{
+    self, Leadership, MemberChanges, NO_WINDOW, Operation, Reads, Snapshots,
+};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use super::super::TWO_LEADERS;
@@ -43,19 +45,19 @@ use crate::kv::{CONFLICT, FORGOTTEN, RETRIED};
 use crate::raft::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 
 // Kinds of steps, for the worlds in which they never change the state. See `World::never`.
-const ELECTIONS: &str = "fire Raft Election";
-const HEARTBEATS: &str = "fire Raft Heartbeat";
-const QUORUM_CHECKS: &str = "fire Raft Quorum";
-const RETRIES: &str = "fire Resend";
-const GIVING_UP: &str = "fire GiveUp";
-const POLL_TIMEOUTS: &str = "fire Poll";
-const PRE_VOTES: &str = "deliver PreVote";
-const VOTES: &str = "deliver Vote";
-const VOTE_REQUESTS: &str = "deliver RequestVote";
-const STALE: &str = "deliver Stale";
-const CONFLICTS: &str = "deliver Conflict";
-const CHANGES: &str = "call Members";
-const CRASHES: &str = "crash";
+const ELECTIONS: TransitionKind = kind!(fire Timer::Raft, raft::Timer::Election);
+const HEARTBEATS: TransitionKind = kind!(fire Timer::Raft, raft::Timer::Heartbeat);
+const QUORUM_CHECKS: TransitionKind = kind!(fire Timer::Raft, raft::Timer::Quorum);
+const RETRIES: TransitionKind = kind!(fire Timer::Resend);
+const GIVING_UP: TransitionKind = kind!(fire Timer::GiveUp);
+const POLL_TIMEOUTS: TransitionKind = kind!(fire Timer::Poll);
+const PRE_VOTES: TransitionKind = kind!(deliver raft::Message::PreVote);
+const VOTES: TransitionKind = kind!(deliver raft::Message::Vote);
+const VOTE_REQUESTS: TransitionKind = kind!(deliver raft::Message::RequestVote);
+const STALE: TransitionKind = kind!(deliver raft::Message::Stale);
+const CONFLICTS: TransitionKind = kind!(deliver raft::Message::Conflict);
+const CHANGES: TransitionKind = kind!(call raft::Call::Members);
+const CRASHES: TransitionKind = TransitionKind::CRASH;
 
 const CORRECT: Make<'static, Server> = &Variant::correct;
 
@@ -134,12 +136,12 @@ const GROWING: Scenario = Scenario {
 };
 
 /// Declares the kinds of steps that never change anything in a world.
-fn without<M: Machine, G: Ghost<M>>(kinds: &[&'static str], world: World<M, G>) -> World<M, G> {
+fn without<M: Machine, G: Ghost<M>>(kinds: &[TransitionKind], world: World<M, G>) -> World<M, G> {
     kinds.iter().copied().fold(world, World::never)
 }
 
 /// The timers that only fire in the recoveries of a [`QUIET`] world.
-const QUIET_TIMERS: &[&str] = &[HEARTBEATS, QUORUM_CHECKS, RETRIES, GIVING_UP];
+const QUIET_TIMERS: &[TransitionKind] = &[HEARTBEATS, QUORUM_CHECKS, RETRIES, GIVING_UP];
 
 /// A client puts and reads at any members, while the second leader may depose the first.
 fn two_terms(name: &str, scenario: Scenario) -> Model {
@@ -757,7 +759,12 @@ fn fewer_members() -> Vec<Check> {
         Check::holds_by_subsumption(|| {
             let world = growing_with_leases("served-growing-with-leases");
             without(
-                &[QUORUM_CHECKS, GIVING_UP, POLL_TIMEOUTS, "call Command"],
+                &[
+                    QUORUM_CHECKS,
+                    GIVING_UP,
+                    POLL_TIMEOUTS,
+                    kind!(call raft::Call::Command),
+                ],
                 world,
             )
             .describe("the same with leases and clocks; the read is last, and the spare crashes")

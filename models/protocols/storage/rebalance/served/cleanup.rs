@@ -12,7 +12,7 @@
 
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_storage::database::{self, Database, Level};
-use quorate_storage::rebalance::{Message, Rebalance, Timer};
+use quorate_storage::rebalance::{Call, Message, Rebalance, Timer};
 use quorate_values::kv::Operation;
 
 use super::calls::{command, compare_and_set, delete, read, serial_read, write};
@@ -359,14 +359,14 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(|| superseded("served-superseded", &Variant::correct)),
         Check::holds_by_subsumption(|| {
             displaced("served-displaced", &Variant::correct)
-                .never("fire Database Collect")
-                .never("fire Database Retry")
+                .never(kind!(fire Timer::Database, database::Timer::Collect))
+                .never(kind!(fire Timer::Database, database::Timer::Retry))
         }),
         Check::holds_by_subsumption(|| {
             hidden("served-hidden", &Variant::correct)
-                .never("call Database Transact")
-                .never("fire Database Collect")
-                .never("fire Database Retry")
+                .never(kind!(call Call::Database, database::Call::Transact))
+                .never(kind!(fire Timer::Database, database::Timer::Collect))
+                .never(kind!(fire Timer::Database, database::Timer::Retry))
         }),
     ]
 }

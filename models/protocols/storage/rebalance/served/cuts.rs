@@ -175,7 +175,9 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(|| writes("served-cut-writes", &Variant::correct)),
         Check::holds(|| reads("served-cut-reads")),
         Check::holds(|| transactions("served-cut-transactions", &Variant::correct)),
-        Check::holds(|| join("served-cut-join", &Variant::correct).never("deliver Ready")),
-        Check::holds(|| leave("served-cut-leave").never("deliver Prepare")),
+        Check::holds(|| {
+            join("served-cut-join", &Variant::correct).never(kind!(deliver Message::Ready))
+        }),
+        Check::holds(|| leave("served-cut-leave").never(kind!(deliver Message::Prepare))),
     ]
 }
