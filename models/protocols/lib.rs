@@ -3,7 +3,8 @@
 //!
 //! [`registry`] lists all protocols. Each has a folder of its own; [`register`] is the simplest.
 //! The folders are grouped into one crate for each family of protocols, so that a change to one
-//! family compiles no other.
+//! family compiles no other. The function `protocol()` of a folder returns its checks without their
+//! [counts], which the registry adds.
 //!
 //! List the seeded bugs of one protocol:
 //!

@@ -15,6 +15,7 @@ use quorate_checker::property::Kind;
 use quorate_checker::reference::Reference;
 use quorate_checker::trace::replay;
 use quorate_checker::world::AnyWorld;
+use quorate_models::counts::Table;
 use quorate_models::register;
 use quorate_reference_models::{Stage, two_phase};
 use stateright::{Checker, Model as _};
@@ -124,7 +125,7 @@ fn violated_world() -> AnyWorld {
 fn stateright_gives_the_same_verdicts() {
     let mut on_two_threads = Settings::default();
     on_two_threads.workers.threads = 2;
-    let protocol = register::protocol();
+    let protocol = Table::built_in().pin(register::protocol());
     for name in [
         "two-replicas",
         "clients-apart",

@@ -17,6 +17,7 @@ use quorate_checker::subsumption::compare;
 use quorate_checker::trace::replay;
 use quorate_checker::world::AnyWorld;
 use quorate_machine::NodeSet;
+use quorate_models::counts::Table;
 use quorate_models::{raft, register};
 use quorate_reference_models::paxos::{AGREEMENT, Proposers, paxos};
 use quorate_reference_models::{Stage, two_phase};
@@ -314,7 +315,7 @@ fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
     let large = run(&unpinned("leases"), default);
     assert_eq!((large.cores, large.unique), (Some(2_256), 2_356));
 
-    let pinned = raft::protocol();
+    let pinned = Table::built_in().pin(raft::protocol());
     let all = run(pinned.check("leases").expect("a world"), never);
     assert_eq!((all.unique, all.generated), (1_549_088, 12_555_909));
     assert_eq!(

@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use quorate_checker::check::{Check, Counts, Suite};
+use quorate_models::counts::Table;
 use quorate_models::register;
 use quorate_reference_models::two_phase;
 
@@ -12,7 +13,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// One check for each way in which states are found and told apart, and some seeded bugs.
 fn small() -> Suite {
-    let mut protocol = register::protocol();
+    let mut protocol = Table::built_in().pin(register::protocol());
     protocol.name = "small";
     protocol.worlds.retain(|check| {
         ["clients-apart", "two-replicas", "five", "read-one"].contains(&check.name().as_str())
