@@ -3,7 +3,6 @@
 
 use quorate_foreign::checker::check::Suite;
 pub use quorate_foreign::checker::prefix::{N0, N1, N2};
-use quorate_foreign::checker::world::AnyWorld;
 use quorate_foreign::log::{Call, Entry, LogWorld, View};
 use quorate_foreign::prelude::*;
 
@@ -28,16 +27,8 @@ pub fn set_timer_of_role<L: Library<Timer = Timer>>(leads: bool, io: &mut Io<L>)
     }
 }
 
-/// A world in which every property must hold. Its number of states is not given here: a test
-/// compares it with `models/book/libraries/results.md`.
-pub fn holds<W: Into<AnyWorld> + 'static>(world: fn() -> W) -> Check {
-    Check::holds(world)
-}
-
-pub fn violates<W: Into<AnyWorld> + 'static>(property: &'static str, world: fn() -> W) -> Check {
-    Check::violates(property, world)
-}
-
+/// The checks of one library. They pin no counts: a test compares those with
+/// `models/book/libraries/results.md`.
 pub fn protocol(
     name: &'static str,
     summary: &'static str,

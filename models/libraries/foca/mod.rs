@@ -7,7 +7,7 @@ use foca::{Config, Member, State, Timer};
 use quorate_foreign::checker::check::Suite;
 use quorate_foreign::prelude::*;
 
-use crate::common::{holds, protocol, violates};
+use crate::common::protocol;
 use environment::{Address, Submitted, address, node};
 use glue::Glue;
 
@@ -119,21 +119,21 @@ fn pair() -> Cluster<Glue> {
 
 pub fn checks() -> Suite {
     let worlds = vec![
-        holds(|| {
+        Check::holds(|| {
             let cluster = cluster(3, 3, Config::simple(), 2)
                 .timer_budget(pattern!(Submitted(Timer::SendIndirectProbe { .. }, _)), 1)
                 .timers_fire_if(|id, _, _| id == NodeId(0));
             suspecting("suspicion", cluster)
                 .describe("Three members; n0 probes twice, and once indirectly.")
         }),
-        holds(|| {
+        Check::holds(|| {
             // The library has no disk, so a node that restarts forgets who is down.
             suspecting("crash", pair())
                 .crashes(0..2, 1)
                 .except(MONOTONIC)
                 .describe("Two members, two probes by any of them, and a crash of either.")
         }),
-        holds(|| {
+        Check::holds(|| {
             let cluster = cluster(3, 2, Config::simple(), 1).client([Leave]);
             let world = world("membership", cluster)
                 .describe("Two members and a newcomer, one probe, and any node leaves.");
@@ -144,7 +144,7 @@ pub fn checks() -> Suite {
         }),
     ];
     let violations = vec![
-        violates(DETECTED, || {
+        Check::violates(DETECTED, || {
             let cluster = pair().bug_before_step(|_, input| {
                 if let Input::Timer(Submitted(Timer::ChangeSuspectToDown { incarnation, .. }, _)) =
                     input
@@ -155,7 +155,7 @@ pub fn checks() -> Suite {
             world("timer-loses-incarnation", cluster)
                 .describe("Seeded: the timer of a suspicion loses its incarnation number.")
         }),
-        violates(MONOTONIC, || {
+        Check::violates(MONOTONIC, || {
             let cluster = pair().bug_before_step(|(foca, _), input| {
                 if let Input::Message(from, _) = input {
                     let timer = Timer::RemoveDown(address(*from));
@@ -165,7 +165,7 @@ pub fn checks() -> Suite {
             world("forgets-too-early", cluster)
                 .describe("Seeded: a member that is down is forgotten at its next message.")
         }),
-        violates(NOTIFIED, || {
+        Check::violates(NOTIFIED, || {
             let cluster = pair().bug_before_step(|(foca, _), input| {
                 if let Input::Timer(Submitted(timer @ Timer::ChangeSuspectToDown { .. }, _)) = input
                 {
@@ -175,7 +175,7 @@ pub fn checks() -> Suite {
             world("runtime-not-drained", cluster)
                 .describe("Seeded: the outputs of a suspicion's timer are dropped.")
         }),
-        violates(JUSTIFIED, || {
+        Check::violates(JUSTIFIED, || {
             let config = Config {
                 notify_down_members: true,
                 ..Config::simple()

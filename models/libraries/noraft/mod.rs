@@ -28,34 +28,34 @@ fn compaction() -> Cluster<Glue> {
 
 pub fn checks() -> Suite {
     let worlds = vec![
-        holds(|| {
+        Check::holds(|| {
             two_elections()
                 .log_world("elections", TIMEOUT)
                 .crashes(0..3, 1)
                 .with_two_leaders()
                 .describe("Two elections and a crash, each at any node. No heartbeats.")
         }),
-        holds(|| {
+        Check::holds(|| {
             two_elections()
                 .client([Write(1)])
                 .log_world("two-terms", TIMEOUT)
                 .with_two_leaders()
                 .describe("Two elections and a write, each at any node. No heartbeats.")
         }),
-        holds(|| {
+        Check::holds(|| {
             let world = compaction().log_world("snapshot", TIMEOUT);
             with_snapshot_at_n2(world, |durable| !durable.snapshot.is_empty())
                 .with_crash()
                 .describe("n0 leads, writes, compacts and writes again. Any node crashes.")
         }),
-        holds(|| {
+        Check::holds(|| {
             led_by_n0(Glue { voters: 2 }, &[Add(N2), Remove(N1)])
                 .log_world("membership", TIMEOUT)
                 .crashes(0..3, 1)
                 .with_changes(4)
                 .describe("n0 leads, adds a third voter and removes the second. Any node crashes.")
         }),
-        holds(|| {
+        Check::holds(|| {
             elections(THREE, 2)
                 .client([Write(1)])
                 .log_world("two-terms-crash", TIMEOUT)
@@ -66,20 +66,20 @@ pub fn checks() -> Suite {
         .deep(),
     ];
     let violations = vec![
-        violates(log::ONE_LEADER, || {
+        Check::violates(log::ONE_LEADER, || {
             two_elections()
                 .bug_at_restart(bugs::forget_vote)
                 .log_world("forgets-vote", TIMEOUT)
                 .crashes(0..3, 1)
                 .describe("Seeded into `elections`: the vote is not stored.")
         }),
-        violates(log::SURVIVAL, || {
+        Check::violates(log::SURVIVAL, || {
             compaction()
                 .bug_at_restart(bugs::forget_commands)
                 .log_world("forgets-commands", TIMEOUT)
                 .describe("Seeded into `snapshot`: the values of commands are not stored.")
         }),
-        violates(log::AGREEMENT, || {
+        Check::violates(log::AGREEMENT, || {
             compaction()
                 .bug_before_step(bugs::empty_snapshot)
                 .log_world("empty-snapshot", TIMEOUT)

@@ -66,18 +66,18 @@ fn safety(name: &str, cluster: Cluster<Glue>, resets: u8) -> LogWorld<Glue> {
 
 pub fn checks() -> Suite {
     let worlds = vec![
-        holds(|| {
+        Check::holds(|| {
             one_write()
                 .log_world("write", TIMEOUT)
                 .ordered(0)
                 .describe("One ballot and a write, each at any node.")
         }),
-        holds(|| {
+        Check::holds(|| {
             safety("crash", calls_at_n0(&[Write(1)]), 0)
                 .with_crash()
                 .describe("n0 leads and writes. Any node crashes.")
         }),
-        holds(|| {
+        Check::holds(|| {
             safety(
                 "two-ballots",
                 ballots(2).client([Write(1)]).begins_after(SETTLED_LEADER),
@@ -86,28 +86,28 @@ pub fn checks() -> Suite {
             .with_two_leaders()
             .describe("A second ballot and a write, each at any node.")
         }),
-        holds(|| {
+        Check::holds(|| {
             let world = safety("snapshot", calls_at_n0(&[Write(1), Compact]), 1);
             with_snapshot_at_n2(world, |ByDebug(Durable(store))| {
                 store.get_snapshot().is_ok_and(|it| it.is_some())
             })
             .describe("n0 leads, writes and compacts.")
         }),
-        holds(|| {
+        Check::holds(|| {
             safety("stop-sign", calls_at_n0(&[Write(1), Remove(N1)]), 0)
                 .with_changes(1)
                 .describe("n0 leads, writes and ends the configuration. The next is not started.")
         }),
     ];
     let violations = vec![
-        violates(SURVIVAL, || {
+        Check::violates(SURVIVAL, || {
             one_write()
                 .bug_at_restart(|durable| durable.0 = Durable::default())
                 .log_world("forgets-disk", TIMEOUT)
                 .ordered(0)
                 .describe("Seeded into `write`: a node restarts with new storage.")
         }),
-        violates(SURVIVAL, || {
+        Check::violates(SURVIVAL, || {
             let cluster = one_write().bug_at_restart(|ByDebug(Durable(store))| {
                 if store.get_snapshot().is_ok_and(|it| it.is_some()) {
                     store
@@ -120,7 +120,7 @@ pub fn checks() -> Suite {
                 .ordered(0)
                 .describe("Seeded into `write`: a snapshot is stored without its values.")
         }),
-        violates(AGREEMENT, || {
+        Check::violates(AGREEMENT, || {
             let cluster = one_write().bug_before_step(|_, input| {
                 if let Input::Message(_, ByDebug(Message::SequencePaxos(message))) = input
                     && let PaxosMsg::AcceptSync(sync) = &mut message.msg
@@ -131,7 +131,7 @@ pub fn checks() -> Suite {
             safety("sync-loses-values", cluster, 0)
                 .describe("Seeded into `write`: a follower catches up with blank entries.")
         }),
-        violates(AGREEMENT, || {
+        Check::violates(AGREEMENT, || {
             safety(
                 "two-writes",
                 calls_at_n0(&[Write(1), Write(2)]).begins_after(SETTLED_LEADER),

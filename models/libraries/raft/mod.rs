@@ -80,38 +80,38 @@ fn reads_across_terms(
 
 fn worlds() -> Vec<Check> {
     vec![
-        holds(|| {
+        Check::holds(|| {
             one_write()
                 .log_world("crash", TIMEOUT)
                 .with_crash()
                 .describe("One election, a write and a crash, each at any node.")
         }),
-        holds(|| {
+        Check::holds(|| {
             two_elections()
                 .log_world("elections", TIMEOUT)
                 .crashes(0..3, 1)
                 .with_two_leaders()
                 .describe("Two elections and a crash, each at any node. No heartbeats.")
         }),
-        holds(|| {
+        Check::holds(|| {
             write_and_read()
                 .log_world("read", TIMEOUT)
                 .describe("n0 leads and writes, while a client reads at any node.")
         }),
-        holds(|| {
+        Check::holds(|| {
             let world = led_by_n0(THREE, &[Write(1), Compact]).log_world("snapshot", TIMEOUT);
             with_snapshot_at_n2(world, |durable| durable.compacted.0 > 0)
                 .with_crash()
                 .describe("n0 leads, writes and compacts. Any node crashes.")
         }),
-        holds(|| {
+        Check::holds(|| {
             led_by_n0(Raft { voters: 2 }, &[Add(N2), Remove(N0)])
                 .log_world("membership", TIMEOUT)
                 .crashes(0..3, 1)
                 .with_changes(2)
                 .describe("n0 leads, adds a third voter and removes itself. Any node crashes.")
         }),
-        holds(|| {
+        Check::holds(|| {
             two_elections()
                 .client([Write(1)])
                 .log_world("two-terms", TIMEOUT)
@@ -119,7 +119,7 @@ fn worlds() -> Vec<Check> {
                 .describe("Two elections and a write, each at any node. No heartbeats.")
         })
         .deep(),
-        holds(|| {
+        Check::holds(|| {
             reads_across_terms(
                 "reads-across-terms",
                 SETTLED_LEADER,
@@ -133,21 +133,21 @@ fn worlds() -> Vec<Check> {
 
 fn violations() -> Vec<Check> {
     vec![
-        violates(ONE_LEADER, || {
+        Check::violates(ONE_LEADER, || {
             two_elections()
                 .bug_at_restart(|durable| durable.state.vote = 0)
                 .log_world("forgets-vote", TIMEOUT)
                 .crashes(0..3, 1)
                 .describe("Seeded into `elections`: the vote is not stored.")
         }),
-        violates(AGREEMENT, || {
+        Check::violates(AGREEMENT, || {
             one_write()
                 .bug_at_restart(|durable| durable.log.iter_mut().for_each(|it| it.clear_data()))
                 .log_world("forgets-commands", TIMEOUT)
                 .with_crash()
                 .describe("Seeded into `crash`: entries are stored without their data.")
         }),
-        violates(LINEARIZABLE_READS, || {
+        Check::violates(LINEARIZABLE_READS, || {
             let cluster = write_and_read().bug_before_step(|host, input| {
                 if let Input::Call(Read(id)) = *input {
                     host.reads
@@ -158,7 +158,7 @@ fn violations() -> Vec<Check> {
                 .log_world("reads-locally", TIMEOUT)
                 .describe("Seeded into `read`: a node reads at its own commit index.")
         }),
-        violates(LINEARIZABLE_READS, || {
+        Check::violates(LINEARIZABLE_READS, || {
             reads_across_terms(
                 "retried-read",
                 SETTLED_LEADER,
@@ -166,7 +166,7 @@ fn violations() -> Vec<Check> {
             )
             .describe("Found: a second election, a write, two reads and a retry, at any nodes.")
         }),
-        violates(LINEARIZABLE_READS, || {
+        Check::violates(LINEARIZABLE_READS, || {
             // The nodes differ only in their ids, so n0 may as well be the first to time out.
             reads_across_terms(
                 "retried-read-from-start",
@@ -176,7 +176,7 @@ fn violations() -> Vec<Check> {
             .describe("Found: as `retried-read`, from the first election timeout on.")
         })
         .deep(),
-        violates(LINEARIZABLE_READS, || {
+        Check::violates(LINEARIZABLE_READS, || {
             let scripts: [&[Call]; 3] = [&[Write(1)], &[Read(1), Read(1)], &[Read(2), Read(2)]];
             reads_across_terms("retried-read-any-order", SETTLED_LEADER, &scripts)
                 .describe("Found: a second election, a writer, and two readers that may retry.")

@@ -47,12 +47,12 @@ fn compaction() -> Cluster<Glue> {
 
 pub fn checks() -> Suite {
     let worlds = vec![
-        holds(|| {
+        Check::holds(|| {
             world("crash", one_write(), 1, 0)
                 .with_crash()
                 .describe("One election, a write, a heartbeat and a crash, each at any node.")
         }),
-        holds(|| {
+        Check::holds(|| {
             // `two-terms` shows what goes wrong if further elections follow.
             world("elections", elections(THREE, 2), 0, 0)
                 .crashes(0..3, 1)
@@ -61,42 +61,42 @@ pub fn checks() -> Suite {
                 .except(log::PROGRESS)
                 .describe("Two elections and a crash, each at any node. No heartbeats.")
         }),
-        holds(|| {
+        Check::holds(|| {
             let world = world("snapshot", compaction(), 1, 1);
             with_snapshot_at_n2(world, |durable| !durable.snapshot.is_empty())
                 .describe("n0 leads, writes, compacts, and sends one heartbeat.")
         }),
-        holds(|| {
+        Check::holds(|| {
             let cluster = led_by_n0(Glue { voters: 2 }, &[Add(N2)]);
             world("addition", cluster, 1, 0)
                 .crashes(0..3, 1)
                 .with_changes(2)
                 .describe("n0 leads, adds a third voter, and sends a heartbeat. Any node crashes.")
         }),
-        holds(|| {
+        Check::holds(|| {
             world("removal", led_by_n0(THREE, &[Remove(N1)]), 1, 0)
                 .with_changes(2)
                 .describe("n0 leads, removes a follower, and sends a heartbeat.")
         }),
     ];
     let violations = vec![
-        violates(log::ONE_LEADER, || {
+        Check::violates(log::ONE_LEADER, || {
             let cluster = elections(THREE, 2).bug_at_restart(bugs::forget_vote);
             world("forgets-vote", cluster, 0, 0)
                 .crashes(0..3, 1)
                 .describe("Seeded into `elections`: the vote is not stored.")
         }),
-        violates(log::SURVIVAL, || {
+        Check::violates(log::SURVIVAL, || {
             let cluster = one_write().bug_at_restart(bugs::forget_commands);
             world("forgets-commands", cluster, 1, 0)
                 .describe("Seeded into `crash`: the values of commands are not stored.")
         }),
-        violates(log::AGREEMENT, || {
+        Check::violates(log::AGREEMENT, || {
             let cluster = compaction().bug_before_step(bugs::empty_snapshot);
             world("empty-snapshot", cluster, 1, 1)
                 .describe("Seeded into `snapshot`: a snapshot is sent without its values.")
         }),
-        violates(log::SURVIVAL, || {
+        Check::violates(log::SURVIVAL, || {
             world("two-terms", elections(THREE, 2), 0, 0)
                 .describe("Found: two elections at any nodes.")
         }),
