@@ -36,7 +36,6 @@ use quorate_checker::check::{Check, Counts, Depth, Settings, Suite};
 use quorate_checker::property::Kind;
 use quorate_checker::trace::{self, Source};
 use quorate_checker::{record, stored};
-use quorate_models::counts::Table;
 use similar::TextDiff;
 
 fn main() -> ExitCode {
@@ -46,7 +45,7 @@ fn main() -> ExitCode {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }
-    let registry = registry(Table::built_in());
+    let registry = Arc::new(suites());
     let mut trials = served::trials();
     for at in 0..registry.len() {
         trials.extend(trials_of(&registry, at));
@@ -69,18 +68,19 @@ fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
         filter: None,
         ..arguments.clone()
     };
-    let written = libtest_mimic::run(&all, documents(&registry(&table)));
+    let repinned = suites().into_iter().map(|suite| table.pin(suite));
+    let written = libtest_mimic::run(&all, documents(&Arc::new(repinned.collect())));
     if checked.has_failed() {
         return checked.exit_code();
     }
     written.exit_code()
 }
 
-/// Every protocol and the CAP matrix, with the counts of `table`.
-fn registry(table: &Table) -> Arc<Vec<Suite>> {
-    let suites = quorate_models::registry().into_iter();
-    let suites = suites.chain([quorate_models::cap_matrix()]);
-    Arc::new(suites.map(|suite| table.pin(suite)).collect())
+/// Every protocol and the CAP matrix, with the counts that they were compiled with.
+fn suites() -> Vec<Suite> {
+    let mut suites = quorate_models::registry();
+    suites.push(quorate_models::cap_matrix());
+    suites
 }
 
 fn is_set(variable: &str) -> bool {
