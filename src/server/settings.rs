@@ -24,6 +24,8 @@
 //! # quota_bytes = 2147483648 # raft, pbft: see [`Settings::quota_bytes`]
 //! # lease_drift_ms = 30      # raft: lease reads, see [`Settings::lease_drift_ms`]
 //! # clock_tolerance_ms = 500 # raft, pbft: see [`Settings::clock_tolerance_ms`]
+//! # replication_factor = 3   # database: the number of replicas of each key
+//! # racks = { east = [0, 1], west = [2] }  # database: see [`Settings::racks`]
 //! spares = []                # raft, database: nodes that can become members later
 //! added = []                 # raft: members that were not listed at the first start
 //! members = [
@@ -47,6 +49,7 @@ use serde::{Deserialize, Serialize};
 use crate::ParseError;
 use advice::ForOperators;
 use keys::{KeyError, Password, PublicKey, SecretKey};
+use placement::{Placement, PlacementError};
 use profile::{MemberChanges, Profile};
 use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_protocols::values::group::{self, Group};
@@ -61,6 +64,7 @@ use timeouts::TimeoutError;
 
 pub(crate) mod advice;
 pub mod keys;
+pub mod placement;
 pub mod profile;
 pub mod timeouts;
 
@@ -124,6 +128,15 @@ pub struct Settings {
     /// Raft only: the ids of nodes that were added to `members` after the cluster first started.
     /// Unlike `spares`, this list may change.
     pub added: Option<Vec<u64>>,
+    /// The number of replicas of each key of `database`, from 1 to the number of members that are
+    /// not spares. The default is three, or that number if it is less. The factor cannot change
+    /// after the first start.
+    pub replication_factor: Option<u32>,
+    /// The ids of the members in each rack of `database`, by the rack's name. Each member and each
+    /// spare must be in exactly one rack. The replicas of a key are in as many racks as possible,
+    /// and `LOCAL_QUORUM` counts only those in the rack of the member that takes the command. By
+    /// default, all members share one rack. Only the names can change after the first start.
+    pub racks: Option<BTreeMap<String, Vec<u64>>>,
     /// The number of members that a read needs. The default is a majority.
     pub read_quorum: Option<usize>,
     /// The number of members that a write needs. The default is a majority.
@@ -204,6 +217,8 @@ pub struct Cluster {
     pub quorums: Quorums,
     /// The nodes that can become members later.
     pub spares: NodeSet,
+    /// The replication factor and the racks, which only a protocol with a hash ring obeys.
+    pub placement: Placement,
     /// The consistency of reads.
     pub reads: Reads,
     /// The members' public keys, as far as they are configured.
@@ -398,6 +413,9 @@ pub enum ConfigurationError {
     /// A host name that this node is to listen on does not resolve.
     #[error("a host name of {0} has no address: correct it, or the name service")]
     Unresolved(NodeId),
+    /// The replication factor or the racks are not valid.
+    #[error(transparent)]
+    Placement(#[from] PlacementError),
     /// A timeout is not valid.
     #[error(transparent)]
     Timeout(#[from] TimeoutError),
@@ -542,6 +560,8 @@ impl Settings {
             members: self.members.or(others.members),
             spares: self.spares.or(others.spares),
             added: self.added.or(others.added),
+            replication_factor: self.replication_factor.or(others.replication_factor),
+            racks: self.racks.or(others.racks),
             read_quorum: self.read_quorum.or(others.read_quorum),
             write_quorum: self.write_quorum.or(others.write_quorum),
             reads: self.reads.or(others.reads),
@@ -599,6 +619,8 @@ impl Settings {
             Some(other) => return Err(ConfigurationError::UnknownReads(other.into())),
         };
         let public_keys = self.public_keys(&members)?;
+        let racks = self.racks.as_ref();
+        let placement = Placement::new(protocol, names, spares, self.replication_factor, racks)?;
         Ok(Cluster {
             id,
             protocol,
@@ -606,6 +628,7 @@ impl Settings {
             clients,
             quorums,
             spares,
+            placement,
             reads,
             public_keys,
             password: self.password.clone(),

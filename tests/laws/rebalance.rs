@@ -67,6 +67,7 @@ fn node(me: u64) -> Rebalance {
     Rebalance {
         log: Log::Node(LOG),
         nodes: NodeSet::first(6),
+        racks: vec![NodeSet::first(6)],
         write_quorum: WriteQuorum::BothRings,
         missed_polls_max: None,
         database: Database {

@@ -28,6 +28,7 @@ mod node;
 mod observed;
 mod operations;
 mod pbft;
+mod placement;
 mod raft;
 mod readiness;
 mod recording;

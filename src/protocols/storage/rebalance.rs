@@ -148,8 +148,8 @@ pub use streaming::Stream;
 /// The maximum size of the keys and values in one chunk of a stream, in bytes. A larger item is
 /// sent in a chunk of its own.
 pub const CHUNK_BYTES_MAX: usize = 896;
-/// The replication factor of a deployment. If the initial ring has fewer members, their number is
-/// used instead.
+/// The default replication factor of a deployment. If the initial ring has fewer members, their
+/// number is used instead.
 pub const FACTOR: u32 = 3;
 /// The number of virtual nodes of each member of a deployment.
 pub const VIRTUAL_NODES: u32 = 16;
@@ -163,6 +163,8 @@ pub struct Rebalance {
     pub nodes: NodeSet,
     /// Initial ring.
     pub first: Ring,
+    /// The nodes of each rack, including those that may join. A rack's number is its position.
+    pub racks: Vec<NodeSet>,
     /// The rule that decides when a write is acknowledged during a change.
     pub write_quorum: WriteQuorum,
     /// The number of consecutive poll intervals for which another node may stay silent. After more,
@@ -559,7 +561,7 @@ impl Machine for Rebalance {
 }
 
 impl Rebalance {
-    /// Creates a node with the settings of a deployment.
+    /// Creates a node with the default settings of a deployment, which has one rack.
     ///
     /// `members` form the initial ring, and `spares` may join it. With fewer than [`FACTOR`]
     /// members, the number of members is the replication factor. Without spares the ring never
@@ -569,15 +571,38 @@ impl Rebalance {
     ///
     /// Fails if `members` is empty.
     pub fn new(me: NodeId, members: NodeSet, spares: NodeSet) -> Result<Self, RingError> {
-        let member = |node| (node, Member::new(node, Rack(0), VIRTUAL_NODES));
         let count = u32::try_from(members.len()).unwrap_or(FACTOR);
-        let first = Ring::new(FACTOR.min(count), members.iter().map(member))?;
+        let racks = alloc::vec![members.union(spares)];
+        Self::in_racks(me, members, spares, FACTOR.min(count), racks)
+    }
+
+    /// Like [`Rebalance::new`], but with this replication factor and these racks. Each member and
+    /// each spare must be in exactly one rack.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `factor` is 0 or exceeds the number of members.
+    pub fn in_racks(
+        me: NodeId,
+        members: NodeSet,
+        spares: NodeSet,
+        factor: u32,
+        racks: Vec<NodeSet>,
+    ) -> Result<Self, RingError> {
+        let member = |node| {
+            (
+                node,
+                Member::new(node, rack_of(&racks, node), VIRTUAL_NODES),
+            )
+        };
+        let first = Ring::new(factor, members.iter().map(member))?;
         let all = members.union(spares);
+        let own_rack = racks.iter().find(|rack| rack.contains(me));
         let may_change = !spares.is_empty();
         let database = Database {
             me,
             placement: Placement::from(first.clone()),
-            nearby: all,
+            nearby: own_rack.copied().unwrap_or(all),
             conflicts: Conflicts::LastWriterWins,
             read_repair: ReadRepair::Blocking,
             hints: Hints::Kept { max: 100_000 },
@@ -603,12 +628,22 @@ impl Rebalance {
             log: Log::Members,
             nodes: if may_change { all } else { NodeSet::EMPTY },
             first,
+            racks,
             write_quorum: WriteQuorum::BothRings,
             // By default a node counts as unreachable after one and a half to three seconds.
             missed_polls_max: Some(4),
             database,
             timeouts: Timeouts::DEFAULT,
         })
+    }
+
+    /// The proposal that `node` join the ring of a deployment, in its own rack.
+    pub fn join(&self, node: NodeId) -> Proposal {
+        Proposal::Join {
+            node,
+            rack: rack_of(&self.racks, node),
+            virtual_nodes: VIRTUAL_NODES,
+        }
     }
 
     /// Nodes that keep the steps, and pass them on.
@@ -676,6 +711,12 @@ impl Rebalance {
         state.volatile.database = inner.volatile;
         forward(view.stage(), &mut outputs, out);
     }
+}
+
+/// Returns the rack that lists `node`, or the first rack if none does.
+fn rack_of(racks: &[NodeSet], node: NodeId) -> Rack {
+    let position = racks.iter().position(|rack| rack.contains(node));
+    Rack(position.unwrap_or(0) as u64)
 }
 
 /// Returns the initial hand-over state for a view. A node hands over cells only once the ring is

@@ -21,8 +21,8 @@ pub enum Refusal {
     /// The datagram carries another cluster id.
     #[error("another cluster")]
     WrongCluster,
-    /// Sent by a node with another protocol, other members or other quorum sizes.
-    #[error("another protocol, other members or other quorum sizes")]
+    /// Sent by a node that differs in a setting on which all members must agree.
+    #[error("another protocol, or other members, quorum sizes, replication factor or racks")]
     WrongParameters,
     /// Sent to another node.
     #[error("for another node")]

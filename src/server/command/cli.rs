@@ -3,6 +3,7 @@
 //! They work with any protocol, so both the `quorate` program and a program with a protocol of its
 //! own offer them.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -170,6 +171,8 @@ enum Command {
         /// Name or IP address of a member's host; repeat for each member
         #[arg(long = "host", value_name = "HOST")]
         hosts: Vec<String>,
+        #[command(flatten)]
+        placement: PlacementArguments,
     },
     /// Give a member a new key, and optionally a new host, in the settings that `init` created
     #[command(after_help = "Example:\n  quorate rekey prod 1 --host 10.0.0.9")]
@@ -233,6 +236,7 @@ impl Command {
                 protocol,
                 members,
                 hosts,
+                placement,
             } => match Profile::select(protocols, protocol.as_deref()) {
                 Ok(protocol) => run_init(
                     &directory,
@@ -240,6 +244,8 @@ impl Command {
                         protocol,
                         members,
                         hosts,
+                        replication_factor: placement.replication_factor,
+                        racks: placement.racks(),
                     },
                 ),
                 Err(error) => fail_with(INVALID, &error),
@@ -259,6 +265,29 @@ impl Command {
                 report(SecretKey::create(&file).map(|it| it.public().to_string()))
             }
         }
+    }
+}
+
+// A doc comment here would become the help text of the commands that flatten these arguments.
+#[derive(Clone, Debug, Args)]
+struct PlacementArguments {
+    /// For database: the number of replicas of each key [default: 3, or all members if fewer]
+    #[arg(global = true, long, value_name = "COUNT")]
+    replication_factor: Option<u32>,
+    /// For database: a rack and its members, such as east=0,1,2; repeat for each rack [default:
+    /// one rack]
+    #[arg(global = true, long = "rack", value_name = "NAME=IDS", value_parser = rack)]
+    racks: Vec<(String, Vec<u64>)>,
+}
+
+impl PlacementArguments {
+    /// The racks, if any are given. Flags that name the same rack add up.
+    fn racks(&self) -> Option<BTreeMap<String, Vec<u64>>> {
+        let mut racks: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+        for (name, ids) in &self.racks {
+            racks.entry(name.clone()).or_default().extend(ids);
+        }
+        (!racks.is_empty()).then_some(racks)
     }
 }
 
@@ -286,6 +315,8 @@ pub(super) struct ClusterArguments {
     /// For raft and database: a listed member that joins the cluster later; repeat for each
     #[arg(global = true, long = "spare", value_name = "ID")]
     spares: Vec<u64>,
+    #[command(flatten)]
+    placement: PlacementArguments,
     /// Number of members that a read needs [default: a majority]
     #[arg(global = true, long, value_name = "COUNT")]
     read_quorum: Option<usize>,
@@ -341,6 +372,8 @@ impl ClusterArguments {
             protocol: self.protocol,
             members: (!self.members.is_empty()).then_some(self.members),
             spares: (!self.spares.is_empty()).then_some(self.spares),
+            replication_factor: self.placement.replication_factor,
+            racks: self.placement.racks(),
             read_quorum: self.read_quorum,
             write_quorum: self.write_quorum,
             reads: self.reads,
@@ -654,6 +687,13 @@ fn member(text: &str) -> Result<Member, String> {
         address: address.to_owned(),
         clients,
     })
+}
+
+fn rack(text: &str) -> Result<(String, Vec<u64>), String> {
+    let wrong = || "use NAME=IDS, such as east=0,1,2".to_owned();
+    let (name, ids) = text.split_once('=').ok_or_else(wrong)?;
+    let ids: Result<_, _> = ids.split(',').map(str::parse).collect();
+    Ok((name.to_owned(), ids.map_err(|_| wrong())?))
 }
 
 fn public_key(text: &str) -> Result<PublicKeyOf, String> {

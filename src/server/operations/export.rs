@@ -220,7 +220,7 @@ fn requests(
     let majority = operator.cluster.quorums.members().majority();
     let quorum = match operator.cluster.protocol.replication {
         Replication::LeaderLog => 1,
-        Replication::Ring => majority.min(2),
+        Replication::Ring => operator.cluster.placement.quorum(),
         Replication::Majority
         | Replication::Quorums
         | Replication::Byzantine
@@ -382,7 +382,8 @@ fn list_all(
     let members = members.ids();
     let are_enough = match cluster.protocol.replication {
         _ if needed == Needed::AnyMember => !sources.ids().is_empty(),
-        Replication::Ring => missing < members.len().min(2),
+        // The missing members must not be all the replicas that stored some write.
+        Replication::Ring => missing < cluster.placement.quorum(),
         Replication::Byzantine => 3 * missing < members.len(),
         Replication::Quorums => cluster
             .quorums

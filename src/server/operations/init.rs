@@ -1,6 +1,7 @@
 //! Creates a new cluster: `quorate init` writes each member's settings and key, and a systemd unit
 //! for any of them. `quorate extend` and `quorate rekey` change those files later.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
@@ -37,6 +38,10 @@ pub(crate) struct Plan {
     /// The host names or IP addresses of the members, one for each member. If the list is empty,
     /// all members run on this machine.
     pub hosts: Vec<String>,
+    /// The setting [`Settings::replication_factor`].
+    pub replication_factor: Option<u32>,
+    /// The setting [`Settings::racks`].
+    pub racks: Option<BTreeMap<String, Vec<u64>>>,
 }
 
 /// The reason why the cluster was not created. Files written before the error remain.
@@ -162,6 +167,8 @@ pub(crate) fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitEr
         cluster: Some(random().map_err(failed)? >> 1),
         protocol: Some(plan.protocol.name.into()),
         members: Some(plan.members()),
+        replication_factor: plan.replication_factor,
+        racks: plan.racks.clone(),
         password: plan.is_exposed().then(|| CLIENTS_PASSWORD.into()),
         ..Settings::default()
     };

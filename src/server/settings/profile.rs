@@ -120,7 +120,8 @@ pub enum Replication {
     LeaderLog,
     /// Of 3f + 1 replicas, at least f + 1 have executed the write, and up to f may be faulty.
     Byzantine,
-    /// Two of the key's three replicas on a hash ring store the write.
+    /// A majority of the key's replicas on a hash ring stores the write. The protocol obeys the
+    /// settings `replication_factor` and `racks`.
     Ring,
     /// The member that took the write stores it, and answers without waiting for others.
     Local,

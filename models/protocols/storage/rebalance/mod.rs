@@ -261,6 +261,7 @@ impl Scenario {
                 log: self.log(),
                 nodes: self.nodes(),
                 first: self.first(),
+                racks: vec![self.nodes()],
                 write_quorum: self.write_quorum,
                 missed_polls_max: None,
                 database: self.database(me),

@@ -408,6 +408,7 @@ fn on_ring(me: NodeId, members: u64, anti_entropy: Option<Shape>) -> Rebalance {
             .filter_map(ring)
             .find(fits)
             .expect("one in four fits"),
+        racks: vec![NodeSet::first(4)],
         write_quorum: rebalance::WriteQuorum::BothRings,
         missed_polls_max: None,
         database: Database {

@@ -6,6 +6,9 @@
 //! a get or a set needs such an agreement too. A key that is accessed only by commands with
 //! agreement is linearizable.
 //!
+//! The settings give the replication factor and each member's rack. `LOCAL_QUORUM` counts only the
+//! replicas in the rack of the member that takes the command, and is refused if that rack has none.
+//!
 //! All members except the spares are in the initial ring, and the spares may join it later. A
 //! majority of the members agrees on each step of a change of the ring. Without spares, the ring
 //! never changes, and tombstones are garbage-collected.
@@ -26,6 +29,7 @@ use crate::served::{
     RememberedRequest, RequestIds, Served, Stored,
 };
 use crate::settings::Cluster;
+use crate::settings::placement::Placement;
 use crate::settings::profile::{
     Deduplication, KeySuffixes, MemberChanges, Profile, Replication, StaleReads,
 };
@@ -36,13 +40,13 @@ use quorate_protocols::storage::database::{
     UnknownLevel, VALUE_BYTES_MAX, moment, physical,
 };
 use quorate_protocols::storage::rebalance::{
-    Call, Event, FACTOR, Proposal, Rebalance, Refusal, Stream, VIRTUAL_NODES, View,
+    Call, Event, FACTOR, Proposal, Rebalance, Refusal, Stream, VIRTUAL_NODES,
 };
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::kv::{self, Operation};
-use quorate_protocols::values::ring::Rack;
+use quorate_protocols::values::ring::Ring;
 
 /// The key suffix that makes a get or a set go through the agreement of a majority.
 const SERIAL: &str = "@SERIAL";
@@ -145,6 +149,13 @@ pub struct ClusterParameters {
     spares: NodeSet,
     replication_factor: u32,
     virtual_nodes_per_member: u32,
+    #[serde(skip_serializing_if = "is_one_rack")]
+    racks: Vec<NodeSet>,
+}
+
+/// True if the racks say nothing that the members and spares do not.
+fn is_one_rack(racks: &[NodeSet]) -> bool {
+    racks.len() == 1
 }
 
 pub(super) const PROFILE: Profile = Profile {
@@ -165,17 +176,22 @@ impl FromSettings for Rebalance {
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
         let members = cluster.quorums.members();
+        let factor = cluster.placement.factor;
+        // The default factor has always been recorded as `FACTOR`, even for fewer members.
+        let is_default = factor < FACTOR && factor as usize == members.len();
         ClusterParameters {
             members,
             spares: cluster.spares,
-            replication_factor: FACTOR,
+            replication_factor: if is_default { FACTOR } else { factor },
             virtual_nodes_per_member: VIRTUAL_NODES,
+            racks: cluster.placement.racks.clone(),
         }
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
-        Self::new(me, cluster.quorums.members(), cluster.spares)
-            .expect("the settings were checked: there is a member, and none is listed twice")
+        let Placement { factor, racks } = cluster.placement.clone();
+        Self::in_racks(me, cluster.quorums.members(), cluster.spares, factor, racks)
+            .expect("the settings were checked: there are enough members for the factor")
     }
 }
 
@@ -304,11 +320,7 @@ impl Calls for Rebalance {
                 client.agreed_call(call_id, state, Operation::Increment { key, by })
             }
             Command::Members(MemberChange::AddLearner(node)) => {
-                return propose(Proposal::Join {
-                    node,
-                    rack: Rack(0),
-                    virtual_nodes: VIRTUAL_NODES,
-                });
+                return propose(self.join(node));
             }
             Command::Members(MemberChange::Remove(node)) => {
                 return propose(Proposal::Leave { node });
@@ -367,12 +379,11 @@ impl Calls for Rebalance {
 }
 
 impl Health for Rebalance {
-    /// Any two members may be replicas of the same key, and a key has at most three replicas. So
-    /// every key keeps a quorum only if at most one member is unreachable.
+    /// A member is ready if it reaches a majority of the replicas of every key. During a change,
+    /// writes need such a majority in both rings.
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
-        let view = state.durable.view.as_ref();
-        let members = view.map_or_else(|| self.first.members(), View::members);
-        has_majority(members, reachable) && members.difference(reachable).len() <= 1
+        let view = self.view(&state.durable);
+        has_all_quorums(view.old(), reachable) && has_all_quorums(view.next(), reachable)
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
@@ -487,6 +498,15 @@ impl Audit<Self> for Rebalance {
     }
 }
 
+/// True if `reachable` includes a majority of the replicas of every key.
+fn has_all_quorums(ring: &Ring, reachable: NodeSet) -> bool {
+    // In the usual case, too few members are missing for any key to lose its majority.
+    let missing = ring.members().difference(reachable).len();
+    let mut replica_sets = ring.tokens().map(|(token, _)| ring.replica_set(token));
+    missing + ring.quorum() <= ring.factor()
+        || replica_sets.all(|replicas| has_majority(replicas, reachable))
+}
+
 /// Tells the operator why a change of the ring was not proposed.
 fn refused_change(refusal: Refusal) -> Answer {
     match refusal {
@@ -529,7 +549,9 @@ fn answer(event: database::Event, client: &mut Client) -> Answer {
         database::Event::Refused { refusal, .. } => match refusal {
             database::Refusal::Busy => Answer::Busy,
             database::Refusal::Unavailable => Answer::Refused(
-                "a key has fewer replicas than this level needs: use a lower level".into(),
+                "the key has fewer replicas than this level needs, or none in this member's rack \
+                 for LOCAL_QUORUM: use another level"
+                    .into(),
             ),
             database::Refusal::Malformed => Answer::Refused(std::format!(
                 "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
