@@ -17,6 +17,7 @@ mod fuzz;
 mod in_process;
 mod journal;
 mod keyspace;
+mod levels;
 mod limits;
 mod logs;
 mod maelstrom;

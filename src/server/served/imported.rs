@@ -35,6 +35,20 @@ pub(crate) struct ForeignRequest {
     key: Option<String>,
 }
 
+/// Returns a write without this suffix of its key. The suffix asks for a consistency level, and is
+/// part of neither a request id nor a remembered command.
+pub(crate) fn without_suffix(mut command: Command, suffix: &str) -> Command {
+    if let Command::Set { key, .. }
+    | Command::Delete { key }
+    | Command::CompareAndSwap { key, .. }
+    | Command::Add { key, .. } = &mut command
+        && key.ends_with(suffix)
+    {
+        key.truncate(key.len() - suffix.len());
+    }
+    command
+}
+
 impl ForeignRequest {
     pub(crate) fn parse(token: &str) -> Option<Self> {
         let mut parts = token.split_once('.')?.0.split('-').skip(1);

@@ -646,7 +646,14 @@ impl Connection {
     async fn read(&mut self, name: &str, keys: &[&str]) -> Value {
         let mut values = Vec::new();
         for key in keys {
-            let value = self.command(Command::Get { key: (*key).into() }).await;
+            let mut reply = self.execute(Command::Get { key: (*key).into() }).await;
+            // Only `MGET` shows a value's age. The others would take it for a part of the value.
+            if name != "MGET"
+                && let Reply::Answer(Answer::Aged { value, .. }) = reply
+            {
+                reply = Reply::Answer(Answer::Value(value));
+            }
+            let value = self.value(reply);
             if let Value::Error(_) = value {
                 return value;
             }
@@ -854,9 +861,14 @@ impl Connection {
     }
 
     async fn execute(&mut self, command: Command) -> Reply {
-        let Some(retry) = self.foreign.as_ref().filter(|it| it.is_for(&command)) else {
+        let Some(retry) = &self.foreign else {
             return self.ask(RequestKind::Command(command)).await;
         };
+        let suffixes = locked(&self.shared.settings.cluster).protocol.suffixes;
+        let retried = imported::without_suffix(command.clone(), suffixes.linearizable);
+        if !retry.is_for(&retried) {
+            return self.ask(RequestKind::Command(command)).await;
+        }
         let Some(key) = retry.entry.clone() else {
             return Reply::Answer(Answer::Forgotten);
         };
@@ -868,7 +880,7 @@ impl Connection {
         }
         self.foreign.iter_mut().for_each(|retry| retry.entry = None);
         Reply::Answer(imported::answer(
-            command,
+            retried,
             &entry.bytes().unwrap_or_default(),
         ))
     }

@@ -2,9 +2,9 @@
 //!
 //! A key may end in `@` and a consistency level, such as `colour@ONE`. The default level is a
 //! quorum. An unknown level in capitals is an error. Some commands need the agreement of a
-//! majority, and so accept no level: those that compare, add or carry a request id. With `@SERIAL`,
-//! a get or a set needs such an agreement too. A key that is accessed only by commands with
-//! agreement is linearizable.
+//! majority, and so accept no level: those that compare, add or carry a request id. Every command
+//! accepts `@SERIAL`, with which a get, a set or a delete needs such an agreement too. A key that
+//! is accessed only by commands with agreement is linearizable.
 //!
 //! The settings give the replication factor and each member's rack. `LOCAL_QUORUM` counts only the
 //! replicas in the rack of the member that takes the command, and is refused if that rack has none.
@@ -48,7 +48,7 @@ use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::kv::{self, Operation};
 use quorate_protocols::values::ring::Ring;
 
-/// The key suffix that makes a get or a set go through the agreement of a majority.
+/// The key suffix that makes any command go through the agreement of a majority.
 const SERIAL: &str = "@SERIAL";
 /// The maximum time by which a request id may be ahead of this member's clock, in milliseconds.
 /// This is the assumed maximum skew between the members' clocks.
@@ -63,39 +63,65 @@ pub struct Client {
     level: Level,
 }
 
-/// Splits a key into its name and its consistency level, if it has one.
-fn split(key: String) -> Result<(String, Option<Level>), Answer> {
-    let Some((name, word)) = key.rsplit_once('@') else {
-        return Ok((key, None));
-    };
-    let is_word = |letter: char| letter.is_ascii_uppercase() || letter == '_';
-    if word.is_empty() || !word.chars().all(is_word) {
-        return Ok((key, None));
+/// The consistency that the end of a key asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Suffix {
+    /// The key has no suffix, so the command and its connection decide.
+    Absent,
+    /// A plain read or write at this level.
+    Level(Level),
+    /// The agreement of a majority.
+    Serial,
+}
+
+/// Splits a key into its name and its suffix.
+fn split(key: &str) -> Result<(String, Suffix), Answer> {
+    if let Some(name) = key.strip_suffix(SERIAL) {
+        return Ok((name.into(), Suffix::Serial));
     }
+    let is_letter = |letter: char| letter.is_ascii_uppercase() || letter == '_';
+    let is_word = |word: &str| !word.is_empty() && word.chars().all(is_letter);
+    let Some((name, word)) = key.rsplit_once('@').filter(|(_, word)| is_word(word)) else {
+        return Ok((key.into(), Suffix::Absent));
+    };
     match word.parse() {
-        Ok(level) => Ok((name.into(), Some(level))),
-        Err(unknown) => Err(Answer::Refused(unknown.to_string())),
+        Ok(level) => Ok((name.into(), Suffix::Level(level))),
+        Err(unknown) => Err(Answer::Refused(std::format!("{unknown} SERIAL"))),
     }
 }
 
 /// Returns the key of a command that needs the agreement of a majority, without any `@SERIAL`.
 /// Refuses a key with any other level.
-fn key_of_agreed(key: String) -> Result<String, Answer> {
-    if let Some(name) = key.strip_suffix(SERIAL) {
-        return Ok(name.into());
-    }
-    let (name, _) = split(key.clone())?;
-    if name != key {
-        return Err(Answer::Refused(
+fn key_of_agreed(key: &str) -> Result<String, Answer> {
+    match split(key)? {
+        (name, Suffix::Absent | Suffix::Serial) => Ok(name),
+        (_, Suffix::Level(_)) => Err(Answer::Refused(
             "a majority agrees on commands that compare, add or carry a request id: leave out the \
-             level"
+             level, or use @SERIAL"
                 .into(),
-        ));
+        )),
     }
-    Ok(name)
 }
 
 impl Client {
+    /// True if commands on this key carry request ids, whatever suffix the key has.
+    fn has_id_for(&self, key: &str) -> bool {
+        split(key).is_ok_and(|(name, _)| self.keyed.has_id_for(&name))
+    }
+
+    /// True if a set or a delete of this key needs the agreement of a majority.
+    fn agrees_on_writes(&self, key: &str) -> bool {
+        key.ends_with(SERIAL) || self.has_id_for(key)
+    }
+
+    /// Returns the name of a key that is read or written without agreement, and the level.
+    fn plain(&self, key: &str) -> Result<(String, Level), Answer> {
+        Ok(match split(key)? {
+            (name, Suffix::Level(level)) => (name, level),
+            (name, Suffix::Absent | Suffix::Serial) => (name, self.level),
+        })
+    }
+
     /// Builds a call that carries a request id, so that it takes effect once, by agreement of a
     /// majority.
     fn agreed_call(
@@ -255,51 +281,48 @@ impl Calls for Rebalance {
         command: Command,
     ) -> Result<Call, Answer> {
         let now = now();
-        let write = |key, level: Option<Level>, value, client: &Client| database::Call::Write {
+        let write = |key, level, value, client: &Client| database::Call::Write {
             call_id,
             now,
             writes: std::vec![(key, value)],
-            level: level.unwrap_or(client.level),
+            level,
             token: client.token.clone(),
-        };
-        let has_id = |client: &Client, key: &str| {
-            split(key.into()).is_ok_and(|(key, _)| client.keyed.has_id_for(&key))
         };
         let propose = |proposal| Ok(Call::Change { call_id, proposal });
         let call = match command {
             Command::Get { key } if key.ends_with(SERIAL) => database::Call::Transact {
                 call_id,
                 now,
-                key: key_of_agreed(key)?,
+                key: key_of_agreed(&key)?,
                 change: None,
             },
             Command::Get { key } => {
-                let (key, level) = split(key)?;
+                let (key, level) = client.plain(&key)?;
                 database::Call::Read {
                     call_id,
                     key,
-                    level: level.unwrap_or(client.level),
+                    level,
                     token: client.token.clone(),
                 }
             }
-            Command::Set { key, value } if key.ends_with(SERIAL) || has_id(client, &key) => {
-                let key = key_of_agreed(key)?;
+            Command::Set { key, value } if client.agrees_on_writes(&key) => {
+                let key = key_of_agreed(&key)?;
                 client.agreed_call(call_id, state, Operation::Put { key, value })
             }
             Command::Set { key, value } => {
-                let (key, level) = split(key)?;
+                let (key, level) = client.plain(&key)?;
                 write(key, level, Some(value), client)
             }
-            Command::Delete { key } if has_id(client, &key) => {
-                let key = key_of_agreed(key)?;
+            Command::Delete { key } if client.agrees_on_writes(&key) => {
+                let key = key_of_agreed(&key)?;
                 client.agreed_call(call_id, state, Operation::Delete { key })
             }
             Command::Delete { key } => {
-                let (key, level) = split(key)?;
+                let (key, level) = client.plain(&key)?;
                 write(key, level, None, client)
             }
-            Command::CompareAndSwap { key, expected, new } if has_id(client, &key) => {
-                let key = key_of_agreed(key)?;
+            Command::CompareAndSwap { key, expected, new } if client.has_id_for(&key) => {
+                let key = key_of_agreed(&key)?;
                 let operation = Operation::CompareAndSwap { key, expected, new };
                 client.agreed_call(call_id, state, operation)
             }
@@ -309,14 +332,14 @@ impl Calls for Rebalance {
             Command::CompareAndSwap { key, expected, new } => database::Call::Transact {
                 call_id,
                 now,
-                key: key_of_agreed(key)?,
+                key: key_of_agreed(&key)?,
                 change: Some(CompareAndSet {
                     expected,
                     new: Some(new),
                 }),
             },
             Command::Add { key, by } => {
-                let key = key_of_agreed(key)?;
+                let key = key_of_agreed(&key)?;
                 client.agreed_call(call_id, state, Operation::Increment { key, by })
             }
             Command::Members(MemberChange::AddLearner(node)) => {
@@ -445,7 +468,7 @@ impl Health for Rebalance {
 impl RequestIds<Self> for Rebalance {
     fn assign_request_id(&self, client: &mut Client, state: &State<Self>, key: Option<&str>) {
         let known = client.known(state);
-        let key = key.map(|key| split(key.into()).map_or_else(|_| key.into(), |(key, _)| key));
+        let key = key.map(|key| split(key).map_or_else(|_| key.into(), |(name, _)| name));
         client.keyed.assign(key.as_deref(), |_| known);
     }
 
