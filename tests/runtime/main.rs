@@ -11,6 +11,7 @@ mod causal;
 mod clocks;
 mod commands;
 mod counters;
+mod database;
 mod deadlines;
 mod demo;
 mod fuzz;
