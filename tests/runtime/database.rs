@@ -98,27 +98,29 @@ fn an_increment_that_spans_a_collection_does_not_revive_a_deleted_value() {
 fn increment_across_a_collection(collect_ms: u32) {
     let options = format!("--chaos {LONG_DEADLINE} {PATIENT} --bootstrap");
     let mut members = Members::prepare("database", 5, &options);
-    let ([a, b, c], [d, e]) = placement(&members, "k");
+    let ([stale, second, third], [calling, idle]) = placement(&members, "k");
     for id in 0..5 {
-        let ms = if id == a { collect_ms } else { 200 };
+        let ms = if id == stale { collect_ms } else { 200 };
         members.serve(id, &format!("--timeout=collect_ms={ms}"));
     }
-    let mut client = members.connect_patiently(b);
+    let mut client = members.connect_patiently(second);
     assert_eq!(ask(&mut client, "SET k@SERIAL 100"), "OK");
     eventually("the value at all replicas", || {
-        [a, b, c].iter().all(|id| count(&members, *id, "keys") == 1)
+        [stale, second, third]
+            .iter()
+            .all(|id| count(&members, *id, "keys") == 1)
     });
 
-    cut(&members, a, &[b, c, e]);
-    cut(&members, d, &[b, c, e]);
+    cut(&members, stale, &[second, third, idle]);
+    cut(&members, calling, &[second, third, idle]);
     ask(&mut client, "SESSION KEY k");
     assert_eq!(ask(&mut client, "DEL k"), "1");
     assert_eq!(ask(&mut client, "GET k@SERIAL"), NIL);
 
-    let increment = begin(&members, d, "INCR k");
-    heal(&members, a);
-    await_collection(&members, [(a, 0), (b, 0), (c, 0)], &increment);
-    heal(&members, d);
+    let increment = begin(&members, calling, "INCR k");
+    heal(&members, stale);
+    await_collection(&members, [(stale, 0), (second, 0), (third, 0)], &increment);
+    heal(&members, calling);
 
     assert_eq!(increment.join().unwrap(), "1");
     assert_eq!(ask(&mut client, "GET k@SERIAL"), "1");
@@ -131,20 +133,20 @@ fn a_read_that_spans_the_collection_of_another_key_finds_its_value() {
     // Anti-entropy would bring the key to the replica that is to miss it.
     let timeouts = "--timeout=collect_ms=200 --timeout=compare_ms=600000";
     let members = start(5, &format!("{LONG_DEADLINE} {PATIENT} {timeouts}"));
-    let ([a, b, c], [d, e]) = placement(&members, "k");
+    let ([first, second, stale], [reading, writing]) = placement(&members, "k");
     let mut keys = (0..1000).map(|number| format!("other{number}"));
-    let neighbour = keys.find(|key| placement(&members, key).0 == [a, b, c]);
-    let mut writer = members.connect_patiently(e);
+    let neighbour = keys.find(|key| placement(&members, key).0 == [first, second, stale]);
+    let mut writer = members.connect_patiently(writing);
 
-    cut(&members, e, &[c]);
+    cut(&members, writing, &[stale]);
     assert_eq!(ask(&mut writer, "SET k 1"), "OK");
-    cut(&members, d, &[b, c]);
-    let read = begin(&members, d, "GET k");
+    cut(&members, reading, &[second, stale]);
+    let read = begin(&members, reading, "GET k");
     let delete = format!("DEL {}@ALL", neighbour.unwrap());
-    assert_eq!(ask(&mut members.connect_patiently(a), &delete), "1");
+    assert_eq!(ask(&mut members.connect_patiently(first), &delete), "1");
     assert_eq!(ask(&mut writer, "SET k 2"), "OK");
-    await_collection(&members, [(a, 1), (b, 1), (c, 0)], &read);
-    cut(&members, d, &[b]);
+    await_collection(&members, [(first, 1), (second, 1), (stale, 0)], &read);
+    cut(&members, reading, &[second]);
 
     let value = read.join().unwrap();
     assert!(value == "1" || value == "2", "{value}");
