@@ -14,7 +14,7 @@ use changes::{ChangeLog, Readiness};
 use clock_guard::ClockGuard;
 use metrics::Scrape;
 use quorate_machine::{NodeId, NodeSet, State};
-use quorate_protocols::values::transaction::{Action, Batch};
+use quorate_protocols::values::transaction::Batch;
 use quorate_protocols::values::wall_clock::{Doubt, Proposal, Witnesses};
 use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
@@ -40,9 +40,6 @@ pub use value::Value;
 /// The size of one page, in bytes, when `FETCH` or `EXPORT` sends state to an operator. A page of
 /// `FETCH` fits in one reply even in hexadecimal.
 const PAGE_BYTES: usize = 30_000;
-/// The longest time for which a batch of transactions waits until the member has first compared its
-/// clock with the other members' clocks.
-const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// A member of a cluster.
 pub struct Member<M: Served, F, S> {
@@ -61,13 +58,25 @@ pub struct Member<M: Served, F, S> {
     held: Vec<Held>,
 }
 
-/// A batch of transactions that waits until the member has compared its clock with the other
-/// members' clocks.
+/// A batch of transactions that waits for readings of the other members' clocks.
 struct Held {
+    /// The first round of probes whose readings count.
+    first_round: u64,
+    /// The time at which the batch goes on without a trusted time.
     until: Duration,
     connection: u64,
-    command: Command,
+    batch: Batch,
     reply_to: SyncSender<Reply>,
+}
+
+impl Held {
+    /// The time at which the batch is to be stamped, unless further readings arrive.
+    fn due(&self, guard: &ClockGuard) -> Duration {
+        match guard.confirm(self.first_round) {
+            Err(Doubt::Uncompared) => self.until,
+            Ok(()) | Err(Doubt::FarOff { .. }) => Duration::ZERO,
+        }
+    }
 }
 
 /// The reason why a member takes no part: it sends no messages, and executes no commands.
@@ -144,10 +153,11 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         })
     }
 
-    /// Makes the member refuse transactions while its clock differs from the clocks of the others
-    /// by more than `tolerance_ms`. This has no effect unless the protocol puts timestamps into its
-    /// log.
-    pub(crate) fn comparing_clocks(mut self, tolerance_ms: u32) -> Self {
+    /// Makes the member stamp each batch of transactions with its clock, and trust the stamp only
+    /// if the clocks of the others agree within `tolerance_ms`. This has no effect unless the
+    /// protocol puts timestamps into its log.
+    #[must_use]
+    pub fn comparing_clocks(mut self, tolerance_ms: u32) -> Self {
         let node = self.event_loop.node_id();
         let witnesses = self.clock_witnesses();
         self.clock_guard = witnesses.map(|it| ClockGuard::new(node, tolerance_ms, it));
@@ -155,9 +165,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     /// The time at which the member has something to do without any input, if there is one.
-    pub(crate) fn wakes_at(&self) -> Option<Duration> {
-        let probe = self.clock_guard.as_ref().map(ClockGuard::next_probe);
-        self.event_loop.wakes_at().into_iter().chain(probe).min()
+    pub fn wakes_at(&self) -> Option<Duration> {
+        let for_clocks = self.clock_guard.iter().flat_map(|guard| {
+            let held = self.held.iter().filter(|_| !self.waits_for_disk());
+            let probe = guard.next_probe(self.awaited_round());
+            held.map(|held| held.due(guard)).chain([probe])
+        });
+        for_clocks.chain(self.event_loop.wakes_at()).min()
     }
 
     /// Runs one batch of the event loop without blocking. Takes no requests while too many batches
@@ -232,8 +246,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         };
         let events = self.event_loop.run_batch_admitting(now, calls, admits)?;
         // Clock probes from other members are answered at once, because any delay makes the
-        // comparison of clocks less precise.
-        if self.event_loop.io().transport.has_notes() && self.compare_clocks(&clock) {
+        // comparison of clocks less precise. The probes for a new batch leave at once too.
+        let is_urgent = self.event_loop.io().transport.has_notes() || !self.held.is_empty();
+        if is_urgent && self.compare_clocks(&clock) {
             self.event_loop.io_mut().transport.flush();
         }
         self.answer(clock, events)?;
@@ -261,40 +276,79 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// trusted. Returns false if the member has no clock guard.
     fn compare_clocks(&mut self, uptime: impl Fn() -> Duration) -> bool {
         let witnesses = self.clock_witnesses();
+        let awaited = self.awaited_round();
         let (Some(guard), Some(witnesses)) = (&mut self.clock_guard, witnesses) else {
             return false;
         };
-        guard.advance(&mut self.event_loop.io_mut().transport, witnesses, uptime);
+        let transport = &mut self.event_loop.io_mut().transport;
+        guard.advance(transport, witnesses, awaited, uptime);
         true
     }
 
-    /// The reason why the member's clock cannot be trusted for timestamps now, if there is one.
-    fn clock_doubt(&self) -> Option<Doubt> {
-        self.clock_guard.as_ref()?.stamp().err()
+    /// The latest round of probes for which a batch waits, if any does.
+    fn awaited_round(&self) -> Option<u64> {
+        self.held.iter().map(|held| held.first_round).max()
     }
 
-    /// Turns a command into a call of the machine. A batch of transactions first gets a timestamp
-    /// from the clock guard; while the guard doubts the clock, the batch is held back or refused
-    /// instead. Other commands carry no timestamp.
-    fn stamp_and_call(&mut self, now: Duration, mut held: Held) -> Result<Option<M::Call>, Stop> {
-        if let (Some(guard), Command::Batch(batch)) = (&self.clock_guard, &mut held.command) {
-            match guard.stamp() {
-                Ok(time) => batch.now = time,
-                // Only the leader sets the quota, so a leader must be able to do that even with a
-                // wrong clock. The timestamp 0 is harmless, because it makes no key expire.
-                Err(_) if only_sets_quota(batch) => batch.now = 0,
-                Err(Doubt::Uncompared) if now < held.until => {
-                    self.held.push(held);
-                    return Ok(None);
-                }
-                Err(doubt) => {
-                    let refusal = format!("BUSY {doubt}; the command was not executed");
-                    let _ = held.reply_to.try_send(Reply::Value(Value::Error(refusal)));
-                    return Ok(None);
-                }
-            }
+    /// The reason why the member's clock cannot be trusted for timestamps now, if there is one.
+    pub(crate) fn clock_doubt(&self) -> Option<Doubt> {
+        self.clock_guard.as_ref()?.doubt()
+    }
+
+    /// Takes a batch of transactions from a client.
+    fn take_batch(
+        &mut self,
+        now: Duration,
+        connection: u64,
+        batch: Batch,
+        reply_to: SyncSender<Reply>,
+    ) -> Result<Option<M::Call>, Stop> {
+        let (Some(guard), Some(keyspace)) = (&self.clock_guard, self.keyspace()) else {
+            return self.call(now, connection, Command::Batch(batch), reply_to);
+        };
+        // The keyspace would refuse all of this batch, but it would record that refusal under the
+        // request id, and so repeat it to a client that tries again at another member.
+        if let Some(doubt @ Doubt::FarOff { .. }) = guard.doubt()
+            && (batch.transactions.iter()).all(|steps| keyspace.depends_on_time(steps))
+        {
+            let refusal =
+                format!("BUSY {doubt}; the command depends on time, and was not executed");
+            let _ = reply_to.try_send(Reply::Value(Value::Error(refusal)));
+            return Ok(None);
         }
-        self.call(now, held.connection, held.command, held.reply_to)
+        let held = Held {
+            first_round: guard.first_round_for(&batch),
+            // The rest of the client's time is left for the protocol.
+            until: now + self.requests.timeout / 3,
+            connection,
+            batch,
+            reply_to,
+        };
+        self.stamp_and_call(now, held)
+    }
+
+    /// Stamps a batch and turns it into a call of the machine, unless the batch has to wait for
+    /// readings of the other clocks.
+    fn stamp_and_call(&mut self, now: Duration, mut held: Held) -> Result<Option<M::Call>, Stop> {
+        if let Some(guard) = &self.clock_guard {
+            if now < held.due(guard) {
+                self.held.push(held);
+                return Ok(None);
+            }
+            // A protocol without a quorum would not refuse the batch in the time that is left, and
+            // the client would be told that the outcome is unknown.
+            if held.until <= now && self.unreadiness().is_some() {
+                let _ = held.reply_to.try_send(Reply::Answer(Answer::Busy));
+                return Ok(None);
+            }
+            guard.stamp(&mut held.batch, held.first_round);
+        }
+        self.call(
+            now,
+            held.connection,
+            Command::Batch(held.batch),
+            held.reply_to,
+        )
     }
 
     fn log_changes(&mut self, now: Duration) {
@@ -436,9 +490,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             || (self.roster())
                 .is_some_and(|it| machine.is_ready_through(state, &it.reachable_from_others()));
         let excluded = self.exclusion().map(|exclusion| exclusion.to_string());
-        excluded
-            .or_else(|| (!is_ready).then(|| "too few members answer or none leads".into()))
-            .or_else(|| self.clock_doubt().map(|doubt| doubt.to_string()))
+        excluded.or_else(|| (!is_ready).then(|| "too few members answer or none leads".into()))
     }
 
     /// True if the reachable members are a quorum without `absent`. In a cluster of more than 64, a
@@ -622,6 +674,14 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let resident = memory_stats::memory_stats().map(|it| it.physical_mem.to_string());
         states.extend(resident.map(|bytes| ("used_memory_rss", bytes)));
         states.push(("ready", self.unreadiness().unwrap_or_else(|| "yes".into())));
+        if let Some(guard) = &self.clock_guard {
+            let clock = match guard.doubt() {
+                None => "agrees",
+                Some(Doubt::Uncompared) => "uncompared",
+                Some(Doubt::FarOff { .. }) => "far_off",
+            };
+            states.push(("clock", clock.into()));
+        }
         if let Some(membership) = self.membership() {
             let stage = if membership.is_committed {
                 "committed"
@@ -659,15 +719,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             return Ok(None);
         }
         let value = match kind {
-            RequestKind::Command(command) => {
-                let held = Held {
-                    until: now + HOLD_MAX,
-                    connection,
-                    command,
-                    reply_to,
-                };
-                return self.stamp_and_call(now, held);
+            RequestKind::Command(Command::Batch(batch)) => {
+                return self.take_batch(now, connection, batch, reply_to);
             }
+            RequestKind::Command(command) => return self.call(now, connection, command, reply_to),
             RequestKind::GaveUp => {
                 self.held.retain(|held| held.connection != connection);
                 self.requests.give_up(connection);
@@ -846,9 +901,4 @@ fn done(outcome: Result<(), String>) -> Value {
         Ok(()) => Value::Simple("OK".into()),
         Err(why) => Value::Error(format!("ERR {why}")),
     }
-}
-
-fn only_sets_quota(batch: &Batch) -> bool {
-    let mut transactions = batch.transactions.iter();
-    transactions.all(|steps| matches!(steps[..], [(_, Action::SetQuota(_))]))
 }

@@ -169,9 +169,9 @@ pub struct Settings {
     /// clocks.
     pub lease_drift_ms: Option<u32>,
     /// With `raft` and `pbft`, the largest difference between two members' clocks that counts as
-    /// agreement, in milliseconds. A member whose clock differs more refuses commands. A key can
-    /// expire early by up to twice this tolerance, because two clocks may lie on either side of a
-    /// third. Too small a value makes members refuse needlessly.
+    /// agreement, in milliseconds. A member whose clock differs more refuses the commands that
+    /// depend on time. A key can expire early by up to twice this tolerance, because two clocks may
+    /// lie on either side of a third. Too small a value makes members refuse needlessly.
     pub clock_tolerance_ms: Option<u32>,
     /// The timeouts that differ from the protocol's defaults, by name, in milliseconds.
     pub timeouts: Option<BTreeMap<String, u32>>,

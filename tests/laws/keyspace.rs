@@ -24,6 +24,7 @@ fn run(
         .map(|key| (key.to_string().into(), action.clone()));
     let batch = Batch {
         now,
+        is_time_trusted: true,
         is_logged: true,
         transactions: [steps.collect()].into(),
     };

@@ -21,7 +21,16 @@ fn witnesses(members: usize, needed: usize) -> Witnesses {
 fn having_read(clocks: &[u64]) -> Comparison {
     let mut comparison = Comparison::new(TOLERANCE);
     for (node, &clock) in (1..).map(NodeId).zip(clocks) {
-        comparison.on_message(node, Message::Answer { asked_at: 0, clock }, 0, 0);
+        comparison.on_message(
+            node,
+            Message::Answer {
+                round: 0,
+                asked_at: 0,
+                clock,
+            },
+            0,
+            0,
+        );
     }
     comparison
 }
@@ -35,7 +44,7 @@ proptest! {
         error in -4_000..4_000_i64,
     ) {
         let mut comparison = Comparison::new(TOLERANCE);
-        let answer = Message::Answer { asked_at: 0, clock: START + there };
+        let answer = Message::Answer { round: 0, asked_at: 0, clock: START + there };
         comparison.on_message(NodeId(1), answer, 0, there + back);
         let uptime = there + back + age;
         let clock = (START + uptime).saturating_add_signed(error);
@@ -53,7 +62,8 @@ proptest! {
         own in prop_oneof![Just(0), Just(u64::MAX), any::<u64>()],
     ) {
         let mut comparison = Comparison::new(TOLERANCE);
-        comparison.on_message(NodeId(1), Message::Answer { asked_at, clock: theirs }, own, 5);
+        let answer = Message::Answer { round: 0, asked_at, clock: theirs };
+        comparison.on_message(NodeId(1), answer, own, 5);
         let _ = comparison.check(own, 9, witnesses(2, 1)).map_err(|doubt| doubt.to_string());
         comparison.admits(Proposal::Ordered(theirs), own, 9, witnesses(2, 1));
     }
@@ -91,15 +101,39 @@ fn a_replica_with_a_wrong_clock_judges_by_the_clocks_of_the_others() {
 #[test]
 fn a_slow_or_overtaken_answer_is_ignored() {
     let mut comparison = Comparison::new(TOLERANCE);
-    let answer = |asked_at, clock| Message::Answer { asked_at, clock };
+    let answer = |round, asked_at, clock| Message::Answer {
+        round,
+        asked_at,
+        clock,
+    };
     let late = ROUND_TRIP_MS_MAX + 1;
-    comparison.on_message(NodeId(1), answer(0, START), 0, late);
+    comparison.probe(0);
+    comparison.on_message(NodeId(1), answer(1, 0, START), 0, late);
     let verdict = comparison.check(START, late, witnesses(2, 1));
     assert_eq!(verdict, Err(Doubt::Uncompared));
 
-    comparison.on_message(NodeId(1), answer(late, START), 0, late);
-    comparison.on_message(NodeId(1), answer(late - 1, 0), 0, late);
+    comparison.probe(late);
+    comparison.probe(late);
+    comparison.on_message(NodeId(1), answer(3, late, START), 0, late);
+    comparison.on_message(NodeId(1), answer(2, late, 0), 0, late);
     assert_eq!(comparison.check(START, late, witnesses(2, 1)), Ok(()));
+}
+
+#[test]
+fn an_answer_to_a_round_that_has_not_begun_confirms_nothing() {
+    let mut comparison = having_read(&[START]);
+    let answer = Message::Answer {
+        round: 1,
+        asked_at: 0,
+        clock: START,
+    };
+    comparison.on_message(NodeId(1), answer, START, 0);
+    let verdict = comparison.confirm(1, START, 0, witnesses(2, 1));
+    assert_eq!(verdict, Err(Doubt::Uncompared));
+
+    comparison.probe(0);
+    comparison.on_message(NodeId(1), answer, START, 0);
+    assert_eq!(comparison.confirm(1, START, 0, witnesses(2, 1)), Ok(()));
 }
 
 #[test]
@@ -130,7 +164,9 @@ fn a_dead_member_does_not_vouch_for_a_drifting_clock() {
     );
 
     let uptime = OBJECTION_MS_MAX + 1;
+    comparison.probe(uptime);
     let answer = Message::Answer {
+        round: 1,
         asked_at: uptime,
         clock: START + uptime - 2 * TOLERANCE,
     };

@@ -3,6 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
+use quorate_server::ports::redis::remote::display;
+
 use crate::members::{Members, eventually};
 
 const THIRTY_DAYS_MS: i64 = 30 * 86_400_000;
@@ -20,8 +22,9 @@ fn with_expiring_keys(protocol: &str, count: usize, options: &str) -> Members {
     members
 }
 
+/// Waits until a member serves, and has compared its clock.
 fn await_ready(members: &Members, id: usize) {
-    eventually("readiness", || members.info(id, "ready") == "yes");
+    eventually("readiness", || members.ask(id, "SET ready 1 PX 1") == "OK");
 }
 
 fn set_clock(members: &Members, id: usize, error_ms: i64) {
@@ -34,7 +37,8 @@ fn assert_refuses(members: &Members, id: usize, side: &str) {
         assert!(reply.starts_with("BUSY this member's clock is"), "{reply}");
         assert!(reply.contains(side), "{reply}");
     }
-    assert_ne!(members.info(id, "ready"), "yes");
+    assert_eq!(members.info(id, "clock"), "far_off");
+    eventually("a write", || members.ask(id, "SET plain 1") == "OK");
 }
 
 fn assert_nothing_expired(members: &Members, id: usize) {
@@ -57,7 +61,7 @@ fn each_member_in_turn_has_a_wrong_clock(protocol: &str, count: usize) {
     }
     let log = members.log(0);
     assert!(
-        log.contains("n0 refuses commands: this member's clock"),
+        log.contains("n0 refuses what depends on time: this member's clock"),
         "{log}"
     );
     assert!(log.contains("agrees with the others again"), "{log}");
@@ -71,6 +75,141 @@ fn no_single_clock_of_raft_makes_keys_expire() {
 #[test]
 fn no_single_clock_of_pbft_makes_keys_expire() {
     each_member_in_turn_has_a_wrong_clock("pbft", 4);
+}
+
+fn only_what_depends_on_time_is_refused(protocol: &str, count: usize) {
+    let mut members = with_expiring_keys(protocol, count, "");
+    members.kill(count - 1);
+    // No two of the remaining clocks agree.
+    for (id, error_ms) in (0..count - 1).zip([0, 60_000, 120_000]) {
+        set_clock(&members, id, error_ms);
+    }
+    for id in 0..count - 1 {
+        eventually("a write", || members.ask(id, "SET plain 1") == "OK");
+        eventually("a doubt", || {
+            members.ask(id, "GET lock").starts_with("BUSY")
+        });
+        eventually("a write", || members.ask(id, "SET plain 2") == "OK");
+        eventually("a read", || members.ask(id, "GET plain") == "2");
+        eventually("readiness", || members.info(id, "ready") == "yes");
+        // These two commands share a batch.
+        let commands = [["GET", "lock"].as_slice(), &["GET", "plain"]];
+        eventually("one refusal", || {
+            let replies = members.connect(id).ask_all(&commands).unwrap();
+            display(&replies[0]).starts_with("BUSY this member's clock")
+                && display(&replies[1]) == "2"
+        });
+    }
+}
+
+#[test]
+fn raft_refuses_only_what_depends_on_time() {
+    only_what_depends_on_time_is_refused("raft", 3);
+}
+
+#[test]
+fn pbft_refuses_only_what_depends_on_time() {
+    only_what_depends_on_time_is_refused("pbft", 4);
+}
+
+/// Members that can be frozen together with their clocks.
+#[cfg(target_os = "linux")]
+mod frozen {
+    use std::fs::{self, File};
+    use std::io::Write as _;
+    use std::path::PathBuf;
+    use std::process::Command;
+    use std::thread;
+    use std::time::{Duration, Instant};
+
+    use super::await_ready;
+    use crate::members::{Members, ask, eventually};
+
+    const TIME_TO_LIVE: Duration = Duration::from_secs(2);
+    const TOLERANCE: Duration = Duration::from_secs(1);
+
+    /// The file with the time for which a member has been frozen: see `frozen_clocks.c`.
+    fn lag_file(members: &Members, id: usize) -> PathBuf {
+        members.directory.path().join(format!("frozen-{id}"))
+    }
+
+    fn start(protocol: &str, count: usize) -> Members {
+        let mut members = Members::prepare(protocol, count, "--chaos");
+        let source = members.directory.path().join("frozen_clocks.c");
+        let library = source.with_extension("so");
+        fs::write(&source, include_str!("frozen_clocks.c")).unwrap();
+        let mut cc = Command::new("cc");
+        cc.args(["-shared", "-fPIC", "-o"])
+            .args([&library, &source]);
+        assert!(cc.status().unwrap().success());
+        for id in 0..count {
+            let lag = lag_file(&members, id);
+            fs::write(&lag, 0_i64.to_ne_bytes()).unwrap();
+            members.wrapper = vec![
+                "env".into(),
+                format!("LD_PRELOAD={}", library.display()),
+                format!("FROZEN_NS={}", lag.display()),
+            ];
+            members.serve(id, "--bootstrap");
+        }
+        (0..count).for_each(|id| await_ready(&members, id));
+        members
+    }
+
+    /// Freezes a member for longer than the time to live, and lets it take a lock as it wakes.
+    /// Then the member's clock is set right, and another client asks `other` for the same lock.
+    fn assert_one_holder(members: &mut Members, frozen: usize, other: usize) {
+        let mut first = members.connect(frozen);
+        members.signal(frozen, "STOP");
+        let stopped = Instant::now();
+        thread::sleep(TIME_TO_LIVE + TOLERANCE);
+        let lag = stopped.elapsed();
+        let mut file = File::options()
+            .write(true)
+            .open(lag_file(members, frozen))
+            .unwrap();
+        file.write_all(&i64::try_from(lag.as_nanos()).unwrap().to_ne_bytes())
+            .unwrap();
+        members.signal(frozen, "CONT");
+
+        let sent = Instant::now();
+        let lock = |holder| format!("SET lock {holder} NX PX {}", TIME_TO_LIVE.as_millis());
+        let is_first_granted = ask(&mut first, &lock("first")) == "OK";
+        let correction = format!("CHAOS CLOCK {}", lag.as_millis());
+        assert_eq!(members.ask(frozen, &correction), "OK");
+        let mut reply = String::new();
+        eventually("an answer", || {
+            reply = members.ask(other, &lock("second"));
+            reply == "OK" || reply == "(nothing)"
+        });
+        // On a busy machine, the first lock may have expired in good order.
+        let is_in_time = sent.elapsed() + TOLERANCE < TIME_TO_LIVE;
+        assert!(
+            !(is_first_granted && reply == "OK" && is_in_time),
+            "both hold the lock"
+        );
+    }
+
+    #[test]
+    fn a_follower_of_raft_grants_no_expired_lock() {
+        let mut members = start("raft", 3);
+        let leader = members.leader();
+        assert_one_holder(&mut members, (leader + 1) % 3, leader);
+    }
+
+    /// With one member down, nobody can replace the frozen leader.
+    #[test]
+    fn a_leader_of_raft_grants_no_expired_lock() {
+        let mut members = start("raft", 3);
+        let leader = members.leader();
+        members.kill((leader + 1) % 3);
+        assert_one_holder(&mut members, leader, (leader + 2) % 3);
+    }
+
+    #[test]
+    fn a_replica_of_pbft_grants_no_expired_lock() {
+        assert_one_holder(&mut start("pbft", 4), 1, 0);
+    }
 }
 
 #[test]

@@ -141,6 +141,7 @@ fn a_member_that_doubts_its_clock_is_busy_and_not_excluded() {
     let member = start(Registry::built_in(), settings, options(Start::Bootstrap)).unwrap();
     let batch = Batch {
         now: 0,
+        is_time_trusted: true,
         is_logged: true,
         transactions: Arc::new([Arc::from([])]),
     };

@@ -87,6 +87,8 @@ pub(crate) struct Members {
     pub(crate) directory: TempDir,
     /// The arguments of `ulimit` for members that start from now on.
     pub(crate) limit: Option<&'static str>,
+    /// The words of a command that runs the members that start from now on, such as `env`.
+    pub(crate) wrapper: Vec<String>,
     options: String,
 }
 
@@ -136,6 +138,7 @@ impl Members {
             local,
             directory,
             limit: None,
+            wrapper: Vec::new(),
             options: options.into(),
         }
     }
@@ -175,6 +178,7 @@ impl Members {
         let mut launch = self
             .local
             .launch(id, shared.chain(options.split_whitespace()));
+        launch.wrapper.clone_from(&self.wrapper);
         launch.ulimit = self.limit.map(String::from);
         launch
     }

@@ -31,7 +31,8 @@
 //!   that reaches the store *serves while a cut lasts* elsewhere. A cache that does not reach the
 //!   store still ends its calls, and *cached values are freed*.
 //! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation.
-//!   Ticks are counted on the cache's clock alone, so clocks need not agree.
+//!   Ticks are counted on the cache's clock alone, so clocks need not agree. But time for which a
+//!   cache is frozen together with its clock does not count towards the age of a value.
 //! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries
 //!   of puts and gets (see [`crate::service`]). A store of several nodes.
 //! - **Limits of the check.** The `served-*` worlds have the settings of [`Cache::new`], with a

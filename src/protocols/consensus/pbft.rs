@@ -665,7 +665,7 @@ fn time_of(request: &Signed<Request>) -> Option<u64> {
     let Operation::Batch(batch) = &request.value.operation else {
         return None;
     };
-    Some(batch.now)
+    batch.trusted_time()
 }
 
 /// The parts of a state that determine its timers.

@@ -9,6 +9,10 @@
 //! freed a few keys at a time: see [`Backlog`]. The [quota](Keyspace::quota) is set through the log
 //! too, so all replicas refuse the same writes.
 //!
+//! A member whose clock the others do not [confirm](super::wall_clock) marks the time of its
+//! batches as not trusted. Such a batch makes no key expire. Those of its transactions that
+//! [depend on time](Keyspace::depends_on_time) are refused, and all others are executed.
+//!
 //! A *watch* gives a key a number, its *stamp*, which the key loses at its next write. A later
 //! transaction can require that the key still has that stamp. The whole state is stored as *rows*,
 //! which are pairs of byte strings: one row for each key, and further rows for deadlines, stamps
@@ -20,17 +24,19 @@
 //!   returns* once faults end. *committed entries are durable*. With clocks that differ by at most
 //!   ε, and a time to live T: *no key expires early*, before T − ε after its write was sent; and
 //!   *no key outlives its deadline*, for a command sent more than T + ε after the write was
-//!   answered. *expired keys stay expired*, whatever the clocks. Each replica behaves as a plain
+//!   answered. *expired keys stay expired*, whatever the clocks. *a lock has one holder*, even if
+//!   one of its clients is at a member whose clock is far behind. Each replica behaves as a plain
 //!   ordered map with the semantics of Redis, within the keyspace's
 //!   [`Limits`]: *replies are as specified*, including the replies to retries, and *contents are as
 //!   specified*, with no row left over. *sizes bound encodings*: no operation or reply is longer
 //!   than its reported size allows. *no watch ends early*: a transaction whose watched key was not
 //!   written aborts only after [`Limits::watches_max`] watches that are newer than its own, or when
 //!   stamps exceed [`Limits::watch_bytes_max`].
-//! - **Assumes.** The clocks of all members that accept commands differ by at most ε, and no clock
-//!   jumps by more than ε. The server enforces such a bound by [comparing
+//! - **Assumes.** The clocks of all members whose times are trusted differ by at most ε, and no
+//!   clock jumps by more than ε. The server enforces such a bound by [comparing
 //!   clocks](super::wall_clock): *one wrong clock stamps nothing*, *members with right clocks
-//!   serve, and no others*, and with PBFT *no time from the future is executed*.
+//!   serve, and no others*, *no key expires early* although a member is frozen with its clocks,
+//!   *only what depends on time is refused*, and with PBFT *no time from the future is executed*.
 //! - **Leaves out.** Data types other than strings. Eviction. A constant bound on the work of one
 //!   step: counting newly expired keys walks over their index, and a flush frees all keys at once.
 //!   Both take time in proportion to the number of keys, though far less than removing the keys one
@@ -64,7 +70,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::bytes::Bytes;
 use super::kv::{Operation, Reply};
-use super::transaction::{Action, BYTES_MAX, Step, VALUE_BYTES_MAX};
+use super::transaction::{Action, BYTES_MAX, Condition, Expiry, Step, VALUE_BYTES_MAX};
 use execution::Execution;
 use rows::{ESCAPE, ROW_BYTES, Rows, Table, Value, split_number};
 
@@ -262,9 +268,38 @@ impl Keyspace {
         }
     }
 
+    /// True if the outcomes or the effects of these steps could differ with the time: the steps set
+    /// a deadline, or look at a key that has one.
+    pub fn depends_on_time(&self, steps: &[Step]) -> bool {
+        steps.iter().any(|(key, action)| match action {
+            _ if matches!(action.expiry(), Some(Expiry::In(_) | Expiry::At(_))) => true,
+            // These do the same to a key whether or not it has expired.
+            Action::Set {
+                condition: Condition::Always,
+                expiry: Expiry::Never,
+                ..
+            }
+            | Action::Flush
+            | Action::Sweep
+            | Action::SetQuota(_) => false,
+            Action::Scan(..) | Action::Count => 0 < self.rows.totals().deadline_bytes,
+            Action::Get
+            | Action::Length
+            | Action::Set { .. }
+            | Action::Delete(_)
+            | Action::Expire(..)
+            | Action::Increment(_)
+            | Action::Append(_)
+            | Action::TimeToLive
+            | Action::Deadline
+            | Action::Watch
+            | Action::Unchanged(_) => self.deadline(key).is_some(),
+        })
+    }
+
     /// Returns the maintenance step, if any, that a member should submit without a client's
-    /// request: setting the quota, or removing expired keys. `now` is the member's clock, and
-    /// `quota` is the quota in its settings.
+    /// request: setting the quota, or removing expired keys. `now` is the member's clock, or 0 if
+    /// that is not trusted, and `quota` is the quota in the member's settings.
     pub fn chore(&self, now: u64, quota: u64) -> Option<Step> {
         let action = if self.quota() != quota {
             Action::SetQuota(quota)

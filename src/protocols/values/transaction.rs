@@ -23,6 +23,9 @@ pub struct Batch {
     /// The clock of the member that collected the batch from its clients, in milliseconds
     /// since 1970.
     pub now: u64,
+    /// False if other members have not [confirmed](super::wall_clock) `now`. The batch then makes
+    /// no key expire, and each transaction that depends on time ends with [`Abort::NoTime`].
+    pub is_time_trusted: bool,
     /// True if the batch goes through the log. A batch that does not can neither write nor expire
     /// keys.
     pub is_logged: bool,
@@ -161,16 +164,47 @@ pub enum Abort {
     TooLarge,
     /// The steps store a value, and would make the data grow beyond the quota.
     OverQuota,
+    /// The steps [depend on time](super::keyspace::Keyspace::depends_on_time), and the time of
+    /// their batch is not trusted.
+    NoTime,
 }
 
 impl Batch {
-    /// Creates a batch, which goes through the log only if one of its transactions may write.
+    /// Creates a batch with a trusted time. It goes through the log only if one of its transactions
+    /// may write.
     pub fn new(now: u64, transactions: Arc<[Transaction]>) -> Self {
         let is_logged = transactions.iter().any(|steps| writes(steps));
         Self {
             now,
+            is_time_trusted: true,
             is_logged,
             transactions,
+        }
+    }
+
+    /// The time by which keys expire when this batch is executed, if there is one.
+    pub fn trusted_time(&self) -> Option<u64> {
+        self.is_time_trusted.then_some(self.now)
+    }
+
+    /// True if a step converts between a deadline and a time to live. With a time from the past,
+    /// such a step would make a key expire sooner than its client is told.
+    pub fn counts_from_now(&self) -> bool {
+        let mut steps = self.transactions.iter().flat_map(|steps| steps.iter());
+        steps.any(|(_, action)| {
+            *action == Action::TimeToLive
+                || matches!(action.expiry(), Some(Expiry::In(_) | Expiry::Renew(_)))
+        })
+    }
+}
+
+impl Action {
+    /// The deadline that this action gives its key, if it is an action that names one.
+    pub fn expiry(&self) -> Option<Expiry> {
+        if let Self::Set { expiry, .. } | Self::Expire(_, expiry) = self {
+            Some(*expiry)
+        } else {
+            None
         }
     }
 }

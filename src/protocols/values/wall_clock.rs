@@ -1,10 +1,28 @@
 //! # Comparing wall clocks
 //!
-//! Keys of a [keyspace](super::keyspace) expire by the times in the log, so one entry with a time
-//! from the future would remove them all. A [`Comparison`] keeps such times out of the log. Each
-//! member asks the others for their clocks, and accepts commands only while its own clock agrees
-//! with enough of them. A replica of PBFT also ignores requests and orders whose time is too far
-//! ahead, because a Byzantine member would skip its own check.
+//! Keys of a [keyspace](super::keyspace) expire by the times in the log. A time from the future
+//! would remove them all, and a time from the past would give a new key a deadline that has already
+//! passed. So the member that takes a batch from its clients stamps it with its own clock, and the
+//! stamp is *trusted* only if the clocks of enough other members agree. A [`Comparison`] decides
+//! that. A batch whose stamp is not trusted is still executed, except for what depends on time.
+//!
+//! Members read each other's clocks in *rounds* of probes. Earlier readings cannot show that a
+//! member was frozen together with its clocks, as in a paused virtual machine:
+//!
+//! ```text
+//! real time   100          120
+//! n0's clock  100  frozen  100   takes SET lock NX EX 10. Its last reading says that n1 shows 100.
+//! n1's clock  100          120   By this clock, the deadline 110 has passed.
+//! ```
+//!
+//! So a batch that [counts from now](Batch::counts_from_now) waits for a round that begins after
+//! the batch has arrived. The other clock is then read after the client sent its command, so a
+//! stamp that agrees with the reading is at most the tolerance before that moment. This holds
+//! whenever the member is frozen, and whatever its role is. Other batches do not wait, because a
+//! time from the past can only make them see a key that is due to expire.
+//!
+//! A replica of PBFT also ignores requests and orders whose time is too far ahead, because a
+//! Byzantine member would skip its own check.
 //!
 //! - **Source.** Cristian, *Probabilistic Clock Synchronization*, Distributed Computing 3, 1989,
 //!   for reading a remote clock. Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI
@@ -12,16 +30,21 @@
 //! - **Guarantees.** *one wrong clock stamps nothing*: a time that passes [`Comparison::check`] is
 //!   within the tolerance and one round trip of the clocks of [`Witnesses::needed`] other members,
 //!   as they were last read. *members with right clocks serve, and no others*, once the members
-//!   have heard from each other and most clocks are right. *no time from the future is executed*:
+//!   have heard from each other and most clocks are right. *no key expires early*: even at a member
+//!   that is frozen with its clocks at any moment, a time to live counts from at most the tolerance
+//!   before its command was sent. *only what depends on time is refused*. *every batch is stamped*,
+//!   with or without trust, even if no answer arrives. *no time from the future is executed*:
 //!   f replicas of PBFT cannot have a time executed that is more than three tolerances ahead of
 //!   every correct clock.
-//! - **Assumes.** Within [`READING_MS_MAX`], the monotonic clocks of the members drift apart by far
-//!   less than the tolerance. No answer arrives after the member that asked has restarted; the
-//!   sessions of the transport ensure that.
+//! - **Assumes.** At most [`Witnesses::needed`] clocks are wrong or frozen. No monotonic clock
+//!   jumps ahead, or gains as much as the tolerance within [`READING_MS_MAX`]. No answer arrives
+//!   after the member that asked has restarted; the sessions of the transport ensure that.
 //! - **Leaves out.** Setting clocks. If most clocks are wrong in the same way, their time counts.
+//!   Until a member that was frozen has new readings, it may return a key whose deadline has
+//!   passed, if no other member's batch has removed the key.
 //! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is either right or far
-//!   off, and real time makes no progress. Round trips and the aging of readings are covered only
-//!   by the laws in `tests/laws/wall_clock.rs`.
+//!   off, and real time passes only while a member is frozen. Round trips and the aging of readings
+//!   are covered only by the laws in `tests/laws/wall_clock.rs`.
 //!
 //! All times are in milliseconds. A *clock* counts from 1970 and may jump. An *uptime* is
 //! monotonic, and counts from the member's start.
@@ -30,6 +53,8 @@ use alloc::vec::Vec;
 
 use quorate_machine::{Map, NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
+
+use crate::transaction::Batch;
 
 /// The longest round trip for which an answer is still used. The round trip is the uncertainty of a
 /// reading, and so adds to the tolerance.
@@ -46,11 +71,15 @@ pub const READING_MS_MAX: u64 = 60_000;
 pub enum Message {
     /// Asks for the receiver's clock.
     Probe {
+        /// The number of the sender's round of probes, from 1.
+        round: u64,
         /// The sender's uptime.
         asked_at: u64,
     },
     /// Answers a probe.
     Answer {
+        /// The `round` of the probe, copied unchanged.
+        round: u64,
         /// The `asked_at` of the probe, copied unchanged.
         asked_at: u64,
         /// The clock of the member that answers.
@@ -69,7 +98,7 @@ pub struct Witnesses {
     pub needed: usize,
 }
 
-/// The reason why a member must not put its clock into the log.
+/// The reason why a member's clock is not trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Doubt {
     /// Too few members have answered lately, and none of them objects.
@@ -111,6 +140,7 @@ pub enum Proposal {
 /// `asked_at` and `received_at` of this member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Reading {
+    round: u64,
     asked_at: u64,
     received_at: u64,
     clock: u64,
@@ -143,6 +173,7 @@ impl Reading {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Comparison {
     tolerance_ms: u64,
+    round: u64,
     readings: Map<NodeId, Reading>,
 }
 
@@ -151,7 +182,32 @@ impl Comparison {
     pub fn new(tolerance_ms: u64) -> Self {
         Self {
             tolerance_ms,
+            round: 0,
             readings: Map::default(),
+        }
+    }
+
+    /// Begins a round, and returns the probe to send to all witnesses.
+    pub fn probe(&mut self, uptime: u64) -> Message {
+        self.round = self.round.saturating_add(1);
+        Message::Probe {
+            round: self.round,
+            asked_at: uptime,
+        }
+    }
+
+    /// The number of the latest round, or 0 before the first one.
+    pub fn round(&self) -> u64 {
+        self.round
+    }
+
+    /// The first round whose readings can [confirm](Self::confirm) the stamp of a batch that
+    /// arrives now.
+    pub fn first_round_for(&self, batch: &Batch) -> u64 {
+        if batch.counts_from_now() {
+            self.round.saturating_add(1)
+        } else {
+            0
         }
     }
 
@@ -164,12 +220,21 @@ impl Comparison {
         uptime: u64,
     ) -> Option<Message> {
         match message {
-            Message::Probe { asked_at } => Some(Message::Answer { asked_at, clock }),
-            Message::Answer { asked_at, clock } => {
+            Message::Probe { round, asked_at } => Some(Message::Answer {
+                round,
+                asked_at,
+                clock,
+            }),
+            Message::Answer {
+                round,
+                asked_at,
+                clock,
+            } => {
                 let round_trip = uptime.checked_sub(asked_at)?;
-                let is_newer = (self.readings.get(&from)).is_none_or(|it| it.asked_at < asked_at);
-                if is_newer && round_trip <= ROUND_TRIP_MS_MAX {
+                let is_newer = (self.readings.get(&from)).is_none_or(|it| it.round < round);
+                if is_newer && round <= self.round && round_trip <= ROUND_TRIP_MS_MAX {
                     let reading = Reading {
+                        round,
                         asked_at,
                         received_at: uptime,
                         clock,
@@ -181,7 +246,7 @@ impl Comparison {
         }
     }
 
-    /// Decides whether this member may put `clock` into the log now.
+    /// Decides whether `clock` agrees with the other clocks, as they were last read.
     ///
     /// # Errors
     ///
@@ -221,6 +286,31 @@ impl Comparison {
             objecting,
             lead_ms,
         }))
+    }
+
+    /// Decides whether `clock` can be trusted as the stamp of a batch, for which
+    /// [`Self::first_round_for`] returned `first_round` when the batch arrived.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::check`]. Also fails with [`Doubt::Uncompared`] while too few of the
+    /// agreeing readings are from `first_round` or later.
+    pub fn confirm(
+        &self,
+        first_round: u64,
+        clock: u64,
+        uptime: u64,
+        witnesses: Witnesses,
+    ) -> Result<(), Doubt> {
+        self.check(clock, uptime, witnesses)?;
+        let confirming = self.readings_of(witnesses, uptime).filter(|(_, reading)| {
+            first_round <= reading.round
+                && reading.lead_of(clock, uptime).unsigned_abs() <= self.tolerance_ms
+        });
+        if confirming.count() < witnesses.needed.min(witnesses.others.len()) {
+            return Err(Doubt::Uncompared);
+        }
+        Ok(())
     }
 
     /// True if a replica of PBFT may handle a message that proposes this time. A message that is

@@ -1,22 +1,21 @@
-//! Keeps the times of wrong clocks out of the replicated log of `raft` and `pbft`. Those times
-//! decide when keys expire.
+//! Stamps the batches of `raft` and `pbft` with the times by which keys expire.
 //!
-//! Members probe each other's clocks, and [`Comparison`] judges from the answers whether this
-//! member's clock can be trusted. This file sends the probes and answers as *notes*, which are
-//! short datagrams that bypass the machine, and logs the verdicts. Only `quorate serve` has the
-//! guard: the simulator and Maelstrom run members without it.
+//! Members probe each other's clocks, and [`Comparison`] judges from the answers whether a stamp
+//! can be trusted. This file sends the probes and answers as *notes*, which are short datagrams
+//! that bypass the machine, and logs the verdicts. Under Maelstrom, members run without the guard.
 
 use std::time::Duration;
 
 use quorate_machine::NodeId;
-use quorate_protocols::values::wall_clock::{Comparison, Doubt, Message, Proposal, Witnesses};
+use quorate_protocols::values::transaction::Batch;
+use quorate_protocols::values::wall_clock::{Comparison, Doubt, Proposal, Witnesses};
 use quorate_runtime::net::{Socket, Transport};
 
 use crate::clock::{self, millis};
 
 /// The time between two probes of each member.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time between probes while the member refuses commands, so that it soon serves again.
+/// The time between probes while the clock is in doubt, or a batch waits for an answer.
 const DOUBTING_PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A member's comparison of its clock with the clocks of the other members.
@@ -46,10 +45,12 @@ impl ClockGuard {
     }
 
     /// Answers the probes of other members, sends its own, and then reads and judges the clock.
+    /// `awaited` is the latest round of probes for which a batch waits, if any does.
     pub(crate) fn advance<S: Socket>(
         &mut self,
         transport: &mut Transport<S>,
         witnesses: Witnesses,
+        awaited: Option<u64>,
         uptime: impl Fn() -> Duration,
     ) {
         self.witnesses = witnesses;
@@ -63,20 +64,21 @@ impl ClockGuard {
             }
         }
         self.judge();
-        if self.next_probe() <= now {
+        if self.next_probe(awaited) <= now {
             self.probed_at = Some(now);
-            let asked_at = self.uptime;
+            let probe = self.comparison.probe(self.uptime);
             for other in witnesses.others {
-                transport.send_note(other, &Message::Probe { asked_at });
+                transport.send_note(other, &probe);
             }
         }
     }
 
     /// The uptime at which the next probes are due.
-    pub(crate) fn next_probe(&self) -> Duration {
-        let interval = match self.verdict {
-            Ok(()) => PROBE_INTERVAL,
-            Err(_) => DOUBTING_PROBE_INTERVAL,
+    pub(crate) fn next_probe(&self, awaited: Option<u64>) -> Duration {
+        let interval = match (awaited, self.verdict) {
+            (Some(round), _) if self.comparison.round() < round => Duration::ZERO,
+            (None, Ok(())) => PROBE_INTERVAL,
+            (Some(_), _) | (_, Err(_)) => DOUBTING_PROBE_INTERVAL,
         };
         self.probed_at.map_or(Duration::ZERO, |at| at + interval)
     }
@@ -88,7 +90,11 @@ impl ClockGuard {
         match verdict {
             Err(doubt @ Doubt::FarOff { .. }) if !was_far_off => {
                 let event = "clock_far_off";
-                tracing::error!(node = %node, event, "{node} refuses commands: {doubt}");
+                tracing::error!(
+                    node = %node,
+                    event,
+                    "{node} refuses what depends on time: {doubt}"
+                );
             }
             Ok(()) if was_far_off => {
                 let event = "clock_agrees";
@@ -99,11 +105,26 @@ impl ClockGuard {
         self.verdict = verdict;
     }
 
-    /// The timestamp for the batches of transactions that the member accepts now, or the reason to
-    /// doubt the clock. This is the same reading of the clock that was judged, so a step of the
-    /// clock after the verdict cannot slip into the log.
-    pub(crate) fn stamp(&self) -> Result<u64, Doubt> {
-        self.verdict.map(|()| self.clock)
+    /// The reason to doubt the clock, if there is one.
+    pub(crate) fn doubt(&self) -> Option<Doubt> {
+        self.verdict.err()
+    }
+
+    /// The first round of probes that can confirm the stamp of a batch that arrives now.
+    pub(crate) fn first_round_for(&self, batch: &Batch) -> u64 {
+        self.comparison.first_round_for(batch)
+    }
+
+    /// Whether the readings from `first_round` on confirm the clock.
+    pub(crate) fn confirm(&self, first_round: u64) -> Result<(), Doubt> {
+        (self.comparison).confirm(first_round, self.clock, self.uptime, self.witnesses)
+    }
+
+    /// Gives a batch its time. This is the same reading of the clock that is judged, so a step of
+    /// the clock after the verdict cannot slip into the log.
+    pub(crate) fn stamp(&self, batch: &mut Batch, first_round: u64) {
+        batch.now = self.clock;
+        batch.is_time_trusted = self.confirm(first_round).is_ok();
     }
 
     /// True if the member may accept a message that proposes this timestamp for the log.

@@ -128,6 +128,29 @@ impl Modification<Server> for Bug {
     }
 }
 
+/// A seeded bug: the time of every batch counts, whether or not other clocks have confirmed it. A
+/// member that was frozen together with its clocks then grants a lock that has already expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct TrustsEveryStamp;
+
+impl Modification<Server> for TrustsEveryStamp {
+    fn modify_input(
+        &self,
+        _: &Server,
+        _: &mut State<Server>,
+        mut input: Input<Server>,
+        _: &mut Outbox<Server>,
+    ) -> Option<Input<Server>> {
+        if let Input::Call(Call::Command { operation, .. } | Call::Read { key: operation, .. }) =
+            &mut input
+            && let Operation::Batch(batch) = operation
+        {
+            batch.is_time_trusted = true;
+        }
+        Some(input)
+    }
+}
+
 type Replica = Pbft<Symbolic>;
 
 impl Modification<Replica> for Bug {

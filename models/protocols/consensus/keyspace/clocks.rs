@@ -94,8 +94,8 @@ impl Machine for Member {
 
     fn on_timer(&self, state: &mut State<Self>, _: Probe, out: &mut Outbox<Self>) {
         state.volatile.uptime += 1;
-        let asked_at = state.volatile.uptime;
-        out.broadcast(self.witnesses.others, &Message::Probe { asked_at });
+        let probe = state.volatile.comparison.probe(state.volatile.uptime);
+        out.broadcast(self.witnesses.others, &probe);
         out.set_timer(Probe);
     }
 

@@ -63,6 +63,7 @@ pub(super) fn one_by_one(now: u64, steps: &[Step]) -> Command {
 pub(super) fn logged(now: u64, steps: &[Step]) -> Operation {
     Operation::Batch(Batch {
         now,
+        is_time_trusted: true,
         is_logged: true,
         transactions: [steps.into()].into(),
     })
@@ -135,6 +136,56 @@ fn conditions() -> Model {
     })
 }
 
+/// Each kind of step in a batch whose time is far ahead and not trusted, on keys with and without
+/// deadlines.
+fn untrusted_times() -> Model {
+    let expiries = [
+        Expiry::Never,
+        Expiry::Keep,
+        Expiry::In(5),
+        Expiry::At(20),
+        Expiry::Extend(5),
+        Expiry::Renew(10),
+    ];
+    let mut actions = vec![
+        Action::Get,
+        Action::Length,
+        Action::Delete(Condition::Always),
+        Action::Increment(1),
+        Action::Append("0".into()),
+        Action::TimeToLive,
+        Action::Deadline,
+        Action::Watch,
+        Action::Unchanged(1),
+        scan(9, "*"),
+        Action::Count,
+        Action::Flush,
+        Action::Sweep,
+        Action::SetQuota(1 << 20),
+    ];
+    for expiry in expiries {
+        actions.push(set("1", expiry));
+        actions.push(Action::Expire(Condition::Always, expiry));
+        actions.push(Action::Set {
+            value: "2".into(),
+            condition: Condition::Absent,
+            expiry,
+        });
+    }
+    let mut commands = vec![
+        transaction(NOW, &[on("x", set("1", Expiry::In(5)))]),
+        transaction(NOW, &[on("y", set("1", Expiry::In(5)))]),
+    ];
+    for action in actions {
+        let transactions = [[on("x", action)].into(), [on("z", Action::Get)].into()];
+        commands.push(Command::Execute(Operation::Batch(Batch {
+            is_time_trusted: false,
+            ..Batch::new(100 * NOW, transactions.into())
+        })));
+    }
+    world(replica(3), commands)
+}
+
 fn transactions() -> Model {
     let steps = [
         on("x", set("a", Expiry::In(5))),
@@ -160,6 +211,7 @@ fn transactions() -> Model {
         // A batch that is marked as a read must stop before its first write.
         commands.push(Command::Execute(Operation::Batch(Batch {
             now: NOW,
+            is_time_trusted: true,
             is_logged: false,
             transactions: [[on("x", Action::Get)].into(), [first.clone()].into()].into(),
         })));
@@ -431,6 +483,7 @@ fn retries() -> Model {
     }
     operations.push(Operation::Batch(Batch {
         now: NOW,
+        is_time_trusted: true,
         is_logged: true,
         transactions: [[increment.clone()].into(), [increment].into()].into(),
     }));
@@ -490,6 +543,8 @@ pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| conditions().named("replica-conditions").describe(
             "one replica; any three commands on one key, with every condition and expiry")),
+        Check::holds(|| untrusted_times().named("replica-untrusted-times").describe(
+            "one replica; any three commands, of which most have a time that is not trusted")),
         Check::holds(|| transactions().named("replica-transactions").describe(
             "one replica; any two batches of two steps, in one transaction or in two")),
         Check::holds(|| numbers().named("replica-numbers").describe(

@@ -85,6 +85,16 @@ impl History {
         })
     }
 
+    /// The number of calls that were told that they have set the key `lock`.
+    pub(super) fn locks_granted(&self) -> usize {
+        let granted = Some(Reply::Batch([Ok(vec![Outcome::Flag(true)])].into()));
+        let calls = self.calls.operations();
+        let locks = calls.iter().filter(
+            |one| matches!(one.call, Operation::Batch(it) if *it.transactions[0][0].0 == *b"lock"),
+        );
+        locks.filter(|one| one.reply == Some(&granted)).count()
+    }
+
     fn called(&mut self, call_id: CallId, operation: &Operation) {
         self.time = self.time.max(call_id / TICK);
         self.after_expiry

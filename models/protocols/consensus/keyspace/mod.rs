@@ -11,6 +11,7 @@ mod bugs;
 mod clocks;
 mod commands;
 mod expired;
+mod frozen;
 mod glob;
 mod history;
 mod memory;
@@ -39,17 +40,24 @@ use quorate_values::transaction::{Action, Batch, Condition, Expiry};
 
 use crate::pbft::Symbolic;
 use bugs::Bug;
+pub use bugs::TrustsEveryStamp;
 use history::{
     DRIFT, History, LINEARIZABLE, NOT_EARLY, NOT_LATE, STAYS_EXPIRED, TICK, TIME_TO_LIVE,
 };
 use script::Op::{
-    GetAt, GetBoth, LoggedGetAt, SetWithDeadline, Transfer, TransferIfUnchanged, Watch,
+    GetAt, GetBoth, LockAt, LoggedGetAt, SetWithDeadline, Transfer, TransferIfUnchanged, Watch,
 };
 use script::Script;
 
 /// The entry at a member's commit index is on the disks of a majority, although leaders send
 /// entries before they write them.
 const DURABLE: &str = "committed entries are durable";
+
+/// Of two clients that ask for a lock at the same real time, at most one gets it.
+const ONE_HOLDER: &str = "a lock has one holder";
+
+/// The error of a clock from which on the other members do not confirm it.
+const FAR_OFF: u64 = 2 * TIME_TO_LIVE;
 
 type Model<M> = World<Variant<M>, History>;
 
@@ -85,6 +93,15 @@ const WATCHING: &[Client] = &[
     Client::at(NodeId(0), &[Transfer, GetBoth]),
 ];
 
+/// Takes a lock, as `SET lock 1 NX PX` does.
+fn lock() -> Action {
+    Action::Set {
+        value: "1".into(),
+        condition: Condition::Absent,
+        expiry: Expiry::In(TIME_TO_LIVE),
+    }
+}
+
 fn calls(
     client: u64,
     Client {
@@ -94,7 +111,7 @@ fn calls(
     }: Client,
 ) -> impl Iterator<Item = pbft::Call> {
     (1..).zip(script).map(move |(serial, &op)| {
-        let time = if let GetAt(time) | LoggedGetAt(time) = op {
+        let time = if let GetAt(time) | LoggedGetAt(time) | LockAt(time) = op {
             time
         } else {
             0
@@ -113,6 +130,7 @@ fn calls(
                     expiry: Expiry::In(TIME_TO_LIVE),
                 },
             )],
+            LockAt(_) => vec![("lock", lock())],
             GetBoth => vec![("x", Action::Get), ("y", Action::Get)],
             GetAt(_) | LoggedGetAt(_) => vec![("x", Action::Get)],
         };
@@ -124,6 +142,7 @@ fn calls(
             u64::saturating_add_signed(time, clock_error),
             [steps].into(),
         );
+        batch.is_time_trusted = clock_error.unsigned_abs() < FAR_OFF;
         batch.is_logged |= matches!(op, LoggedGetAt(_));
         pbft::Call {
             call_id: time * TICK + client * 10 + serial,
@@ -390,6 +409,21 @@ fn expiry(error: i64) -> Model<Server> {
         .sometimes(observed("the key expires"), |it| it.ghost.has_expired)
 }
 
+/// Two clients try to take a lock at once. The follower's clock shows a time before the deadline
+/// that the leader's clock would give, by more than the time to live.
+fn stale_stamp() -> Model<Server> {
+    let behind = -FAR_OFF.cast_signed();
+    let clients = [
+        Client::at(NodeId(1), &[LockAt(FAR_OFF), Transfer]).with_clock_error(behind),
+        Client::at(NodeId(0), &[LockAt(FAR_OFF)]),
+    ];
+    raft(2, &clients, false)
+        .always(observed(ONE_HOLDER), |it| it.ghost.locks_granted() <= 1)
+        .sometimes(observed("the lock is granted"), |it| {
+            it.ghost.locks_granted() == 1
+        })
+}
+
 fn pbft() -> Model<Pbft<Symbolic>> {
     let sizes = Sizes::of(2);
     let replica = |me| {
@@ -478,6 +512,12 @@ pub fn protocol() -> Suite {
                 expiry(-AHEAD)
                     .named("expiry-clock-behind")
                     .describe("the same with that clock as far behind")
+            }),
+            Check::holds(|| {
+                stale_stamp().named("stale-stamp").describe(
+                    "two members; a client at each takes a lock, and the follower's clock is far \
+                     behind",
+                )
             }),
             Check::holds(|| {
                 expired::after_failures().named("expired-keys").describe(
@@ -578,6 +618,12 @@ pub fn protocol() -> Suite {
                      holder relies on it",
                 )
             }),
+            Check::violates(ONE_HOLDER, || {
+                stale_stamp()
+                    .with_bug(TrustsEveryStamp)
+                    .named("trusts-every-stamp")
+                    .describe("a time that no other clock has confirmed counts like any other")
+            }),
             Check::violates(NOT_LATE, || {
                 expiry(-AHEAD)
                     .with_bug(Bug::ReadsIgnoreDeadlines)
@@ -611,6 +657,8 @@ pub fn protocol() -> Suite {
     protocol.bugs.extend(memory::bugs());
     protocol.worlds.extend(clocks::worlds());
     protocol.bugs.extend(clocks::bugs());
+    protocol.worlds.extend(frozen::worlds());
+    protocol.bugs.extend(frozen::bugs());
     protocol.worlds.extend(agreed_time::worlds());
     protocol.bugs.extend(agreed_time::bugs());
     protocol

@@ -374,6 +374,7 @@ impl Ghost<Variant<Replica>> for Twin {
                 let mut steps = transactions.iter().flat_map(|steps| steps.iter());
                 Operation::Batch(Batch {
                     now: *now,
+                    is_time_trusted: true,
                     is_logged: steps.any(|(_, action)| is_write(action)),
                     transactions: transactions.clone(),
                 })

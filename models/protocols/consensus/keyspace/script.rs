@@ -14,6 +14,8 @@ pub(super) enum Op {
     TransferIfUnchanged,
     /// Sets `x` with a time to live.
     SetWithDeadline,
+    /// Sets `lock` with a time to live at this real time, if that key is absent.
+    LockAt(u64),
     /// Reads `x` and `y`, without a log entry.
     GetBoth,
     /// Reads `x` at this real time, without a log entry.

@@ -118,7 +118,8 @@ impl Keys {
 
     fn run(&mut self, batch: &Batch, limits: &Limits) -> Vec<Verdict> {
         let mut verdicts = Vec::new();
-        let now = batch.now.max(self.backlog_time);
+        let stamp = if batch.is_time_trusted { batch.now } else { 0 };
+        let now = stamp.max(self.backlog_time);
         let expired = self.expired(now);
         if !batch.is_logged && !expired.is_empty() {
             return verdicts;
@@ -133,6 +134,10 @@ impl Keys {
                 break;
             }
             steps.iter().for_each(|(key, _)| self.free(key));
+            if !batch.is_time_trusted && steps.iter().any(|step| self.needs_time(step)) {
+                verdicts.push(Err(Abort::NoTime));
+                continue;
+            }
             let mut transaction = Transaction {
                 keys: self.clone(),
                 now,
@@ -156,6 +161,29 @@ impl Keys {
             verdicts.push(verdict);
         }
         verdicts
+    }
+
+    /// True if a step sets a deadline, or looks at a key that has one.
+    fn needs_time(&self, (key, action): &Step) -> bool {
+        if let Action::Set { expiry, .. } | Action::Expire(_, expiry) = action
+            && let Expiry::In(_) | Expiry::At(_) = expiry
+        {
+            return true;
+        }
+        if let Action::Scan(..) | Action::Count = action {
+            return !self.deadlines.is_empty() || !self.backlog.is_empty();
+        }
+        let is_blind = matches!(
+            action,
+            Action::Set {
+                condition: Condition::Always,
+                expiry: Expiry::Never,
+                ..
+            } | Action::Flush
+                | Action::Sweep
+                | Action::SetQuota(_)
+        );
+        !is_blind && self.deadlines.contains_key(key)
     }
 
     /// Deletes all expired keys at once. Their memory is freed later, at most `slice` keys in each
@@ -542,6 +570,7 @@ fn as_batch(operation: &Operation) -> Operation {
     };
     Operation::Batch(Batch {
         now: 0,
+        is_time_trusted: true,
         is_logged: true,
         transactions,
     })

@@ -124,6 +124,7 @@ pub(super) fn refuses_exactly(node: &Trial<Server>) -> bool {
     });
     let batch = Operation::Batch(Batch {
         now: 0,
+        is_time_trusted: true,
         is_logged: true,
         transactions: Vec::new().into(),
     });

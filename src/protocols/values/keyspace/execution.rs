@@ -65,7 +65,7 @@ fn growth_max((key, action): &Step) -> Option<u64> {
 pub(super) struct Execution<'a> {
     keyspace: &'a mut Keyspace,
     limits: &'a Limits,
-    /// The time of the batch, or that of the backlog if it is later.
+    /// The time of the batch, or that of the backlog if it is later or the batch has none.
     now: u64,
     /// The cost of the batch so far.
     cost: usize,
@@ -114,7 +114,7 @@ impl<'a> Execution<'a> {
     /// the cost limit, or at a write in a batch that is not logged.
     fn run(&mut self, batch: &Batch) -> Vec<Verdict> {
         let mut verdicts = Vec::new();
-        self.now = self.now.max(batch.now);
+        self.now = self.now.max(batch.trusted_time().unwrap_or_default());
         if batch.is_logged {
             self.expire();
         } else if self.newly_expired().next().is_some() {
@@ -129,6 +129,10 @@ impl<'a> Execution<'a> {
             }
             if has_backlog {
                 steps.iter().for_each(|(key, _)| self.free_if_expired(key));
+            }
+            if !batch.is_time_trusted && self.keyspace.depends_on_time(steps) {
+                verdicts.push(Err(Abort::NoTime));
+                continue;
             }
             verdicts.push(self.atomically(steps, |execution| execution.transaction(steps)));
         }

@@ -113,7 +113,8 @@ impl<M: Served> Driver<M> {
         if leadership.is_some_and(|it| it.leader == Some(self.node))
             && let Some(keyspace) = member.keyspace()
         {
-            self.listener.submit_chore(keyspace);
+            self.listener
+                .submit_chore(keyspace, member.clock_doubt().is_none());
         }
         self.iterated.notify_waiters();
         Ok(())

@@ -171,7 +171,7 @@ pub(super) const PROFILE: Profile = Profile {
 };
 
 impl<K: MemberKeys> FromSettings for Pbft<K> {
-    const VERSION: &'static str = "pbft/3";
+    const VERSION: &'static str = "pbft/4";
     const REVISION: u32 = 2;
     type ClusterParameters = ClusterParameters;
 

@@ -51,7 +51,7 @@ pub(super) const PROFILE: Profile = Profile {
 };
 
 impl FromSettings for Server {
-    const VERSION: &'static str = "raft/5";
+    const VERSION: &'static str = "raft/6";
     type ClusterParameters = ClusterParameters;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {

@@ -2,7 +2,7 @@
 //! and ones that delete expired keys, a limited number at a time.
 //!
 //! These *chores* wait in the same queue as the clients' transactions, and get their timestamps in
-//! the same way. A leader whose clock is wrong still sets its quota, but deletes no expired keys.
+//! the same way. A leader whose clock is wrong still sets its quota, but makes no key expire.
 //! That is left to the batches that other members timestamp.
 
 use std::cell::Cell;
@@ -28,13 +28,14 @@ pub(super) type Occupied = Rc<Cell<bool>>;
 
 impl Listener {
     /// Submits the next chore of a leader with this keyspace, if one is due.
-    pub(crate) fn submit_chore(&self, keyspace: &Keyspace) {
+    pub(crate) fn submit_chore(&self, keyspace: &Keyspace, is_clock_trusted: bool) {
         if self.occupied.replace(true) {
             return;
         }
         let quota = locked(&self.shared.settings.cluster).quota_bytes;
         // This reading of the clock decides only whether an entry is worth asking for.
-        let chore = keyspace.chore(clock::now(), quota);
+        let now = if is_clock_trusted { clock::now() } else { 0 };
+        let chore = keyspace.chore(now, quota);
         let verdicts = chore.map(|step| {
             let mut queue = self.shared.queue.borrow_mut();
             queue.submit(vec![[step].into()], Patience::from_now())

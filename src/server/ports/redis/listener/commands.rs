@@ -29,6 +29,8 @@ const SYNTAX: &str = "ERR syntax error";
 const INVALID_TIME: &str = "ERR invalid expire time";
 const NO_LUA: &str = "ERR there is no Lua: only the few scripts for locks and counters that \
     quorate's book lists are recognised; use WATCH and MULTI, or CAS";
+pub(super) const NO_TIME: &str = "BUSY this member's clock is not confirmed by the other members: \
+    see `clock` in INFO, or use another member; the command depends on time, and was not executed";
 pub(super) const OVER_QUOTA: &str = "OOM command not allowed when used memory > 'maxmemory'. \
     Nothing was changed: delete keys, or raise `quota_bytes` in the members' settings";
 const KEY_BYTES_MAX: usize = 16 << 10;

@@ -220,10 +220,8 @@ impl Connection {
                 Some(Ok(Ok(_))) => self.value(Reply::Answer(Answer::Forgotten)),
                 Some(Ok(Err(Abort::Changed))) => Value::NilArray,
                 Some(Ok(Err(Abort::TooLarge))) => error(TOO_LONG),
-                Some(Ok(Err(Abort::OverQuota))) if plan.hides_errors => {
-                    self.unmistakable_failure(&Reply::Value(error(commands::OVER_QUOTA)))
-                }
-                Some(Ok(Err(Abort::OverQuota))) => error(commands::OVER_QUOTA),
+                Some(Ok(Err(Abort::OverQuota))) => self.refusal(commands::OVER_QUOTA, &plan),
+                Some(Ok(Err(Abort::NoTime))) => self.refusal(commands::NO_TIME, &plan),
                 Some(Err(failure)) if plan.hides_errors => self.unmistakable_failure(&failure),
                 Some(Err(failure)) => self.failure(&failure, writes(&plan.steps)),
             };
@@ -237,6 +235,15 @@ impl Connection {
         }
         // The caller may still execute the command that was parsed last.
         self.waits_since = self.link.start_of_wait(self.link.arrived);
+    }
+
+    /// The reply to a command that the keyspace has refused with this error.
+    fn refusal(&mut self, why: &str, plan: &Plan) -> Value {
+        if plan.hides_errors {
+            self.unmistakable_failure(&Reply::Value(error(why)))
+        } else {
+            error(why)
+        }
     }
 
     /// Reports the failure of a command whose library [hides errors](Plan::hides_errors), either as

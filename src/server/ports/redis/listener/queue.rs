@@ -235,9 +235,8 @@ impl Queue {
             .cloned()
             .collect();
         let batch = Batch {
-            now: clock::now(),
             is_logged,
-            transactions,
+            ..Batch::new(clock::now(), transactions)
         };
         let (reply_to, reply) = sync_channel(1);
         self.sent.push(Sent {
