@@ -1,9 +1,11 @@
 //! A cluster of Raft: partitions, membership changes and snapshots.
 
 use quorate_simulator::recordings::Protocols;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
 
-use crate::members::{Finished, Members, ask, eventually, quorate, run};
+use crate::members::{Finished, Members, TIMEOUT, ask, eventually, quorate, run};
 
 #[test]
 fn a_partitioned_leader_resigns() {
@@ -90,6 +92,41 @@ fn the_membership_changes_while_members_serve() {
     assert_eq!(members.ask(down, "GET colour"), "blue");
 }
 
+/// The lone voter commits each write at once, and the learner's answers are delayed.
+#[test]
+fn a_learner_that_always_lacks_the_latest_writes_is_promoted() {
+    // The long timeouts keep a busy machine from making the learner slow.
+    let timeouts = "--timeout=quorum_check_ms=3000 --timeout=poll_ms=2000";
+    let members = Members::start("raft", 2, &format!("--spare=1 --chaos {timeouts}"));
+    let leader = members.leader();
+    assert_eq!(members.ask(leader, "MEMBERS ADD 1"), "OK");
+    eventually("a learner", || members.info(1, "learners") == "{n1}");
+    eventually("its answer", || members.info(leader, "lag_n1") == "0");
+    assert_eq!(members.ask(1, "CHAOS DELAY 200"), "OK");
+    let is_done = AtomicBool::new(false);
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            let mut writer = members.connect(leader);
+            let is_done = &is_done;
+            scope.spawn(move || {
+                let started = Instant::now();
+                while !is_done.load(Ordering::Relaxed) && started.elapsed() < 3 * TIMEOUT {
+                    ask(&mut writer, "INCR n");
+                }
+            });
+        }
+        thread::sleep(Duration::from_millis(500));
+        let lag = members.info(leader, "lag_n1");
+        let reply = members.ask(leader, "MEMBERS PROMOTE 1");
+        is_done.store(true, Ordering::Relaxed);
+        assert!(
+            !reply.starts_with("REFUSED"),
+            "with a lag of {lag}: {reply}"
+        );
+    });
+    eventually("its vote", || members.info(1, "voters") == "{n0, n1}");
+}
+
 #[test]
 fn a_member_that_lags_behind_the_log_recovers_from_a_snapshot() {
     let mut members = Members::start("raft", 3, "--snapshot-entries=8");
@@ -113,7 +150,7 @@ fn a_member_that_lags_behind_the_log_recovers_from_a_snapshot() {
         let leader = members.leader();
         if leader != late {
             members.ask(leader, &format!("TRANSFER {late}"));
-            std::thread::sleep(Duration::from_millis(5));
+            thread::sleep(Duration::from_millis(5));
         }
         leader == late
     });

@@ -28,7 +28,9 @@
 //!     committed entries, applied one by one or installed at once. *the log outlasts a snapshot
 //!     transfer*: the leader keeps the entries that follow the snapshot, up to a limit.
 //!   - Membership changes (§6; thesis chapter 4): *no second majority*: any two nodes that could be
-//!     elected have intersecting majorities.
+//!     elected have intersecting majorities. *a learner that keeps pace is promoted*, although
+//!     writes commit before it has them, and *a learner that falls behind is refused* (thesis
+//!     §4.2.1). Both need quorum checks, whose timer measures the [rounds](CatchUp).
 //!   - Leadership transfers (thesis §3.10): *a transfer ends*: after recovery, the leader has
 //!     handed over or continues to lead.
 //!   - Pre-votes (thesis §4.2.3, §9.6): *a healthy leader is not deposed*: while a leader and a
@@ -116,6 +118,7 @@ use quorate_values::kv::CLIENTS_MAX;
 use quorate_values::timeouts::spread;
 
 mod backoff;
+mod catch_up;
 mod durable;
 mod election;
 mod log;
@@ -133,6 +136,7 @@ mod transfer;
 mod whole;
 mod window;
 
+pub use catch_up::CatchUp;
 pub use durable::{Change, Durable};
 use election::Campaign;
 pub use log::{Command, Entry, Index, Log, Position, Term};
@@ -358,8 +362,8 @@ pub enum Refusal {
     /// requires.
     NoCommitInTerm,
     /// The request does not fit the current membership. For example, it names an unknown node, adds
-    /// a member or removes a non-member, promotes a learner that lacks committed entries, or would
-    /// leave no voter. A kind of change that [`Raft::changes`] does not permit is invalid too.
+    /// a member or removes a non-member, or would leave no voter. A kind of change that
+    /// [`Raft::changes`] does not permit is invalid too.
     Invalid,
     /// Too few of the new voters have answered the leader, so the change would stop the cluster.
     /// Only a [served member](server::Poll) checks this.
@@ -368,6 +372,15 @@ pub enum Refusal {
         voters: NodeSet,
         /// The new voters that did not answer.
         silent: NodeSet,
+    },
+    /// The learner that is to be promoted has not [caught up](CatchUp), or cannot keep pace.
+    LearnerBehind {
+        /// The learner that the call names.
+        learner: NodeId,
+        /// The last entry that the learner is known to have.
+        matching: Index,
+        /// The leader's commit index.
+        commit: Index,
     },
 }
 
@@ -464,6 +477,8 @@ pub struct Progress<A: Application = KeyValues> {
     /// The round of heartbeats in which the follower was added. Its answers to earlier rounds are
     /// ignored, because they may describe a disk that has since been replaced.
     pub first_round: u64,
+    /// For a learner, the round by which the leader decides whether it may be promoted.
+    pub catch_up: Option<CatchUp>,
 }
 
 impl<A: Application> Progress<A> {
@@ -476,6 +491,7 @@ impl<A: Application> Progress<A> {
             sending: None,
             is_catching_up: false,
             first_round,
+            catch_up: None,
         }
     }
 }

@@ -14,6 +14,7 @@ mod cuts;
 mod history;
 mod impossible;
 mod progress;
+mod promotion;
 mod properties;
 mod refusals;
 mod rules;

@@ -250,11 +250,13 @@ impl<A: Application> Raft<A> {
         let last = state.durable.log.last();
         let progress = Progress::new(last.index.next(), 0);
         let others = self.others(state).iter();
-        state.volatile.role = Role::Leader(Leader {
+        let mut leader = Leader {
             progress: others.map(|node| (node, progress.clone())).collect(),
             grace_checks: factor(self.doublings(term, last)) - 1,
             ..Leader::default()
-        });
+        };
+        leader.track_learners(state.volatile.members.membership.learners, progress.next);
+        state.volatile.role = Role::Leader(leader);
         out.emit(Event::Elected { term, last });
         out.cancel_timer(Timer::election(state.volatile.doublings));
         state.volatile.doublings = 0;
@@ -278,6 +280,8 @@ impl<A: Application> Raft<A> {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
         };
+        let learners = state.volatile.members.membership.learners;
+        leader.next_catch_up_round(learners, state.volatile.commit);
         let mut heard = leader.heard;
         heard.insert(self.me);
         if state.volatile.members.membership.is_quorum(heard) {

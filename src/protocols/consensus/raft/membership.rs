@@ -69,7 +69,7 @@ pub enum MemberChange {
     /// Add a node as a learner.
     AddLearner(NodeId),
     /// Make a learner a voter. This is permitted only with [`MemberChanges::OneByOne`], and only if
-    /// the learner has all committed entries.
+    /// the learner has [caught up](super::CatchUp).
     Promote(NodeId),
     /// Remove a learner. With [`MemberChanges::OneByOne`], a voter other than the last one can be
     /// removed too.
@@ -160,6 +160,7 @@ impl<A: Application> Raft<A> {
                 .progress
                 .entry_or_insert_with(node, || Progress::new(index, leader.round));
         }
+        leader.track_learners(membership.learners, index);
     }
 
     /// Handles a call to change the membership.
@@ -222,23 +223,23 @@ impl<A: Application> Raft<A> {
         if committed.is_none_or(|position| position.term != state.durable.term) {
             return Err(Refusal::NoCommitInTerm);
         }
-        // Thesis §4.2.1: a learner must have all committed entries before it is promoted, or
-        // commits would wait for it.
-        let caught_up = |node: &NodeId| {
-            let progress = leader.progress.get(node);
-            progress.is_some_and(|progress| commit <= progress.matching)
-        };
-        self.after(membership, change, caught_up)
-            .ok_or(Refusal::Invalid)
+        let after = self.after(membership, change).ok_or(Refusal::Invalid)?;
+        // Thesis §4.2.1: commits would wait for a new voter that is far behind.
+        if let MemberChange::Promote(learner) = change
+            && let Some(progress) = leader.progress.get(&learner)
+            && !self.has_caught_up(progress, commit)
+        {
+            return Err(Refusal::LearnerBehind {
+                learner,
+                matching: progress.matching,
+                commit,
+            });
+        }
+        Ok(after)
     }
 
     /// Applies `change` to the membership `before`. Returns `None` if the change is invalid.
-    fn after(
-        &self,
-        before: Membership,
-        change: MemberChange,
-        caught_up: impl Fn(&NodeId) -> bool,
-    ) -> Option<Membership> {
+    fn after(&self, before: Membership, change: MemberChange) -> Option<Membership> {
         let mut after = before;
         let single = self.changes == MemberChanges::OneByOne;
         match change {
@@ -248,8 +249,7 @@ impl<A: Application> Raft<A> {
                     .then(|| after.learners.insert(node))?;
             }
             MemberChange::Promote(node) => {
-                let ready = single && before.learners.contains(node) && caught_up(&node);
-                ready.then(|| after.learners.remove(node))?;
+                (single && before.learners.contains(node)).then(|| after.learners.remove(node))?;
                 after.voters.insert(node);
             }
             MemberChange::Remove(node) if before.learners.contains(node) => {

@@ -11,7 +11,8 @@ quorate_values::timeouts! {
         election_ms = 150,
         /// The time between the heartbeats of a leader, which also repair the loss of a message.
         heartbeat_ms = 30,
-        /// The time within which a majority must answer a leader, or the leader steps down.
+        /// The time within which a majority must answer a leader, or the leader steps down. It is
+        /// also the time by which a learner may lag behind when it is promoted.
         quorum_check_ms = 300,
         /// The shortest time after which a leader gives up a transfer of its leadership; the
         /// longest is twice that. The leader takes no commands meanwhile.

@@ -173,10 +173,11 @@ impl Calls for Server {
     }
 
     fn answer(event: Event, client: &mut ClientSession, state: &State<Self>) -> Answer {
-        let reply = match event {
-            Event::Replied { reply, .. } => reply,
-            Event::Refused { refusal, .. } => {
-                return match refusal {
+        let reply =
+            match event {
+                Event::Replied { reply, .. } => reply,
+                Event::Refused { refusal, .. } => {
+                    return match refusal {
                     Refusal::NotLeader => Answer::NotLeader(leader(state)),
                     Refusal::NoReads => {
                         Answer::Refused("this cluster reads through the log".into())
@@ -192,6 +193,13 @@ impl Calls for Server {
                             .into(),
                     ),
                     Refusal::Invalid => Answer::Refused(misfit(state)),
+                    Refusal::LearnerBehind { learner, matching, commit } => Answer::Refused(format!(
+                        "{learner} has {} of {} committed entries, and lags by more than \
+                         `quorum_check_ms`, so commits would wait for it. See that it runs, and \
+                         try again. If it stays behind, its disk or its link is too slow for the \
+                         writes",
+                        matching.0, commit.0
+                    )),
                     Refusal::NoQuorumAfterChange { voters, silent } => Answer::Refused(format!(
                         "that change would stop the cluster: the voters would be {voters}, of \
                          which {silent} did not answer the leader, and the rest are no majority. \
@@ -199,9 +207,9 @@ impl Calls for Server {
                          remove the members that are gone permanently"
                     )),
                 };
-            }
-            Event::Transferred { outcome, .. } => {
-                return match outcome {
+                }
+                Event::Transferred { outcome, .. } => {
+                    return match outcome {
                     Outcome::Yielded => Answer::Done,
                     Outcome::TimedOut => Answer::Refused(
                         "the other member did not take over in time; this node still leads. See \
@@ -209,16 +217,16 @@ impl Calls for Server {
                             .into(),
                     ),
                 };
-            }
-            Event::Abandoned { .. }
-            | Event::Elected { .. }
-            | Event::Proposed { .. }
-            | Event::Decided { .. }
-            | Event::Installed { .. }
-            | Event::Leased { .. }
-            | Event::LeaseEnded { .. }
-            | Event::Committed { .. } => return Answer::Unknown,
-        };
+                }
+                Event::Abandoned { .. }
+                | Event::Elected { .. }
+                | Event::Proposed { .. }
+                | Event::Decided { .. }
+                | Event::Installed { .. }
+                | Event::Leased { .. }
+                | Event::LeaseEnded { .. }
+                | Event::Committed { .. } => return Answer::Unknown,
+            };
         client.answer(reply)
     }
 }
@@ -422,24 +430,11 @@ fn lags(state: &State<Server>) -> Vec<(&'static str, String)> {
 /// Explains why the leader finds a change of the members invalid.
 fn misfit(state: &State<Server>) -> String {
     let members = state.volatile.raft.members.membership;
-    let commit = state.volatile.raft.commit;
-    let mut why = format!(
+    format!(
         "that change does not fit the voters {} and the learners {}: a node is added, then \
          promoted, and only then can lead; the last voter stays",
         members.voters, members.learners
-    );
-    if let Role::Leader(leader) = &state.volatile.raft.role {
-        for (node, progress) in &leader.progress {
-            if members.learners.contains(*node) && progress.matching < commit {
-                why += &format!(
-                    "; {node} has {} of {} committed entries: see that it runs, and promote it \
-                     when it has all",
-                    progress.matching.0, commit.0
-                );
-            }
-        }
-    }
-    why
+    )
 }
 
 /// Whether this node holds the leader's lease, which lets it answer reads without contacting a

@@ -16,12 +16,14 @@ use super::cuts::{FREED, SERVES, STAYS_ALIVE};
 use super::history::ANSWERS;
 use super::impossible::IGNORED;
 use super::progress::{CATCHES_UP, PROMPT, STAYS, STEPS_DOWN};
+use super::promotion::{FALLS_BEHIND, KEEPS_PACE};
 use super::properties::{BOUNDED, MESSAGES, ONE_ENTRY, SNAPSHOTS, TIMERS};
 use super::refusals::REFUSALS;
 use super::slow::{GROWS, WINDOW};
 use super::worlds::{
     backing_off, by_size, by_window, cut_while_writing, dead_voter, growing_one_by_one, inheriting,
-    lagging, lagging_with_window, promoting, quorum_checks, shrinking, without_quorum_checks,
+    lagging, lagging_with_window, promoting, promoting_under_writes, quorum_checks, shrinking,
+    without_quorum_checks,
 };
 use crate::prelude::{name_of, with};
 
@@ -51,6 +53,8 @@ enum Bug {
     IgnoresWindowOfChunks,
     NeverResendsChunks,
     FixedElectionTimeout,
+    PromotesOnlyWhenLevel,
+    CaughtUpForever,
 }
 
 /// A check that `bug` violates `property` in `world`.
@@ -214,6 +218,18 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
             GROWS,
             "the election timeout stays the same, however many elections fail",
         ),
+        seeded(
+            Bug::PromotesOnlyWhenLevel,
+            promoting_under_writes,
+            KEEPS_PACE,
+            "a learner is promoted only at a moment when it has every committed entry",
+        ),
+        seeded(
+            Bug::CaughtUpForever,
+            promoting_under_writes,
+            FALLS_BEHIND,
+            "a learner that has once caught up can be promoted at any later time",
+        ),
     ]
 }
 
@@ -320,6 +336,31 @@ impl Modification<Server> for Bug {
                 };
                 change_presuming(correct, state, input, presumed_alive, out);
                 return None;
+            }
+            (
+                Self::PromotesOnlyWhenLevel,
+                Input::Call(Call::Members { .. }),
+                Role::Leader(leader),
+            ) => {
+                let round = raft::CatchUp {
+                    target: volatile.commit,
+                    has_kept_pace: false,
+                };
+                for learner in members.learners {
+                    if let Some(progress) = leader.progress.get_mut(&learner) {
+                        progress.catch_up = Some(round);
+                    }
+                }
+            }
+            (Self::CaughtUpForever, Input::Timer(_), Role::Leader(leader)) => {
+                for learner in members.learners {
+                    if let Some(progress) = leader.progress.get_mut(&learner)
+                        && let Some(round) = &mut progress.catch_up
+                        && round.has_kept_pace
+                    {
+                        round.target = progress.matching;
+                    }
+                }
             }
             (Self::HearsNobody, _, Role::Leader(leader)) => leader.heard = NodeSet::EMPTY,
             (Self::LearnerNeverCampaigns, Input::Message { message, .. }, _) => {

@@ -5,11 +5,8 @@
 //! written here.
 
 use quorate_consensus::raft::server::{Call, Event, Server};
-use quorate_consensus::raft::{
-    Leader, MemberChange, MemberChanges, Membership, Reads, Refusal, Role,
-};
+use quorate_consensus::raft::{MemberChange, MemberChanges, Membership, Reads, Refusal, Role};
 use quorate_machine::{Machine as _, NodeId, NodeSet, Outbox, Output, State};
-use quorate_values::keyspace::Keyspace;
 
 use super::super::NEW_CLIENT;
 use super::{Member, Model, calls, changes, transfer};
@@ -81,6 +78,11 @@ fn is_judged_right(trial: &Trial<Server>, call: &Call) -> bool {
             refusal == is_full.then_some(Refusal::Busy)
                 && refusal_by_raft(server, state, call.clone()) == expected.err()
         }
+        // Whether a learner that lacks entries has caught up is the subject of `promotion.rs`.
+        Call::Members {
+            change: MemberChange::Promote(node),
+            ..
+        } if expected.is_ok() && refusal.is_some() => refusal == lag_of(state, *node),
         Call::Members { .. } | Call::Transfer { .. } => {
             let mut members = after.state.volatile.raft.members.membership;
             if let Some(poll) = after.state.volatile.poll {
@@ -93,6 +95,20 @@ fn is_judged_right(trial: &Trial<Server>, call: &Call) -> bool {
             refusal.map_or(Ok(members), Err) == expected
         }
     }
+}
+
+/// The refusal that describes the lag of a learner, or `None` if it has all committed entries.
+fn lag_of(state: &State<Member>, learner: NodeId) -> Option<Refusal> {
+    let Role::Leader(leader) = &state.volatile.raft.role else {
+        return None;
+    };
+    let matching = leader.progress.get(&learner)?.matching;
+    let commit = state.volatile.raft.commit;
+    (matching < commit).then_some(Refusal::LearnerBehind {
+        learner,
+        matching,
+        commit,
+    })
 }
 
 /// The members after Raft has accepted a call, or the reason why it must refuse the call.
@@ -130,7 +146,7 @@ fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membe
             let committed = state.durable.log.position(volatile.commit);
             let is_own = committed.is_some_and(|entry| entry.term == state.durable.term);
             refuse_if(!is_own, Refusal::NoCommitInTerm)?;
-            let after = changed(server, state, leader, *change).ok_or(Refusal::Invalid)?;
+            let after = changed(server, state, *change).ok_or(Refusal::Invalid)?;
             let voters = after.voters.union(after.outgoing);
             let silent = voters.difference(members.everyone());
             let can_answer = after.is_quorum(members.everyone());
@@ -142,12 +158,7 @@ fn expected(server: &Server, state: &State<Member>, call: &Call) -> Result<Membe
 }
 
 /// The membership after a change, or `None` if the change is invalid for the current membership.
-fn changed(
-    server: &Server,
-    state: &State<Member>,
-    leader: &Leader<Keyspace>,
-    change: MemberChange,
-) -> Option<Membership> {
+fn changed(server: &Server, state: &State<Member>, change: MemberChange) -> Option<Membership> {
     let raft = &server.raft;
     let volatile = &state.volatile.raft;
     let Membership {
@@ -170,9 +181,7 @@ fn changed(
         MemberChange::Promote(node) => {
             after.voters = voters.union(one(node));
             after.learners = learners.difference(one(node));
-            let has_all =
-                (leader.progress.get(&node)).is_some_and(|it| volatile.commit <= it.matching);
-            is_single && learners.contains(node) && has_all
+            is_single && learners.contains(node)
         }
         MemberChange::Remove(node) => {
             after.voters = voters.difference(one(node));

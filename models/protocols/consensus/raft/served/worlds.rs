@@ -33,6 +33,7 @@ use super::super::transfer::TRANSFERRED;
 use super::cuts::{with_dead_node, with_freed_calls, with_lasting_cuts};
 use super::impossible::with_impossible_messages;
 use super::progress::{with_catching_up, with_prompt_answers, with_quorum_checks};
+use super::promotion::with_steady_writes;
 use super::properties::{MESSAGES, ONE_ENTRY, TIMERS, has_no_repeated_command, message_fits};
 use super::refusals::with_refusals;
 use super::slow::{with_growing_timeouts, with_window};
@@ -293,6 +294,21 @@ pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
         .client_at(0..2, changes(&[AddLearner(learner), Promote(learner)]))
         .begins_after(&[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
     showing(world, &[CHANGED])
+}
+
+/// A lone member adds a learner and promotes it, while a client writes.
+pub(super) fn promoting_under_writes(name: &str, make: Make<'_, Server>) -> Model {
+    let scenario = Scenario {
+        snapshots: snapshots(100, 200),
+        checks_quorum: true,
+        repeats: false,
+        ..GROWING
+    };
+    let world = (scenario.world(name, make))
+        .client_at(N0, changes(&[AddLearner(N1), Promote(N1)]))
+        .client_at(N0, calls(0, &[Put("A"), Put("B")]))
+        .begins_after(&[fire(N0, ELECTION_TIMER)]);
+    showing(with_steady_writes(with_refusals(world)), &[CHANGED])
 }
 
 /// A lone member takes commands of several sizes, and then a spare catches up. Sizes in bytes
@@ -754,6 +770,12 @@ fn fewer_members() -> Vec<Check> {
             without(&[GIVING_UP, POLL_TIMEOUTS], world).describe(
                 "as served: a spare joins one member by a snapshot, is promoted and takes over; a \
                  put, a read at either, and one crash",
+            )
+        }),
+        Check::holds_by_subsumption(|| {
+            let world = promoting_under_writes("served-promotion-under-writes", CORRECT);
+            without(&[HEARTBEATS, GIVING_UP, POLL_TIMEOUTS], world).describe(
+                "as served: one member promotes a learner, while writes commit without it",
             )
         }),
         Check::holds_by_subsumption(|| {
