@@ -15,6 +15,7 @@ mod database;
 mod deadlines;
 mod demo;
 mod fuzz;
+mod hot_keys;
 mod in_process;
 mod journal;
 mod keyspace;

@@ -240,6 +240,14 @@ pub enum Call {
         /// The operation, with the same limits on key and values.
         operation: kv::Operation,
     },
+    /// Executes a command that its client will not send again. The command needs no request id, and
+    /// displaces no completion record. Only CP supports it. It is answered by [`Event::Replied`].
+    Apply {
+        /// Identifies the call.
+        call_id: CallId,
+        /// The operation, with the same limits on key and values.
+        operation: kv::Operation,
+    },
 }
 
 /// Messages between members.
@@ -400,6 +408,12 @@ pub struct Pending {
     /// In the query phase, the latest version received so far; in the store phase, the version
     /// being stored.
     pub version: Version,
+    /// The reply to a [`Goal::Apply`], from the store phase on.
+    pub reply: Option<Reply>,
+    /// For a [`Goal::Once`], a Lamport time up to which the versions that this epoch builds on have
+    /// not executed the command, or 0. It outlasts the completion records that showed this. Another
+    /// epoch may build on other versions, so a restart resets it.
+    pub new_until: u64,
 }
 
 /// Kind of the operation.
@@ -416,6 +430,8 @@ pub enum Goal {
         /// The command to execute.
         operation: kv::Operation,
     },
+    /// Executes a command that is not retried.
+    Apply(kv::Operation),
 }
 
 impl Machine for Cap {
@@ -464,6 +480,9 @@ impl Machine for Cap {
                     },
                 };
                 (call_id, key, goal)
+            }
+            Call::Apply { call_id, operation } => {
+                (call_id, operation.key().clone(), Goal::Apply(operation))
             }
         };
         if let Some(refusal) = self.refusal(&state.volatile, &key, &goal) {
@@ -614,10 +633,10 @@ impl Cap {
         let is_too_long = match goal {
             Goal::Put(value) => too_long(key, value.as_deref().unwrap_or_default()),
             Goal::Get => too_long(key, ""),
-            Goal::Once { .. } if self.clients_max() == 0 => {
+            Goal::Once { .. } | Goal::Apply(_) if self.clients_max() == 0 => {
                 return Some(Refusal::CommandsUnsupported);
             }
-            Goal::Once { operation, .. } => match operation {
+            Goal::Once { operation, .. } | Goal::Apply(operation) => match operation {
                 kv::Operation::Get { .. }
                 | kv::Operation::Delete { .. }
                 | kv::Operation::Increment { .. }

@@ -21,6 +21,11 @@
 //! *completion record* ([`quorate_values::kv::Records`]), and later writes carry that record along.
 //! So a key can safely be a counter, and can be deleted.
 //!
+//! A key has one round in progress at a time. The requests that arrive meanwhile share the next
+//! round, and their effects become one version. Only a command with a request id ends such a
+//! *group*, because a key keeps few completion records. While that command waits, newer records may
+//! displace those that show it to be new, so the leader notes that it was new before they expire.
+//!
 //! Unlike Raft (`consensus::raft`) there is no log: each key has one record, and writes to
 //! different keys are not ordered. So any member can lead, and a new leader brings keys up to date
 //! one by one, on demand. Unlike two-phase commit (`commit::two_phase_commit`), where all
@@ -62,8 +67,8 @@
 //!   is held.
 //! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of
 //!   several keys, for which see `commit::two_phase_commit`; removing the records of
-//!   deleted keys; changing the members; one round of messages for several gets; repairing a member
-//!   that missed both phases of a write, which stays stale until the key is next written. Relaying:
+//!   deleted keys; changing the members; repairing a member that missed both phases of a write,
+//!   which stays stale until the key is next written. Relaying:
 //!   a member whose own link to the leader is down serves no call, even if it reaches a majority. A
 //!   [`Store`] without its server has neither pre-votes nor quorum checks.
 //! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] with all
@@ -117,10 +122,14 @@ pub const KEY_BYTES_MAX: usize = 128;
 pub const VALUE_BYTES_MAX: usize = 768;
 /// The maximum number of keys with pending requests at a leader. Calls for further keys are refused
 /// with [`Refusal::Busy`].
-pub const KEYS_MAX: usize = 256;
+pub const KEYS_MAX: usize = 1024;
 /// The maximum number of pending requests for one key. Further calls are refused with
 /// [`Refusal::Busy`].
-pub const REQUESTS_MAX: usize = 64;
+pub const REQUESTS_MAX: usize = 1024;
+/// The maximum number of pending commands with request ids for one key. Each takes a round of its
+/// own, so a longer queue would outlast its clients' patience. Further ones are refused with
+/// [`Refusal::Busy`].
+pub const COMMANDS_MAX: usize = 64;
 /// The default for [`Store::clients_max`]. Each remembered client adds about 60 bytes to every
 /// message that writes the key.
 pub const CLIENTS_MAX: u32 = 16;
@@ -224,6 +233,14 @@ pub enum Call {
         /// The request id, which is the same in every retry. Its field `since` is the version of
         /// the key that the client knew when it chose the id.
         request_id: RequestId,
+        /// The operation, with the same limits on key and values.
+        operation: Operation,
+    },
+    /// Executes a command that its client will not send again. The command needs no request id, and
+    /// displaces no completion record. It is answered by [`Event::Replied`].
+    Apply {
+        /// Identifies the call.
+        call_id: CallId,
         /// The operation, with the same limits on key and values.
         operation: Operation,
     },
@@ -435,7 +452,8 @@ impl Call {
         let (Self::Get { call_id, .. }
         | Self::Put { call_id, .. }
         | Self::CompareAndSwap { call_id, .. }
-        | Self::Command { call_id, .. }) = self;
+        | Self::Command { call_id, .. }
+        | Self::Apply { call_id, .. }) = self;
         *call_id
     }
 }
@@ -590,6 +608,9 @@ impl Machine for Store {
                     },
                 };
                 (call_id, key, action)
+            }
+            Call::Apply { call_id, operation } => {
+                (call_id, operation.key().clone(), Action::Apply(operation))
             }
         };
         self.on_request(state, key, Request { call_id, action }, out);

@@ -134,7 +134,7 @@ impl ClientSession {
         self.request_id(assigned, operation)
     }
 
-    fn request_id(&mut self, assigned: Assigned, operation: &Operation) -> RequestId {
+    fn expect_reply_to(&mut self, operation: &Operation) {
         self.expects = match operation.single().as_ref().unwrap_or(operation) {
             Operation::Increment { .. } => ReplyKind::Number,
             Operation::CompareAndSwap { .. } => ReplyKind::Swap,
@@ -143,6 +143,10 @@ impl ClientSession {
             | Operation::Put { .. }
             | Operation::Delete { .. } => ReplyKind::Value,
         };
+    }
+
+    fn request_id(&mut self, assigned: Assigned, operation: &Operation) -> RequestId {
+        self.expect_reply_to(operation);
         RequestId {
             client: self.id,
             serial: assigned.serial,
@@ -238,6 +242,11 @@ impl KeyedSession {
         } else {
             self.client.issue_new(operation, known)
         }
+    }
+
+    /// Prepares for the reply to a command, which need not have a request id.
+    pub(super) fn expect_reply_to(&mut self, operation: &Operation) {
+        self.client.expect_reply_to(operation);
     }
 
     /// Translates the store's reply to the pending command into the client's answer.

@@ -202,7 +202,8 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
         let (Call::Put { call_id, .. }
         | Call::Delete { call_id, .. }
         | Call::Get { call_id, .. }
-        | Call::Command { call_id, .. }) = call;
+        | Call::Command { call_id, .. }
+        | Call::Apply { call_id, .. }) = call;
         Some(*call_id)
     }
 
@@ -222,7 +223,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             Call::Delete { call_id, .. } => (call_id, RegisterCall::Put(None)),
             Call::Get { call_id, .. } => (call_id, RegisterCall::Get),
             // `request_ids.rs` has a history of its own.
-            Call::Command { .. } => return,
+            Call::Command { .. } | Call::Apply { .. } => return,
         };
         let id = operation_id(*call_id);
         if self.detail != Detail::Calls {

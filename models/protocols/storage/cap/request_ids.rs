@@ -6,7 +6,7 @@ use quorate_values::kv::{self, Reply, RequestId};
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::LINEARIZABLE;
-use super::script::CommandOp::{DeleteWithSameId, Get, Increment, Put, PutOtherKey, Retry};
+use super::script::CommandOp::{Add, DeleteWithSameId, Get, Increment, Put, PutOtherKey, Retry};
 use super::script::CommandScript;
 use super::{KEY, machines, recovering};
 use crate::kv::{
@@ -14,6 +14,8 @@ use crate::kv::{
     without_expiry,
 };
 use crate::prelude::*;
+
+const OUTLASTED: &str = "a command is executed after the records of its time have expired";
 
 /// The commands of clients, and their replies.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
@@ -45,7 +47,8 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             Call::Get { call_id, key } => (call_id, kv::Operation::Get { key }),
             Call::Command {
                 call_id, operation, ..
-            } => (call_id, operation),
+            }
+            | Call::Apply { call_id, operation } => (call_id, operation),
         };
         self.0.asked(operation_id(call_id), operation);
     }
@@ -89,6 +92,10 @@ fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
         };
         calls.push(match op {
             Increment => command(kv::Operation::Increment { key, by: 1 }),
+            Add => Call::Apply {
+                call_id,
+                operation: kv::Operation::Increment { key, by: 1 },
+            },
             DeleteWithSameId => command(kv::Operation::Delete { key }),
             Get => Call::Get { call_id, key },
             Put(value) => Call::Put {
@@ -166,6 +173,21 @@ pub(super) fn worlds() -> Vec<Check> {
             .describe(
                 "CP: two nodes that keep the record of one client; two increment, one retries",
             )
+        }),
+        Check::holds_by_subsumption(|| {
+            let scripts: &[CommandScript] = &[&[Increment, Retry], &[Increment], &[Increment]];
+            world(2, 1, scripts, &Variant::correct)
+                .sometimes(OUTLASTED, |state| {
+                    let mut disks = state.durable_states();
+                    disks.any(|(_, disk)| disk.version(KEY).value.as_deref() == Some("3"))
+                })
+                .named("cp-expiry-while-waiting")
+                .describe("the same with a third client, whose command waits while records expire")
+        }),
+        Check::holds_by_subsumption(|| {
+            world(2, 1, &[&[Add, Get], &[Add]], &Variant::correct)
+                .named("cp-without-request-ids")
+                .describe("CP: two nodes; two clients increment without request ids, and one gets")
         }),
     ]
 }

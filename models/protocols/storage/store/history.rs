@@ -102,7 +102,8 @@ impl<M: Member> Ghost<M> for History {
             } => (call_id, Operation::CompareAndSwap { key, expected, new }),
             Call::Command {
                 call_id, operation, ..
-            } => (call_id, operation),
+            }
+            | Call::Apply { call_id, operation } => (call_id, operation),
         };
         if self.leaders.iter().any(|(_, leader)| *leader == node) && self.is_fenced(node) {
             self.fenced.insert(call_id);

@@ -159,6 +159,10 @@ fn script(client: u64, ops: Script, call_ids: &mut RangeFrom<CallId>) -> Vec<Cal
                 request_id,
                 operation: Operation::Increment { key, by: 1 },
             },
+            script::Op::Add => Call::Apply {
+                call_id,
+                operation: Operation::Increment { key, by: 1 },
+            },
             DeleteWithSameId => Call::Command {
                 call_id,
                 request_id,

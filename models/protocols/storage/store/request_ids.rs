@@ -5,11 +5,14 @@ use quorate_storage::store::{Action, Call, Event, Message, Phase, Purpose, Role,
 use quorate_values::kv::Records;
 
 use super::properties::{ABORTED, FENCED_CALLED, LINEARIZABLE, SEEN, TWO_LEADERS};
-use super::script::Op::{DeleteWithSameId, Increment, Put, Retry};
+use super::script::Op::{Add, DeleteWithSameId, Get, Increment, Put, Retry};
 use super::script::Script;
 use super::{Cluster, Model, THREE, TWO, correct, reduced};
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, ignore_conflict, without_expiry};
 use crate::prelude::*;
+
+const OUTLASTED: &str = "a command is executed after the records of its time have expired";
+const GROUPED: &str = "two increments become one version";
 
 const ONE_TERM: Cluster = Cluster { terms: 1, ..TWO };
 
@@ -51,6 +54,34 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(FENCED_CALLED)
                 .except(ABORTED)
                 .except(SEEN)
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(
+                ONE_RECORD,
+                &[&[Increment, Retry], &[Increment], &[Increment]],
+            )
+            .sometimes(observed(OUTLASTED), |seen| {
+                let mut values = seen.ghost.decided.values();
+                values.any(|(_, value)| value.as_deref() == Some("3"))
+            })
+            .named("expiry-while-waiting")
+            .describe("the same with a third client, whose command waits while records expire")
+            .except(TWO_LEADERS)
+            .except(FENCED_CALLED)
+            .except(ABORTED)
+            .except(SEEN)
+        }),
+        Check::holds_by_subsumption(|| {
+            correct(TWO, &[&[Add], &[Add], &[Add], &[Get]])
+                .sometimes(observed(GROUPED), |seen| {
+                    let third = seen.ghost.decided.get(&("x".into(), 2));
+                    third.is_some_and(|(_, value)| value.as_deref() == Some("3"))
+                })
+                .named("groups")
+                .describe("two members, two terms; three increments without request ids, and a get")
+                .except(TWO_LEADERS)
+                .except(FENCED_CALLED)
+                .except(ABORTED)
         }),
     ]
 }

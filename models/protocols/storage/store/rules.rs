@@ -6,8 +6,9 @@
 
 use quorate_storage::store::server::{SLOTS, Server};
 use quorate_storage::store::{
-    Call, Event, KEY_BYTES_MAX, KEYS_MAX, Leader, Message, Operation, Phase, REQUESTS_MAX, Record,
-    Refusal, RequestId, Role, Status, Store, Term, Timer, VALUE_BYTES_MAX, Work, Write,
+    COMMANDS_MAX, Call, Event, KEY_BYTES_MAX, KEYS_MAX, Leader, Message, Operation, Phase,
+    REQUESTS_MAX, Record, Refusal, RequestId, Role, Status, Store, Term, Timer, VALUE_BYTES_MAX,
+    Work, Write,
 };
 use quorate_values::transaction::Batch;
 
@@ -136,10 +137,16 @@ pub(super) fn refuses_exactly(node: &Trial<Server>) -> bool {
 pub(super) fn is_busy_when_full(node: &Trial<Server>) -> bool {
     let busy = |call_id| refused(call_id, Refusal::Busy);
     let of_one_key = |call_id| get(call_id, NEW);
+    let with_id = |call_id| Call::Command {
+        call_id,
+        request_id: RequestId::new(call_id, 1),
+        operation: Operation::Delete { key: NEW.into() },
+    };
     let of_own_key = |call_id: CallId| get(call_id, &call_id.to_string());
     if let Some(leader) = as_leader(node) {
         return leader.next > 0
             || node.is_full_after(REQUESTS_MAX, of_one_key, busy)
+                && node.is_full_after(COMMANDS_MAX, with_id, busy)
                 && node.is_full_after(KEYS_MAX, of_own_key, busy);
     }
     let is_fresh = node.state.durable.term == Term(0) && node.state.volatile.pending.is_empty();

@@ -14,6 +14,8 @@ pub(super) enum Op {
     Swap(Option<&'static str>, &'static str),
     /// Increments the value, under a new request id.
     Increment,
+    /// Increments the value, without a request id.
+    Add,
     /// Sends the previous command again, under the same request id.
     Retry,
     /// Deletes the value, under the request id of the previous command.

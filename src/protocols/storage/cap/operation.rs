@@ -216,6 +216,7 @@ impl Cap {
             value,
             sessions,
         } = pending.version.clone();
+        let base = pending.version.clone();
         let mut stored = match (&pending.goal, self.setting) {
             // Every member has the initial version or a newer one, so nothing needs storing.
             (Goal::Get, _) if tag.stamp.is_none() => self.members,
@@ -234,6 +235,12 @@ impl Cap {
                 pending.version = durable.mint(self.me, value.clone(), sessions);
                 NodeSet::EMPTY
             }
+            (Goal::Apply(operation), _) => {
+                let (value, reply) = operation.apply(value.as_ref());
+                pending.reply = Some(reply);
+                pending.version = durable.mint(self.me, value, sessions);
+                NodeSet::EMPTY
+            }
             (
                 Goal::Once {
                     request_id,
@@ -241,7 +248,8 @@ impl Cap {
                 },
                 _,
             ) => {
-                let done = self.once(durable.time, (value, sessions), *request_id, operation);
+                let request_id = renewed(*request_id, pending.new_until);
+                let done = self.once(durable.time, (value, sessions), request_id, operation);
                 let known = tag.epoch == durable.epoch && tag.stamp.is_some();
                 pending.version = match done {
                     // Nothing was executed, and the version is from this epoch. Storing it again
@@ -260,6 +268,11 @@ impl Cap {
             stored.insert(self.me);
         }
         pending.phase = Phase::Store { stored };
+        let forgotten = pending.version.sessions.forgotten();
+        if base.sessions.forgotten() < forgotten {
+            let key = pending.key.clone();
+            renew_request_ids(volatile, &key, &base, forgotten);
+        }
         if !self.end_store(state, number, out) {
             self.send(state, number, out);
         }
@@ -327,6 +340,11 @@ impl Cap {
         let tag = pending.version.tag;
         out.emit(match &pending.goal {
             Goal::Put(_) => Event::Done { call_id, tag },
+            Goal::Apply(_) => Event::Replied {
+                call_id,
+                tag,
+                reply: pending.reply.clone().unwrap_or(Reply::Forgotten),
+            },
             Goal::Get => Event::Got {
                 call_id,
                 tag,
@@ -472,7 +490,10 @@ impl Cap {
         match (self.setting, goal) {
             (Setting::Leader { .. }, _) => Level::Quorum,
             (Setting::Leaderless { reads, .. }, Goal::Get) => reads,
-            (Setting::Leaderless { writes, .. }, Goal::Put(_) | Goal::Once { .. }) => writes,
+            (
+                Setting::Leaderless { writes, .. },
+                Goal::Put(_) | Goal::Once { .. } | Goal::Apply(_),
+            ) => writes,
         }
     }
 
@@ -514,6 +535,8 @@ impl Pending {
                 holders: NodeSet::EMPTY,
             },
             version: Version::default(),
+            reply: None,
+            new_until: 0,
         }
     }
 
@@ -521,10 +544,50 @@ impl Pending {
     /// it only stores values that were written before.
     pub fn effect(&self) -> Effect {
         match (&self.goal, self.phase) {
-            (Goal::Put(_) | Goal::Once { .. }, Phase::Store { .. }) => Effect::Unknown,
-            (Goal::Get, _) | (Goal::Put(_) | Goal::Once { .. }, Phase::Query { .. }) => {
-                Effect::None
+            (Goal::Put(_) | Goal::Once { .. } | Goal::Apply(_), Phase::Store { .. }) => {
+                Effect::Unknown
             }
+            (Goal::Get, _) | (_, Phase::Query { .. }) => Effect::None,
+        }
+    }
+}
+
+/// The request id of a command that is known not to have been executed up to `new_until`.
+fn renewed(request_id: RequestId, new_until: u64) -> RequestId {
+    let since = request_id.since.max(new_until);
+    RequestId {
+        since,
+        ..request_id
+    }
+}
+
+/// Keeps the waiting commands of a key executable, although the successor of its version `base` has
+/// expired the completion records up to `forgotten`. Every later version of the key in this epoch
+/// builds on `base`, so a command that is new in `base` is new up to its time.
+fn renew_request_ids(volatile: &mut Volatile, key: &str, base: &Version, forgotten: u64) {
+    let time = base.tag.time();
+    let is_due = |pending: &Pending| {
+        let (
+            Goal::Once {
+                request_id,
+                operation,
+            },
+            Phase::Query { .. },
+        ) = (&pending.goal, pending.phase)
+        else {
+            return false;
+        };
+        let id = renewed(*request_id, pending.new_until);
+        pending.key == key
+            && id.since < forgotten
+            && base
+                .sessions
+                .look(&id.client, id, operation, time.saturating_add(1))
+                == Seen::Fresh
+    };
+    for (number, _) in volatile.pending.clone().iter().filter(|(_, it)| is_due(it)) {
+        if let Some(pending) = volatile.pending.get_mut(number) {
+            pending.new_until = time;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Elections, and the promises that fence off old leaders.
 
-use super::{Event, Leader, Message, Phase, Purpose, Refusal, Role, Store, Term, Timer};
+use super::{Action, Event, Leader, Message, Phase, Purpose, Refusal, Role, Store, Term, Timer};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 impl Store {
@@ -143,7 +143,7 @@ fn resign(leader: &Leader, out: &mut Outbox<Store>) {
                 Phase::Preparing {
                     purpose: Purpose::Request,
                     ..
-                } => place == 0,
+                } => place < work.group && request.action != Action::Get,
             };
             out.emit(if under_way {
                 // The request's record may be on some disks, where the next leader may find it.

@@ -1,12 +1,13 @@
-//! Request processing at the leader: one request per key at a time.
+//! Request processing at the leader: one group of requests per key at a time.
 
 use alloc::borrow::ToOwned;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use super::record::is_forged;
 use super::{
-    Action, Event, KEYS_MAX, Leader, Message, Phase, Purpose, REQUESTS_MAX, Record, Refusal, Reply,
-    Request, Role, Status, Store, Term, Timer, Work, Write,
+    Event, KEYS_MAX, Leader, Message, Phase, Purpose, Record, Refusal, Request, Role, Status,
+    Store, Term, Timer, Work, Write,
 };
 use quorate_machine::{NodeId, NodeSet, Outbox, Seq, State};
 
@@ -36,52 +37,46 @@ impl Store {
         };
         let keys = leader.work.len();
         match leader.work.get_mut(&key) {
-            Some(work) if work.requests.len() < REQUESTS_MAX => work.requests.push(request),
+            Some(work) if work.has_room_for(&request) => work.requests.push(request),
             None if keys < KEYS_MAX => {
-                self.begin(state, key, Seq::from_iter([request]), out);
+                self.begin(state, &key, Seq::from_iter([request]), out);
             }
             Some(_) | None => out.emit(refused(call_id, Refusal::Busy)),
         }
     }
 
-    /// Starts the first of `requests`. A write needs no inquiry if this leader has already
+    /// Starts the next group of `requests`. A write needs no inquiry if this leader has already
     /// committed a write of the key in this term: no newer record can exist in this term, and the
     /// prepare phase confirms that the term is still current.
     fn begin(
         &self,
         state: &mut State<Self>,
-        key: String,
+        key: &String,
         requests: Seq<Request>,
         out: &mut Outbox<Self>,
     ) {
-        let own = state.durable.records.get(&key);
-        let committed = own.filter(|record| {
+        let own = state.durable.records.get(key);
+        let first_with_id = requests.iter().position(Request::has_id);
+        let mut work = Work {
+            group: first_with_id.map_or(requests.len(), |place| place + 1),
+            requests,
+            answers: Vec::new(),
+            number: 0,
+            // This member's record is the first report.
+            phase: Phase::Inquiring {
+                answered: NodeSet::from_iter([self.me]),
+                newest: own.cloned(),
+            },
+        };
+        let is_known = own.is_some_and(|record| {
             (record.term, record.status) == (state.durable.term, Status::Committed)
         });
-        let write = committed.and_then(|record| {
-            let first = requests.first()?;
-            first.action.writes(Some(record), self.clients_max)
-        });
-        match write {
-            Some(write) => self.prepare(state, key, requests, write, Purpose::Request, out),
-            None => self.inquire(state, key, requests, out),
+        if is_known && let (answers, Some(write)) = work.execute(own, self.clients_max) {
+            work.answers = answers;
+            return self.prepare(state, key, work, write, Purpose::Request, out);
         }
-    }
-
-    /// Starts an inquiry, with this member's record as the first report.
-    fn inquire(
-        &self,
-        state: &mut State<Self>,
-        key: String,
-        requests: Seq<Request>,
-        out: &mut Outbox<Self>,
-    ) {
-        let phase = Phase::Inquiring {
-            answered: NodeSet::from_iter([self.me]),
-            newest: state.durable.records.get(&key).cloned(),
-        };
-        self.start_phase(state, &key, requests, phase, out);
-        self.end_inquiry(state, &key, out);
+        self.start_round(state, key, work, out);
+        self.end_inquiry(state, key, out);
     }
 
     /// Starts the prepare phase. The leader persists the record before it sends it; once the write
@@ -89,41 +84,38 @@ impl Store {
     fn prepare(
         &self,
         state: &mut State<Self>,
-        key: String,
-        requests: Seq<Request>,
+        key: &String,
+        mut work: Work,
         write: Write,
         purpose: Purpose,
         out: &mut Outbox<Self>,
     ) {
+        if let (Purpose::Request, Some(current)) = (purpose, state.durable.records.get(key)) {
+            work.renew_request_ids(current, &write);
+        }
         let record = Record::prepared(state.durable.term, write);
         state.durable.records.insert(key.clone(), record);
-        let phase = Phase::Preparing {
+        work.phase = Phase::Preparing {
             prepared: NodeSet::from_iter([self.me]),
             purpose,
         };
-        self.start_phase(state, &key, requests, phase, out);
-        self.end_prepare(state, &key, out);
+        self.start_round(state, key, work, out);
+        self.end_prepare(state, key, out);
     }
 
-    /// Starts a phase in a new round, so that answers to older rounds are recognized.
-    fn start_phase(
+    /// Starts the phase of `work` in a new round, so that answers to older rounds are recognized.
+    fn start_round(
         &self,
         state: &mut State<Self>,
         key: &str,
-        requests: Seq<Request>,
-        phase: Phase,
+        mut work: Work,
         out: &mut Outbox<Self>,
     ) {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
         };
-        let number = leader.next;
-        leader.next = number.saturating_add(1);
-        let work = Work {
-            requests,
-            number,
-            phase,
-        };
+        work.number = leader.next;
+        leader.next = leader.next.saturating_add(1);
         leader.work.insert(key.to_owned(), work);
         self.send_requests(state, key, out);
     }
@@ -173,9 +165,8 @@ impl Store {
         match newest.clone() {
             Some(prepared) if prepared.status == Status::Prepared => {
                 // The record may have been decided, so it must be finished in this term.
-                let requests = work.requests.clone();
-                let write = prepared.write();
-                self.prepare(state, key.clone(), requests, write, Purpose::Finish, out);
+                let work = work.clone();
+                self.prepare(state, key, work, prepared.write(), Purpose::Finish, out);
             }
             Some(committed) => {
                 state.durable.keep(key.clone(), committed);
@@ -215,6 +206,7 @@ impl Store {
         if !self.is_majority(prepared) {
             return;
         }
+        let answers = work.answers.clone();
         let Some(record) = state.durable.records.get(key).cloned() else {
             return;
         };
@@ -235,56 +227,35 @@ impl Store {
         });
         match purpose {
             Purpose::Finish => self.answer(state, key, out),
-            Purpose::Request => self.finish(state, key, out, |Request { call_id, action }| {
-                let Action::Once { request_id, .. } = action else {
-                    return Event::Done { call_id };
-                };
-                // The write itself recorded the reply.
-                let last = write.sessions.get(&request_id.client);
-                let reply = last.map_or(Reply::Forgotten, |last| last.reply.clone());
-                Event::Replied { call_id, reply }
-            }),
+            Purpose::Request => self.finish(state, key, answers, out),
         }
     }
 
-    /// Executes the first request, or starts its write. The key's record is decided, and a majority
-    /// has confirmed the term since the request arrived.
+    /// Answers the group, or starts its write. The key's record is decided, and a majority has
+    /// confirmed the term since the group's requests arrived.
     fn answer(&self, state: &mut State<Self>, key: &String, out: &mut Outbox<Self>) {
         let Some(work) = leader(state).and_then(|leader| leader.work.get(key)) else {
             return;
         };
-        let Some(Request { action, .. }) = work.requests.first() else {
-            return;
-        };
-        let current = state.durable.records.get(key);
-        if let Some(write) = action.writes(current, self.clients_max) {
-            let requests = work.requests.clone();
-            return self.prepare(state, key.clone(), requests, write, Purpose::Request, out);
+        match work.execute(state.durable.records.get(key), self.clients_max) {
+            (answers, Some(write)) => {
+                let work = Work {
+                    answers,
+                    ..work.clone()
+                };
+                self.prepare(state, key, work, write, Purpose::Request, out);
+            }
+            (answers, None) => self.finish(state, key, answers, out),
         }
-        let value = current.and_then(|record| record.value.clone());
-        let reply = current.and_then(|record| action.recorded_reply(record));
-        self.finish(
-            state,
-            key,
-            out,
-            |Request { call_id, action }| match action {
-                Action::Get => Event::Got { call_id, value },
-                Action::Put(_) | Action::CompareAndSwap { .. } => Event::Mismatched { call_id },
-                Action::Once { .. } => Event::Replied {
-                    call_id,
-                    reply: reply.unwrap_or(Reply::Forgotten),
-                },
-            },
-        );
     }
 
-    /// Answers the first request and starts the next.
+    /// Gives the group its answers, and starts the next one.
     fn finish(
         &self,
         state: &mut State<Self>,
         key: &String,
+        answers: Vec<Event>,
         out: &mut Outbox<Self>,
-        reply: impl FnOnce(Request) -> Event,
     ) {
         let Role::Leader(leader) = &mut state.volatile.role else {
             return;
@@ -292,11 +263,12 @@ impl Store {
         let Some(mut work) = leader.work.remove(key) else {
             return;
         };
-        if let Some(request) = work.requests.pop_front() {
-            out.emit(reply(request));
+        for answer in answers {
+            work.requests.pop_front();
+            out.emit(answer);
         }
         if !work.requests.is_empty() {
-            self.begin(state, key.clone(), work.requests, out);
+            self.begin(state, key, work.requests, out);
         }
     }
 

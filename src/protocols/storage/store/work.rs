@@ -1,11 +1,12 @@
 //! State of a leader: the pending requests of each key.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
 use super::record::too_long;
-use super::{REQUESTS_MAX, Record, Reply, Status, Store, Term, Write};
+use super::{COMMANDS_MAX, Event, REQUESTS_MAX, Record, Reply, Status, Store, Term, Write};
 use quorate_machine::{CallId, Map, NodeSet, Seq};
 use quorate_values::kv::{self, Operation, Records, RequestId, Seen};
 
@@ -21,11 +22,16 @@ pub struct Leader {
 /// Pending requests of one key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Work {
-    /// Requests in order of arrival. The first is being processed.
+    /// Requests in order of arrival.
     pub requests: Seq<Request>,
+    /// The number of leading requests that are being processed together. All of them arrived before
+    /// their first round began, so that round confirms the term for each of them.
+    pub group: usize,
+    /// The answers to the group, while its write is being prepared.
+    pub answers: Vec<Event>,
     /// Number of the current round, which answers repeat.
     pub number: u64,
-    /// Phase of the first request.
+    /// Phase of the group.
     pub phase: Phase,
 }
 
@@ -59,6 +65,8 @@ pub enum Action {
         /// The command to execute.
         operation: Operation,
     },
+    /// Executes a command that is not retried.
+    Apply(Operation),
 }
 
 /// Phase of a request.
@@ -83,73 +91,125 @@ pub enum Phase {
 /// The reason why a leader prepares a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Purpose {
-    /// To finish a write that the leader of an older term left prepared. The pending request is
-    /// executed afterwards.
+    /// To finish a write that the leader of an older term left prepared. The group is executed
+    /// afterwards.
     Finish,
-    /// To execute the pending request itself.
+    /// To execute the group itself.
     Request,
 }
 
-impl Action {
-    /// Returns the write that this action makes on a key whose record is `current`, or `None` if it
-    /// writes nothing. A new command always writes, even if it leaves the value unchanged, because
-    /// the write records the reply for retries.
-    pub fn writes(&self, current: Option<&Record>, clients_max: u32) -> Option<Write> {
-        let value = current.and_then(|record| record.value.as_ref());
-        let version = current.map_or(0, |record| record.version).saturating_add(1);
-        let mut sessions = current.map_or_else(Records::default, |record| record.sessions.clone());
-        let value = match self {
-            Self::Get => return None,
-            Self::Put(value) => Some(value.clone()),
-            Self::CompareAndSwap { expected, new } => {
-                Some((expected.as_ref() == value).then(|| new.clone())?)
+impl Work {
+    /// True if `request` may join the queue.
+    pub(super) fn has_room_for(&self, request: &Request) -> bool {
+        let commands = || self.requests.iter().filter(|it| it.has_id()).count();
+        self.requests.len() < REQUESTS_MAX && (!request.has_id() || commands() < COMMANDS_MAX)
+    }
+
+    /// Executes the group on a key whose decided record is `current`. Returns the answers, and the
+    /// write if any request makes one.
+    pub(super) fn execute(
+        &self,
+        current: Option<&Record>,
+        clients_max: u32,
+    ) -> (Vec<Event>, Option<Write>) {
+        let mut write = Write {
+            version: current.map_or(0, |record| record.version).saturating_add(1),
+            value: current.and_then(|record| record.value.clone()),
+            sessions: current.map_or_else(Records::default, |record| record.sessions.clone()),
+        };
+        let mut has_written = false;
+        let mut answers = Vec::new();
+        for request in self.requests.iter().take(self.group) {
+            let (answer, writes) = request.execute(&mut write, clients_max);
+            answers.push(answer);
+            has_written |= writes;
+        }
+        (answers, has_written.then_some(write))
+    }
+
+    /// Keeps the waiting commands executable although `write` expires completion records. A command
+    /// that the decided record `current` shows to be new was not executed up to that version, which
+    /// is all that [`RequestId::since`] says.
+    pub(super) fn renew_request_ids(&mut self, current: &Record, write: &Write) {
+        let forgotten = write.sessions.forgotten();
+        if forgotten == current.sessions.forgotten() {
+            return;
+        }
+        let renewed = self.requests.iter().cloned().map(|mut request| {
+            if let Action::Once {
+                request_id: id,
+                operation,
+            } = &mut request.action
+                && id.since < forgotten
+                && current
+                    .sessions
+                    .look(&id.client, *id, operation, write.version)
+                    == Seen::Fresh
+            {
+                id.since = current.version;
             }
-            Self::Once {
-                request_id,
+            request
+        });
+        self.requests = renewed.collect();
+    }
+}
+
+impl Request {
+    /// True if this is a command with a request id.
+    pub(super) fn has_id(&self) -> bool {
+        matches!(self.action, Action::Once { .. })
+    }
+
+    /// Executes the request on the key's next version. Returns the answer, and whether that version
+    /// must be written. A new command with a request id always writes, even if it leaves the value
+    /// unchanged, because the write records the reply for retries.
+    fn execute(&self, next: &mut Write, clients_max: u32) -> (Event, bool) {
+        let call_id = self.call_id;
+        let replied = |reply| Event::Replied { call_id, reply };
+        match &self.action {
+            Action::Get => {
+                let value = next.value.clone();
+                (Event::Got { call_id, value }, false)
+            }
+            Action::CompareAndSwap { expected, .. } if *expected != next.value => {
+                (Event::Mismatched { call_id }, false)
+            }
+            Action::Put(new) | Action::CompareAndSwap { new, .. } => {
+                next.value = Some(new.clone());
+                (Event::Done { call_id }, true)
+            }
+            Action::Apply(operation) => {
+                let (new, reply) = operation.apply(next.value.as_ref());
+                let writes = new != next.value;
+                next.value = new;
+                (replied(reply), writes)
+            }
+            Action::Once {
+                request_id: id,
                 operation,
             } => {
-                let seen = sessions.look(&request_id.client, *request_id, operation, version);
-                if seen != Seen::Fresh {
-                    return None;
+                match next.sessions.look(&id.client, *id, operation, next.version) {
+                    Seen::Done(reply) => return (replied(reply.clone()), false),
+                    Seen::Conflict => return (replied(Reply::Conflict), false),
+                    Seen::Forgotten => return (replied(Reply::Forgotten), false),
+                    Seen::Fresh => {}
                 }
-                let (new, reply) = operation.apply(value);
+                let (new, reply) = operation.apply(next.value.as_ref());
                 let last = kv::Record {
-                    serial: request_id.serial,
+                    serial: id.serial,
                     digest: operation.digest(),
-                    reply,
-                    moment: version,
+                    reply: reply.clone(),
+                    moment: next.version,
                 };
-                sessions.record(request_id.client, last, clients_max as usize);
-                new
+                next.value = new;
+                next.sessions.record(id.client, last, clients_max as usize);
+                (replied(reply), true)
             }
-        };
-        Some(Write {
-            version,
-            value,
-            sessions,
-        })
-    }
-
-    /// Returns the reply to a command that must not be executed, because the key's completion
-    /// records show it to be a duplicate, a conflict or expired. Returns `None` for any other
-    /// action.
-    pub(super) fn recorded_reply(&self, record: &Record) -> Option<Reply> {
-        let Self::Once {
-            request_id,
-            operation,
-        } = self
-        else {
-            return None;
-        };
-        let next = record.version.saturating_add(1);
-        match (record.sessions).look(&request_id.client, *request_id, operation, next) {
-            Seen::Done(reply) => Some(reply.clone()),
-            Seen::Conflict => Some(Reply::Conflict),
-            Seen::Forgotten => Some(Reply::Forgotten),
-            Seen::Fresh => None,
         }
     }
+}
 
+impl Action {
     /// True if a value to write or to compare is too long for a datagram.
     pub(super) fn is_too_long(&self, key: &str) -> bool {
         match self {
@@ -158,7 +218,7 @@ impl Action {
             Self::CompareAndSwap { expected, new } => {
                 too_long(key, new) || expected.as_deref().is_some_and(|old| too_long(key, old))
             }
-            Self::Once { operation, .. } => match operation {
+            Self::Once { operation, .. } | Self::Apply(operation) => match operation {
                 Operation::Get { key }
                 | Operation::Delete { key }
                 | Operation::Increment { key, .. } => too_long(key, ""),
@@ -183,6 +243,7 @@ impl Store {
     ) -> bool {
         let requests = work.requests.len();
         (1..=REQUESTS_MAX).contains(&requests)
+            && (1..=requests).contains(&work.group)
             && work.number < next
             // A phase ends as soon as it has its majority.
             && match &work.phase {

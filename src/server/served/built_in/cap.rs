@@ -103,17 +103,19 @@ impl Calls for Cap {
         };
         let has_id = session.has_id_for(operation.key());
         let known = state.durable.version(operation.key()).tag.time();
+        session.expect_reply_to(&operation);
         Ok(match operation {
             Operation::Get { key } => Call::Get { call_id, key },
-            // A put or a delete without an assigned request id is not recorded for deduplication. A
-            // key keeps only a limited number of such records, and each new one displaces another
-            // client's.
+            // A write without an assigned request id cannot be retried, and is not recorded for
+            // deduplication. A key keeps only a limited number of such records, and each new one
+            // displaces another client's.
             Operation::Put { key, value } if !has_id => Call::Put {
                 call_id,
                 key,
                 value,
             },
             Operation::Delete { key } if !has_id => Call::Delete { call_id, key },
+            operation if !has_id => Call::Apply { call_id, operation },
             operation @ (Operation::Put { .. }
             | Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }

@@ -120,9 +120,10 @@ impl Calls for Server {
         };
         let has_id = session.keyed.has_id_for(operation.key());
         let since = decided(state, operation.key());
+        session.keyed.expect_reply_to(&operation);
         Ok(match operation {
             Operation::Get { key } => Call::Get { call_id, key },
-            // A put or a compare-and-swap without an assigned request id is not recorded for
+            // A write without an assigned request id cannot be retried, and is not recorded for
             // deduplication. A key keeps only a limited number of such records, and each new one
             // displaces another client's.
             Operation::Put { key, value } if !has_id => Call::Put {
@@ -139,6 +140,7 @@ impl Calls for Server {
                     new,
                 }
             }
+            operation if !has_id => Call::Apply { call_id, operation },
             named @ (Operation::Put { .. }
             | Operation::CompareAndSwap { .. }
             | Operation::Delete { .. }

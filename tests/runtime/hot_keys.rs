@@ -1,0 +1,55 @@
+//! Many connections that write one key at once, at the stores that keep few request ids per key.
+
+use std::sync::Barrier;
+use std::thread;
+
+use crate::members::{LONG_DEADLINE, Members, ask, eventually};
+
+const INCREMENTS: usize = 3;
+
+/// Increments a new key from many connections at one member, and checks that each succeeds.
+fn assert_all_succeed(members: &Members, at: usize, connections: usize) {
+    let key = format!("counter-{at}-{connections}");
+    eventually("a write", || {
+        members.ask(at, &format!("SET {key} 0")) == "OK"
+    });
+    let barrier = Barrier::new(connections);
+    let increment = |mut remote| {
+        barrier.wait();
+        [(); INCREMENTS].map(|()| ask(&mut remote, &format!("INCR {key}")))
+    };
+    let remotes: Vec<_> = (0..connections)
+        .map(|_| members.connect_patiently(at))
+        .collect();
+    let replies: Vec<String> = thread::scope(|scope| {
+        let clients = remotes.into_iter().map(|it| scope.spawn(|| increment(it)));
+        let clients: Vec<_> = clients.collect();
+        clients
+            .into_iter()
+            .flat_map(|it| it.join().unwrap())
+            .collect()
+    });
+    let sum = |reply: &String| reply.parse().unwrap_or_else(|_| panic!("{reply}"));
+    let mut sums: Vec<usize> = replies.iter().map(sum).collect();
+    sums.sort_unstable();
+    assert_eq!(sums, Vec::from_iter(1..=connections * INCREMENTS));
+}
+
+#[test]
+fn the_strong_store_executes_every_increment() {
+    // The first leader must stay in office, even if a busy machine stalls its followers.
+    let timeouts =
+        "--timeout=election_ms=1500 --timeout=quorum_check_ms=5000 --timeout=give_up_ms=40000";
+    let members = Members::start("store", 3, &format!("{LONG_DEADLINE} {timeouts}"));
+    let leader = members.leader();
+    assert_all_succeed(&members, leader, 50);
+    assert_all_succeed(&members, (leader + 1) % 3, 200);
+}
+
+#[test]
+fn the_consistent_cap_store_executes_every_increment() {
+    let options = format!("{LONG_DEADLINE} --timeout=give_up_ms=30000");
+    let members = Members::start("cap-cp", 3, &options);
+    assert_all_succeed(&members, 0, 50);
+    assert_all_succeed(&members, 1, 200);
+}
