@@ -22,8 +22,9 @@
 //!   *acknowledged invalidation is complete*: once a put is reported to be everywhere, no later get
 //!   returns anything older. *a cache never goes back*: no get at a cache returns an older value
 //!   than an earlier get there. *gets return written values*: a value is the one that was put under
-//!   its version. *puts are executed at most once*. *calls return*. *answers fit their calls*: a
-//!   call is answered at most once, a put succeeds only if it was stored, and a call is refused
+//!   its version. *puts are executed at most once*. *an overtaken put is executed*, unless
+//!   [`Cache::waiting_max`] requests have overtaken it. *calls return*. *answers fit their calls*:
+//!   a call is answered at most once, a put succeeds only if it was stored, and a call is refused
 //!   exactly if its node is not a cache or has too many calls in progress. *hits do not wait*: no
 //!   get waits for the store while a value within its lifetime would serve it. *timers match the
 //!   work*: a cache counts ticks while it holds anything, and no timer or fetch outlasts the calls
@@ -48,7 +49,7 @@
 //! | calls in progress | at most [`Cache::waiting_max`]; the answer or a timeout: *calls return* |
 //! | fetches | end with the last call that waits for them: *timers match the work* |
 //! | invalidations at the store | all confirmations or a timeout: *timers match the work* |
-//! | the id of the last put, on the store's disk | one for each cache |
+//! | the ids of recent puts, on the store's disk | at most [`Cache::waiting_max`] for each cache |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -93,7 +94,9 @@ pub struct Cache {
     pub kept_ticks: u32,
     /// The length of a tick, in milliseconds.
     pub tick_ms: u32,
-    /// The maximum number of calls in progress at a cache. Further calls are refused.
+    /// The maximum number of calls in progress at a cache. Further calls are refused. This is also
+    /// the number of requests by which a put may be overtaken, so the store must not be restarted
+    /// with a larger value while old messages are in flight.
     pub waiting_max: usize,
     /// Delays of the timers, except for the tick.
     pub timeouts: Timeouts,
@@ -365,8 +368,8 @@ pub struct Durable {
     pub incarnation: u64,
     /// The store's values, by key.
     pub values: Map<String, (Version, String)>,
-    /// The id of each cache's last executed put, by which the store recognizes duplicates.
-    pub latest: Map<NodeId, RequestId>,
+    /// The recent puts that the store has executed for each cache: see [`Cache::is_new_put`].
+    pub executed: Map<(NodeId, RequestId), ()>,
 }
 
 /// One change of the durable state.
@@ -383,8 +386,10 @@ pub enum Change {
         /// The value that replaces the key's previous one, if there was any.
         value: String,
     },
-    /// The last put of a cache.
-    Latest(NodeId, RequestId),
+    /// The store has executed this put of a cache.
+    Executed(NodeId, RequestId),
+    /// This put of a cache is now too old to be remembered.
+    Forgotten(NodeId, RequestId),
 }
 
 impl quorate_machine::Durable for Durable {
@@ -401,8 +406,10 @@ impl quorate_machine::Durable for Durable {
             version: *version,
             value: value.clone(),
         }));
-        let latest = self.latest.changed_since(&older.latest);
-        changes.extend(latest.map(|(node, request)| Change::Latest(*node, *request)));
+        let executed = self.executed.changed_since(&older.executed);
+        changes.extend(executed.map(|((node, request), ())| Change::Executed(*node, *request)));
+        let forgotten = self.executed.removed_since(&older.executed);
+        changes.extend(forgotten.map(|(node, request)| Change::Forgotten(*node, *request)));
         changes
     }
 
@@ -416,8 +423,11 @@ impl quorate_machine::Durable for Durable {
             } => {
                 self.values.insert(key, (version, value));
             }
-            Change::Latest(node, request) => {
-                self.latest.insert(node, request);
+            Change::Executed(node, request) => {
+                self.executed.insert((node, request), ());
+            }
+            Change::Forgotten(node, request) => {
+                self.executed.remove(&(node, request));
             }
         }
     }

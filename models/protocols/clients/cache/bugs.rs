@@ -47,6 +47,7 @@ pub(super) enum Bug {
     NeverHits,
     /// A cache does not set its timer again after a tick.
     TicksOnce,
+    DropsOvertakenPuts,
     /// Each fetch restarts the tick timer.
     FetchPostponesTick,
     /// The store answers a put only when all caches have confirmed the invalidation.
@@ -82,6 +83,15 @@ impl Modification<Cache> for Bug {
             }
             Input::Call(Call::Get { need, .. }) if *self == Self::NeverHits => {
                 *need = Need::Current;
+            }
+            Input::Message {
+                from,
+                message: Message::Write { request, .. },
+            } if *self == Self::DropsOvertakenPuts => {
+                let mut executed = state.durable.executed.keys();
+                if executed.any(|(cache, later)| cache == from && *request < *later) {
+                    return None;
+                }
             }
             Input::Message { from, message } => self.modify_message(state, *from, message, out),
             Input::Timer(timer @ Timer::Settle(..)) if *self == Self::WaitsForAllCaches => {
@@ -194,7 +204,7 @@ impl Bug {
                 }
             }
             (Self::NoDeduplication, Message::Write { .. }) => {
-                state.durable.latest = Durable::default().latest;
+                state.durable.executed = Durable::default().executed;
             }
             (Self::AckBeforeInvalidation, Message::Write { request, .. }) => {
                 let written = Message::Written {

@@ -17,6 +17,7 @@ use bugs::Bug;
 use history::{History, Reached};
 
 use crate::prelude::*;
+use crate::trials;
 
 /// A value with age `a` was the store's current value less than `a + 1` ticks ago.
 const AGE: &str = "reported age is an upper bound";
@@ -47,6 +48,9 @@ const HITS: &str = "hits do not wait";
 const TIMERS: &str = "timers match the work";
 /// Once faults end, every call at a live cache returns.
 const CALLS_RETURN: &str = "calls return";
+
+/// The store executes a put that arrives after a later put of the same cache, and only once.
+const OVERTAKEN: &str = "an overtaken put is executed";
 
 const STORE: NodeId = NodeId(0);
 const KEY: &str = "k";
@@ -259,7 +263,8 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cac
             !waits_for(to, *request)
         }
         Message::Write { request, .. } => to.durable().is_some_and(|durable| {
-            (durable.latest.get(&sent.from)).is_some_and(|latest| request <= latest)
+            // No world has a longer window than a deployment.
+            !Cache::new(STORE, STORE.into()).is_new_put(durable, sent.from, *request)
         }),
         Message::Invalidated { key, version } => to.up().is_none_or(|state| {
             let put = (key.clone(), *version);
@@ -267,6 +272,29 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cac
         }),
         Message::Invalidate { .. } => false,
     }
+}
+
+/// Adds [`OVERTAKEN`]. In each state, a copy of the store gets puts of a new incarnation in reverse
+/// order, and then again after the window has moved past them.
+fn with_overtaking(world: Model) -> Model {
+    trials::always(world, OVERTAKEN, |node| {
+        let window = node.machine().waiting_max as u64;
+        let mut store = node.clone();
+        let mut executes = |number| {
+            let write = Message::Write {
+                request: RequestId {
+                    incarnation: u64::MAX,
+                    number,
+                },
+                key: KEY.into(),
+                value: value_of(number),
+            };
+            !store.receive(NodeId(1), write).events.is_empty()
+        };
+        node.machine().me != STORE
+            || [window, 1, 1, window + 1, 1, window].map(&mut executes)
+                == [true, true, false, true, false, false]
+    })
 }
 
 fn correct(name: &str, caches: usize, scripts: Scripts) -> Model {
@@ -334,6 +362,10 @@ fn worlds() -> Vec<Check> {
                 .describe("two caches; two clients put; one crash of any node")
                 .crashes(NodeSet::first(3), 1)
         }),
+        Check::holds(|| {
+            with_overtaking(correct("overtaking", 1, TWO_PUTS))
+                .describe("one cache; two clients put, and the store gets the puts in any order")
+        }),
     ]
 }
 
@@ -390,6 +422,10 @@ fn bugs() -> Vec<Check> {
         }),
         Check::violates(DONE_ONCE, || {
             buggy(Bug::NoDeduplication, PUT_ALONE).describe("the store executes repeated puts")
+        }),
+        Check::violates(OVERTAKEN, || {
+            with_overtaking(buggy(Bug::DropsOvertakenPuts, TWO_PUTS))
+                .describe("the store remembers only the latest put of each cache")
         }),
         Check::violates(CALLS_RETURN, || {
             buggy(Bug::NoTimeout, PUT_AND_GET)

@@ -1,10 +1,11 @@
 //! The store behind the caches.
 
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Cache, Event, Message, Reach, RequestId, Timer, Version};
+use super::{Cache, Durable, Event, Message, Reach, RequestId, Timer, Version};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// An invalidation in progress, after a put.
@@ -19,6 +20,50 @@ pub struct Invalidation {
 }
 
 impl Cache {
+    /// True if the store is to execute this put of the cache `from`.
+    ///
+    /// The network may duplicate and reorder puts. As in the replay window of RFC 4303, §3.4.3, the
+    /// store remembers the puts within a window that ends at the cache's latest executed one, and
+    /// ignores all puts before that window.
+    pub fn is_new_put(&self, durable: &Durable, from: NodeId, request: RequestId) -> bool {
+        self.window_start(durable, from) <= request
+            && !durable.executed.contains_key(&(from, request))
+    }
+
+    /// The earliest put of a cache that the store would still execute.
+    fn window_start(&self, durable: &Durable, from: NodeId) -> RequestId {
+        let end = RequestId {
+            incarnation: u64::MAX,
+            number: u64::MAX,
+        };
+        let mut puts = durable
+            .executed
+            .range((from, RequestId::default())..=(from, end));
+        let latest = puts
+            .next_back()
+            .map(|((_, latest), ())| *latest)
+            .unwrap_or_default();
+        let earlier = (self.waiting_max as u64).saturating_sub(1);
+        RequestId {
+            number: latest.number.saturating_sub(earlier),
+            ..latest
+        }
+    }
+
+    /// Records an executed put, and forgets the puts that it pushes out of the window.
+    fn remember_put(&self, durable: &mut Durable, from: NodeId, request: RequestId) {
+        durable.executed.insert((from, request), ());
+        let before = (from, RequestId::default())..(from, self.window_start(durable, from));
+        let old: Vec<_> = durable
+            .executed
+            .range(before)
+            .map(|(put, ())| *put)
+            .collect();
+        for put in old {
+            durable.executed.remove(&put);
+        }
+    }
+
     pub(super) fn on_fetch(
         state: &State<Self>,
         from: NodeId,
@@ -50,13 +95,12 @@ impl Cache {
         out: &mut Outbox<Self>,
     ) {
         let durable = &mut state.durable;
-        let latest = durable.latest.get(&from).copied().unwrap_or_default();
-        if request <= latest {
-            return; // A duplicate, or older than the last put.
+        if !self.is_new_put(durable, from, request) {
+            return;
         }
         let version = durable.values.get(&key).map_or(0, |(version, _)| version.0);
         let version = Version(version.saturating_add(1));
-        durable.latest.insert(from, request);
+        self.remember_put(durable, from, request);
         durable.values.insert(key.clone(), (version, value.clone()));
         out.emit(Event::Stored {
             from,

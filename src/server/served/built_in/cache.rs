@@ -115,7 +115,7 @@ pub(super) const PROFILE: Profile = Profile {
 };
 
 impl FromSettings for Cache {
-    const VERSION: &'static str = "cache/1";
+    const VERSION: &'static str = "cache/2";
     type ClusterParameters = ClusterParameters;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
@@ -277,7 +277,11 @@ impl Health for Cache {
             Stored::freed("fetches", volatile.fetches.len()),
             Stored::freed("waiting_calls", volatile.waiting.len()),
             Stored::freed("invalidations", volatile.invalidations.len()),
-            Stored::at_most("request_ids", durable.latest.len(), self.caches.len()),
+            Stored::at_most(
+                "request_ids",
+                durable.executed.len(),
+                self.caches.len() * self.waiting_max
+            ),
         ]
     }
 }
