@@ -32,7 +32,7 @@ fn assert_all_succeed(members: &Members, at: usize, connections: usize) {
     let sum = |reply: &String| reply.parse().unwrap_or_else(|_| panic!("{reply}"));
     let mut sums: Vec<usize> = replies.iter().map(sum).collect();
     sums.sort_unstable();
-    assert_eq!(sums, Vec::from_iter(1..=connections * INCREMENTS));
+    assert_eq!(sums, (1..=connections * INCREMENTS).collect::<Vec<_>>());
 }
 
 #[test]

@@ -17,7 +17,8 @@
 //! retried and whichever node leads. Its reply is stored in the key's version as a *completion
 //! record* ([`quorate_values::kv::Records`]), and later writes carry that record along. So a key
 //! can safely be a counter. A leader queries a key before each write, so that it finds out whether
-//! it has been deposed before it has stored anything.
+//! it has been deposed before it has stored anything. Meanwhile other commands may displace the
+//! records that show a command to be new, but *a waiting command is not forgotten* in its epoch.
 //!
 //! **AP** ([`Setting::AP`]). Every node answers at once from its own copy. Anti-entropy later sends
 //! the copy to the other nodes, a batch at a time. Of two versions of a key the later wins, by

@@ -24,7 +24,8 @@
 //! A key has one round in progress at a time. The requests that arrive meanwhile share the next
 //! round, and their effects become one version. Only a command with a request id ends such a
 //! *group*, because a key keeps few completion records. While that command waits, newer records may
-//! displace those that show it to be new, so the leader notes that it was new before they expire.
+//! displace those that show it to be new, so the leader notes that it was new before they expire:
+//! *a waiting command is not forgotten*.
 //!
 //! Unlike Raft (`consensus::raft`) there is no log: each key has one record, and writes to
 //! different keys are not ordered. So any member can lead, and a new leader brings keys up to date

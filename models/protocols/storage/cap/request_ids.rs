@@ -1,6 +1,7 @@
 //! Commands with request ids, in the CP setting. Each command takes effect once, whichever node
 //! leads and whatever is written between its attempts.
 
+use quorate_checker::prefix::{N0, client_calls};
 use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Setting};
 use quorate_values::kv::{self, Reply, RequestId};
 
@@ -15,6 +16,8 @@ use crate::kv::{
 };
 use crate::prelude::*;
 
+/// A command that was new when it reached the leader is executed, however many others go first.
+const WAITING: &str = "a waiting command is not forgotten";
 const OUTLASTED: &str = "a command is executed after the records of its time have expired";
 
 /// The commands of clients, and their replies.
@@ -141,8 +144,20 @@ pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
+/// Three increments wait at a node that keeps the record of one client.
+fn waiting(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
+    world(2, 1, &[&[Increment], &[Increment], &[Increment]], make)
+        .always(observed(WAITING), |seen| !seen.ghost.0.forgotten)
+        .begins_after(&[0, 1, 2].map(|client| client_calls(client, N0)))
+}
+
 pub(super) fn worlds() -> Vec<Check> {
     vec![
+        Check::holds(|| {
+            waiting(&Variant::correct)
+                .named("cp-waiting-commands")
+                .describe("CP: two nodes that keep the record of one client; three increments wait")
+        }),
         Check::holds(|| {
             world(3, 2, &[&[Increment, Retry]], &Variant::correct)
                 .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
@@ -241,6 +256,11 @@ pub(super) fn bugs() -> Vec<Check> {
             .named("cp-expired-session-accepted")
             .describe("a client whose record is forgotten counts as a new one")
         }),
+        Check::violates(WAITING, || {
+            waiting(&with(Bug::IdsExpireInQueue))
+                .named("cp-ids-expire-in-queue")
+                .describe("a request id expires while its command waits for a majority")
+        }),
     ]
 }
 
@@ -251,6 +271,7 @@ enum Bug {
     BlindPuts,
     RetryAnsweredLocally,
     ExpiredSessionAccepted,
+    IdsExpireInQueue,
 }
 
 impl Modification<Cap> for Bug {
@@ -313,6 +334,13 @@ impl Modification<Cap> for Bug {
         state: &mut State<Cap>,
         mut outputs: Vec<Output<Cap>>,
     ) -> Vec<Output<Cap>> {
+        if *self == Self::IdsExpireInQueue {
+            for number in state.volatile.pending.clone().keys() {
+                if let Some(pending) = state.volatile.pending.get_mut(number) {
+                    pending.new_until = 0;
+                }
+            }
+        }
         let known = state.durable.version(KEY);
         if *self == Self::ExpiredSessionAccepted && known.sessions.forgotten() > 0 {
             let mut version = known.clone();

@@ -1,16 +1,21 @@
 //! Commands with request ids: each takes effect once, whoever leads and whatever is written in
 //! between.
 
-use quorate_storage::store::{Action, Call, Event, Message, Phase, Purpose, Role, Store, Work};
+use quorate_checker::prefix::{N0, N1, client_calls, deliver, fire, pattern};
+use quorate_storage::store::{
+    Action, Call, Event, Message, Phase, Purpose, Role, Store, Timer, Work,
+};
 use quorate_values::kv::Records;
 
-use super::properties::{ABORTED, FENCED_CALLED, LINEARIZABLE, SEEN, TWO_LEADERS};
+use super::properties::{ABORTED, FENCED_CALLED, FINISHED, LINEARIZABLE, SEEN, TWO_LEADERS};
 use super::script::Op::{Add, DeleteWithSameId, Get, Increment, Put, Retry};
 use super::script::Script;
-use super::{Cluster, Model, THREE, TWO, correct, reduced};
+use super::{Cluster, Model, THREE, TWO, correct, reduced, world};
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, ignore_conflict, without_expiry};
 use crate::prelude::*;
 
+/// A command that was new when it reached the leader is executed, however many others go first.
+const WAITING: &str = "a waiting command is not forgotten";
 const OUTLASTED: &str = "a command is executed after the records of its time have expired";
 const GROUPED: &str = "two increments become one version";
 
@@ -20,8 +25,39 @@ const ONE_TERM: Cluster = Cluster { terms: 1, ..TWO };
 /// the client's last request id and reply, by which a retry is recognized.
 const ONE_RECORD: Cluster = Cluster { clients: 1, ..TWO };
 
+/// Three increments wait at a leader that keeps the record of one client.
+fn waiting(make: Make<'_, Store>) -> Model {
+    let cluster = Cluster {
+        terms: 1,
+        ..ONE_RECORD
+    };
+    world(cluster, &[&[Increment], &[Increment], &[Increment]], make)
+        .always(observed(WAITING), |seen| !seen.ghost.clients.forgotten)
+        .begins_after(&[
+            fire(N0, pattern!(Timer::Election)),
+            deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+            deliver(N1, N0, pattern!(Message::Vote { .. })),
+            client_calls(0, N0),
+            client_calls(1, N0),
+            client_calls(2, N0),
+        ])
+}
+
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn worlds() -> Vec<Check> {
     vec![
+        Check::holds(|| {
+            waiting(&Variant::correct)
+                .named("waiting-commands")
+                .describe("two members keep the record of one client; three increments wait")
+                .never(kind!(deliver Message::RequestVote))
+                .never(kind!(deliver Message::Vote))
+                .except(TWO_LEADERS)
+                .except(FENCED_CALLED)
+                .except(FINISHED)
+                .except(ABORTED)
+                .except(SEEN)
+        }),
         Check::holds(|| {
             correct(THREE, &[&[Increment, Retry]])
                 .sometimes(observed(RETRIED), |seen| seen.ghost.clients.has_retried())
@@ -127,6 +163,11 @@ pub(super) fn bugs() -> Vec<Check> {
             )
             .describe("a client whose record is forgotten counts as a new one")
         }),
+        Check::violates(WAITING, || {
+            waiting(&with(Bug::IdsExpireInQueue))
+                .named(&name_of(Bug::IdsExpireInQueue))
+                .describe("a request id expires while its command waits at the leader")
+        }),
     ]
 }
 
@@ -137,6 +178,7 @@ enum Bug {
     PutsDropRecords,
     FinishesWithoutRecords,
     ExpiredSessionAccepted,
+    IdsExpireInQueue,
 }
 
 impl Modification<Store> for Bug {
@@ -166,6 +208,19 @@ impl Modification<Store> for Bug {
         state: &mut State<Store>,
         mut outputs: Vec<Output<Store>>,
     ) -> Vec<Output<Store>> {
+        if *self == Self::IdsExpireInQueue
+            && let Role::Leader(leader) = &mut state.volatile.role
+            && let Some(work) = leader.work.get_mut(&"x".into())
+        {
+            // Every client of this world chose its id before the first write.
+            let as_sent = work.requests.iter().cloned().map(|mut request| {
+                if let Action::Once { request_id, .. } = &mut request.action {
+                    request_id.since = 0;
+                }
+                request
+            });
+            work.requests = as_sent.collect();
+        }
         let dropped: Vec<String> = match &state.volatile.role {
             Role::Leader(leader) => (leader.work.iter())
                 .filter(|(_, work)| self.drops_records(work))
@@ -219,7 +274,10 @@ impl Bug {
         match self {
             Self::PutsDropRecords => *purpose == Purpose::Request && is_put,
             Self::FinishesWithoutRecords => *purpose == Purpose::Finish,
-            Self::NoRequestIds | Self::IdConflictIgnored | Self::ExpiredSessionAccepted => false,
+            Self::NoRequestIds
+            | Self::IdConflictIgnored
+            | Self::ExpiredSessionAccepted
+            | Self::IdsExpireInQueue => false,
         }
     }
 }

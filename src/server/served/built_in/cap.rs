@@ -115,7 +115,11 @@ impl Calls for Cap {
                 value,
             },
             Operation::Delete { key } if !has_id => Call::Delete { call_id, key },
-            operation if !has_id => Call::Apply { call_id, operation },
+            operation @ (Operation::CompareAndSwap { .. } | Operation::Increment { .. })
+                if !has_id =>
+            {
+                Call::Apply { call_id, operation }
+            }
             operation @ (Operation::Put { .. }
             | Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }

@@ -140,7 +140,9 @@ impl Calls for Server {
                     new,
                 }
             }
-            operation if !has_id => Call::Apply { call_id, operation },
+            operation @ (Operation::Delete { .. } | Operation::Increment { .. }) if !has_id => {
+                Call::Apply { call_id, operation }
+            }
             named @ (Operation::Put { .. }
             | Operation::CompareAndSwap { .. }
             | Operation::Delete { .. }

@@ -234,6 +234,29 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
 }
 
 impl Bug {
+    /// Changes the rounds by which a leader decides whether its learners have caught up.
+    fn change_rounds(self, state: &mut State<Server>, input: &Input<Server>) {
+        let volatile = &mut state.volatile.raft;
+        let Role::Leader(leader) = &mut volatile.role else {
+            return;
+        };
+        for learner in volatile.members.membership.learners {
+            let Some(progress) = leader.progress.get_mut(&learner) else {
+                continue;
+            };
+            match (self, input, &mut progress.catch_up) {
+                (Self::PromotesOnlyWhenLevel, Input::Call(Call::Members { .. }), Some(round)) => {
+                    round.target = volatile.commit;
+                    round.has_kept_pace = false;
+                }
+                (Self::CaughtUpForever, Input::Timer(_), Some(round)) if round.has_kept_pace => {
+                    round.target = progress.matching;
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// The settings with which the buggy member handles an input.
     fn settings(self, correct: &Server, input: &Input<Server>) -> Server {
         let mut server = correct.clone();
@@ -310,6 +333,7 @@ impl Modification<Server> for Bug {
         if *self == Self::ForgetsForwardedCalls {
             state.volatile.origins = Map::new();
         }
+        self.change_rounds(state, &input);
         let volatile = &mut state.volatile.raft;
         let members = volatile.members.membership;
         match (self, &input, &mut volatile.role) {
@@ -336,31 +360,6 @@ impl Modification<Server> for Bug {
                 };
                 change_presuming(correct, state, input, presumed_alive, out);
                 return None;
-            }
-            (
-                Self::PromotesOnlyWhenLevel,
-                Input::Call(Call::Members { .. }),
-                Role::Leader(leader),
-            ) => {
-                let round = raft::CatchUp {
-                    target: volatile.commit,
-                    has_kept_pace: false,
-                };
-                for learner in members.learners {
-                    if let Some(progress) = leader.progress.get_mut(&learner) {
-                        progress.catch_up = Some(round);
-                    }
-                }
-            }
-            (Self::CaughtUpForever, Input::Timer(_), Role::Leader(leader)) => {
-                for learner in members.learners {
-                    if let Some(progress) = leader.progress.get_mut(&learner)
-                        && let Some(round) = &mut progress.catch_up
-                        && round.has_kept_pace
-                    {
-                        round.target = progress.matching;
-                    }
-                }
             }
             (Self::HearsNobody, _, Role::Leader(leader)) => leader.heard = NodeSet::EMPTY,
             (Self::LearnerNeverCampaigns, Input::Message { message, .. }, _) => {
