@@ -3,7 +3,7 @@
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
     Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
-    Timeouts, Tombstones,
+    Timeouts, Tombstones, Turns,
 };
 use quorate_protocols::values::merkle::keyed::Shape;
 
@@ -68,6 +68,7 @@ proptest! {
         ],
         quorum_mode in prop_oneof![Just(QuorumMode::Strict), Just(QuorumMode::Sloppy)],
         read_repair in prop_oneof![Just(ReadRepair::Blocking), Just(ReadRepair::Off)],
+        turns in prop_oneof![Just(Turns::Taken), Just(Turns::Off)],
         hints in 0..3_u32,
         retries_max in option::of(0..2_u32),
         clients_max in 0..3_u32,
@@ -84,6 +85,7 @@ proptest! {
             anti_entropy: Some(Shape { fan_bits: 1, bucket_max: 1 }),
             tombstones: Tombstones::Collected,
             promises: Promises::Freed,
+            turns,
             retries_max,
             clients_max,
             limits: Limits::default(),

@@ -84,6 +84,7 @@ fn node(me: u64) -> Rebalance {
             }),
             tombstones: Tombstones::Kept,
             promises: Promises::Freed,
+            turns: database::Turns::Taken,
             retries_max: Some(2),
             clients_max: 2,
             limits: database::Limits::default(),

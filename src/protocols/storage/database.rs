@@ -10,12 +10,13 @@
 //! Replicas converge by *read repair* (a read returns once enough replicas have its result), by
 //! *hints* (a coordinator keeps a write for the replicas that have not acknowledged it) and by
 //! *anti-entropy* (replicas compare Merkle trees). A tombstone is *collected* (removed) once all
-//! replicas of its key have the same data and have raised a [`Fence`], which rejects older writes.
+//! replicas of its key have it. One rule, [`may_be_deleted`], keeps older values from coming back.
 //!
 //! Of two concurrent writes, either the one with the larger stamp wins, or both stay as siblings.
 //! Neither rule provides consensus. *Transactions* do: a transaction is a compare-and-set on one
-//! key, decided by Paxos among the key's replicas, with the ballot as its stamp. A command with a
-//! request id, such as INCR, takes effect at most once, however often it is sent.
+//! key, decided by Paxos among the key's replicas, with the ballot as its stamp. The replicas make
+//! competing coordinators take [`Turns`]. A command with a request id, such as INCR, takes effect
+//! at most once, however often it is sent.
 //!
 //! - **Source.** DeCandia et al., *Dynamo: Amazon's Highly Available Key-value Store*, SOSP 2007,
 //!   §4.5 to §4.7 and §5; Lakshman and Malik, *Cassandra: A Decentralized Structured Storage
@@ -43,7 +44,7 @@
 //! - **Of transactions.** *linearizable*, plain reads at QUORUM included, if only transactions
 //!   write the key. *strictly linearizable*: a transaction that timed out is seen by every
 //!   transaction that begins later, or never takes effect. *collected proposals are not resumed*:
-//!   no transaction finishes a proposal that a collected tombstone superseded. With request ids,
+//!   no replica accepts a proposal that a collected tombstone superseded. With request ids,
 //!   whatever else is written: *a command has one result*; *a command takes effect at one moment*,
 //!   or is reported as forgotten; *fresh request ids do not expire*: a command whose request id is
 //!   used for the first time is not reported as forgotten.
@@ -65,8 +66,9 @@
 //!   limits on siblings. A batch is not shown to stay whole if a fence rejects part of it; a
 //!   deployed cluster accepts no batches. A retry that competes with another client at two
 //!   coordinators is only in the deep world `database/retry-two-coordinators`, which `cargo test`
-//!   runs only with `DEEP=1`. No world changes the ring while a transaction yields to another
-//!   coordinator.
+//!   runs only with `DEEP=1`. A replica begins at most two collections of the same garbage
+//!   before faults end. No world shows that competing coordinators get equal shares of a key:
+//!   `cargo test --test laws database::contention` does, in simulated time.
 //!
 //! # What is stored, and what frees it
 //!
@@ -76,13 +78,13 @@
 //! |---|---|
 //! | tombstones | A collection: *tombstones are freed*. Without collection, one for each key. |
 //! | open proposals | Their coordinator, or else a replica: *orphaned proposals are finished*. |
-//! | stamps of displaced proposals | At most one for each key. They are freed in the same way as open proposals. |
 //! | promises of keys without a value | A collection, which they cause: *promises are freed*. |
-//! | promises of keys with a value | One for each key, until a collection passes its ballot. |
+//! | promises of keys with a value | One for each key. |
 //! | completion records | At most `clients_max` in a version. They are freed with the version. |
 //! | hints | Acknowledgements, or the replica's removal: *hints are freed*. See also [`Hints`]. |
 //! | operations under way | Their answer or their last retry. At most [`Limits::pending_max`]. |
 //! | fences, collections under way | One of each for a replica set. |
+//! | queues of ballots | The end of each turn, or its timer. Two tickets for each key and coordinator. |
 //! | Merkle trees | One leaf for each cell and other replica. |
 //!
 //! A collection needs one replica that exchanges messages with all other replicas of the key. It
@@ -108,30 +110,34 @@ use quorate_values::merkle::keyed::{KeyedTree, Shape};
 use quorate_values::ring::Ring;
 use quorate_values::timeouts::{spread, spread_by_fraction};
 
+mod acceptor;
+mod collection;
 mod coordinator;
 mod hints;
+mod leftovers;
 mod level;
 mod message;
 mod orphans;
 mod repair;
 mod replica;
 mod session;
-mod sweep;
 mod table;
 mod transaction;
+mod turns;
 pub(super) mod view;
 
+pub use acceptor::{Accepted, Bid, Promise};
+pub use collection::{Backlog, Collection, Fence, may_be_deleted};
 pub use hints::{Cleanup, Hint};
+pub use leftovers::Leftovers;
 pub use level::{Level, UnknownLevel};
 pub use message::{
     Attempt, Call, CompareAndSet, Event, Failure, Message, OperationId, Refusal, Reply, Timer,
 };
 pub use session::{Seen, TOKEN_KEYS_MAX, Token};
-pub use sweep::{Fence, Sweep};
 pub use table::{Cell, Stamp, Table, Value, Version, moment, physical};
-pub use transaction::{
-    Accepted, Decision, Outcome, Phase, Promise, Promised, Request, Transaction,
-};
+pub use transaction::{Decision, Outcome, Phase, Promised, Request, Transaction};
+pub use turns::{Answer, Ticket};
 
 /// The key of a value.
 pub type Key = String;
@@ -171,7 +177,10 @@ pub struct Database {
     pub tombstones: Tombstones,
     /// Whether replicas clean up the Paxos state that transactions leave behind.
     pub promises: Promises,
-    /// The number of retries after which a call fails. With `None`, a call is retried forever.
+    /// Whether replicas make the coordinators of one key take turns.
+    pub turns: Turns,
+    /// The number of retries after which a call fails. With `None`, a call is retried forever. A
+    /// transaction has at least half of them left when it first proposes its change.
     pub retries_max: Option<u32>,
     /// The maximum number of clients whose last command each key remembers, to recognize retries.
     /// With 0, commands that write are refused.
@@ -184,14 +193,14 @@ pub struct Database {
 
 quorate_values::timeouts! {
     /// The timeouts of a node. Safety depends on none of them. In particular, tombstones have no
-    /// grace period: they are removed once all replicas are fenced and equal, however long that
-    /// takes.
+    /// grace period: they are removed once all replicas have them, however long that takes.
     pub struct Timeouts {
         /// The time that a coordinator waits before it resends unanswered requests, or begins a new
-        /// ballot after it was preempted by another coordinator or yielded to one. Each wait is
-        /// drawn at random between this value and twice this value. A call has a fixed number of
-        /// retries, so this value also determines when a call fails. Too small a value fails calls
-        /// on a slow network. A larger value makes each lost message cause a longer delay.
+        /// ballot after it was preempted by another coordinator. Each wait is drawn at random
+        /// between this value and twice this value. A call has a fixed number of retries, so this
+        /// value also determines when a call fails. A coordinator's turn on a key may last five
+        /// such waits, and takes two round trips. Too small a value fails calls on a slow network.
+        /// A larger value makes each lost message cause a longer delay.
         retry_ms = 100,
         /// The interval at which a coordinator resends its hints. Each interval is drawn at random
         /// between this value and twice this value. A shorter interval sends more traffic to a
@@ -204,12 +213,12 @@ quorate_values::timeouts! {
         expire_hints_ms = 10_800_000,
         /// The interval between two comparisons of Merkle trees with one replica. Each interval is
         /// drawn at random between this value and twice this value. A shorter interval costs more
-        /// traffic, even in an idle cluster. A longer one leaves replicas different for longer,
-        /// which also delays the collection of tombstones.
+        /// traffic, even in an idle cluster. A longer one leaves replicas different for longer.
         compare_ms = 1_000,
         /// The interval between two attempts to collect tombstones. Each interval is drawn at
-        /// random between this value and twice this value. A shorter interval raises fences sooner,
-        /// and a fence rejects delayed writes. A longer one keeps tombstones for longer.
+        /// random between this value and twice this value. A shorter interval rejects more delayed
+        /// writes, since a write must be later than the collected tombstones. A longer one keeps
+        /// tombstones for longer.
         collect_ms = 10_000,
         /// The shortest time for which a proposal stays open before a replica presumes its
         /// coordinator dead and finishes it. The actual time is random, up to four times this
@@ -232,7 +241,8 @@ pub struct Limits {
     /// The maximum number of keys that one step examines when it looks for cells to hand over after
     /// a ring change, at least 1.
     pub handover_keys_max: usize,
-    /// The maximum number of keys that the node examines for one chunk of a stream, at least 1.
+    /// The maximum number of keys that the node examines for one chunk of a stream, or for one
+    /// collection of tombstones, at least 1.
     pub chunk_keys_max: usize,
 }
 
@@ -386,7 +396,7 @@ pub enum QuorumMode {
 pub enum Tombstones {
     /// Tombstones are kept forever.
     Kept,
-    /// Tombstones are removed once all replicas of their keys are fenced and equal.
+    /// Tombstones are removed once all replicas of their keys have them.
     Collected,
 }
 
@@ -394,12 +404,29 @@ pub enum Tombstones {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Promises {
     /// Promises are kept forever. A proposal whose coordinator has died is finished only by a
-    /// client's next transaction on that key. Until then, its replicas collect no later tombstone.
+    /// client's next transaction on that key. Until then, the key is not collected.
     Kept,
-    /// Replicas finish the proposals of dead coordinators themselves. A promise is removed when a
-    /// collection of tombstones has passed its ballot, or when a ring change moves its key away.
+    /// Replicas finish the proposals of dead coordinators themselves. The promise of a key without
+    /// a value is collected like a tombstone. Any promise is removed when a ring change moves its
+    /// key away.
     Freed,
 }
+
+/// The order in which replicas answer competing ballots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Turns {
+    /// A replica delays a ballot until the earlier ones of its key have ended, or take too long.
+    Taken,
+    /// A replica answers every ballot at once, as in plain Paxos. Coordinators that compete for a
+    /// key then preempt each other.
+    Off,
+}
+
+/// The time for which a coordinator's turn may last, in multiples of [`Timeouts::retry_ms`].
+const TURN_RETRIES: u32 = 5;
+/// The time for which a replica does not wait for a slow coordinator, in the same unit. That
+/// coordinator can thus hold up a key for about a quarter of the time.
+const PARDON_RETRIES: u32 = 3 * TURN_RETRIES;
 
 /// State that survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -416,10 +443,6 @@ pub struct Durable {
     pub promises: Map<Key, Promise>,
     /// The fence of each replica set that this node belongs to, for collecting tombstones.
     pub fences: Map<NodeSet, Fence>,
-    /// For each key, the oldest stamp of any undecided version that this replica accepted and a
-    /// later proposal replaced. Such a version may still have been chosen, so the replica must not
-    /// raise its fence past it. The map is empty unless tombstones are collected.
-    pub displaced: Map<Key, Stamp>,
 }
 
 /// One change of the durable state.
@@ -439,8 +462,6 @@ pub enum Change {
     Fence(NodeSet, Fence),
     /// Removal of the acceptor state of a key.
     PromiseFreed(Key),
-    /// New oldest displaced stamp of a key. `None` removes it.
-    Displaced(Key, Option<Stamp>),
 }
 
 impl quorate_machine::Durable for Durable {
@@ -476,12 +497,6 @@ impl quorate_machine::Durable for Durable {
         for (group, fence) in self.fences.changed_since(&older.fences) {
             changes.push(Change::Fence(*group, *fence));
         }
-        for (key, stamp) in self.displaced.changed_since(&older.displaced) {
-            changes.push(Change::Displaced(key.clone(), Some(*stamp)));
-        }
-        for key in self.displaced.removed_since(&older.displaced) {
-            changes.push(Change::Displaced(key.clone(), None));
-        }
         changes
     }
 
@@ -510,12 +525,6 @@ impl quorate_machine::Durable for Durable {
             Change::PromiseFreed(key) => {
                 self.promises.remove(&key);
             }
-            Change::Displaced(key, None) => {
-                self.displaced.remove(&key);
-            }
-            Change::Displaced(key, Some(stamp)) => {
-                self.displaced.insert(key, stamp);
-            }
         }
     }
 }
@@ -533,15 +542,21 @@ pub struct Volatile {
     /// Nodes that the failure detector suspects.
     pub suspects: NodeSet,
     /// Collections of tombstones that this node has begun, by replica set.
-    pub sweeps: Map<NodeSet, Sweep>,
+    pub collections: Map<NodeSet, Collection>,
+    /// The keys that have garbage to collect or a proposal to finish.
+    pub leftovers: Leftovers,
     /// For each replica set, the newest stamp that was ready for collection when [`Timer::Collect`]
     /// last fired. Collection waits for the next firing, so that the fence does not reject a delete
     /// that is still in progress.
     pub aged: Map<NodeSet, Stamp>,
-    /// By key, the ballots of proposals that were open or displaced when [`Timer::Finish`] last
-    /// fired, up to a limit. A proposal that is still in that state at the next firing counts as
-    /// orphaned.
+    /// By key, the ballots of proposals that were open when [`Timer::Finish`] last fired, up to a
+    /// limit. A proposal that is still open at the next firing counts as orphaned.
     pub undecided: Map<Key, Stamp>,
+    /// For each key with a ballot under way, the coordinators in the order of their turns. A
+    /// coordinator has at most two tickets for a key.
+    pub queues: Map<Key, Vec<Ticket>>,
+    /// The coordinators for which this replica does not wait, because their turns took too long.
+    pub slow: NodeSet,
     /// For each other replica, the Merkle tree of the cells shared with it. Empty without
     /// anti-entropy.
     pub trees: Map<NodeId, KeyedTree<u64>>,
@@ -607,6 +622,8 @@ pub enum Task {
         holders: NodeSet,
         /// The merge of all answers so far.
         cell: Cell,
+        /// The latest fence among the `holders`.
+        as_of: Option<Stamp>,
         /// Latest stamp up to which an answering replica collected tombstones.
         swept: Option<Stamp>,
     },
@@ -614,10 +631,14 @@ pub enum Task {
     Repair {
         /// Key that was read.
         key: Key,
+        /// The versions that the session has seen, in case the read must begin again.
+        seen: Seen,
         /// Replicas that have the result.
         holders: NodeSet,
         /// Result of the read.
         cell: Cell,
+        /// The stamp of the latest collection that the result is known to have outlasted.
+        as_of: Option<Stamp>,
     },
     /// A transaction on one key.
     Transact(Box<Transaction>),
@@ -633,17 +654,112 @@ impl Machine for Database {
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         durable.incarnation = durable.incarnation.saturating_add(1);
-        // The journal may be from a version that kept promises after a ring change.
-        self.free_foreign_promises(durable);
         self.set_timers(durable, out);
         Volatile {
             trees: self.trees(&durable.table.cells),
+            leftovers: self.leftovers(durable),
             ..Volatile::default()
         }
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        let before = self.tracked_cells(state);
+        self.step(state, out, |state, out| self.begin_call(state, call, out));
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        message: Message,
+        out: &mut Outbox<Self>,
+    ) {
+        self.step(state, out, |state, out| {
+            self.receive(state, from, message, out)
+        });
+    }
+
+    fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
+        self.step(state, out, |state, out| match timer {
+            Timer::Retry(number) => self.retry(state, number, out),
+            Timer::Deliver => self.deliver_hints(state, out),
+            Timer::Expire => Self::expire_hints(state, out),
+            Timer::Compare(peer) => self.compare(state, peer, out),
+            Timer::Collect => self.collect(state, out),
+            Timer::Resume(group) => self.resume_collection(state, group, out),
+            Timer::Finish => self.finish_orphans(state, out),
+            Timer::Turn(key) => self.expire_turn(state, &key, out),
+            Timer::Pardon => Self::pardon(state),
+        });
+    }
+
+    fn delay(&self, timer: &Timer) -> Range<Duration> {
+        let timeouts = &self.timeouts;
+        match timer {
+            Timer::Retry(_) | Timer::Resume(_) => spread(timeouts.retry_ms, 100),
+            Timer::Turn(_) => spread(timeouts.retry_ms.saturating_mul(TURN_RETRIES), 100),
+            Timer::Pardon => spread(timeouts.retry_ms.saturating_mul(PARDON_RETRIES), 100),
+            Timer::Deliver => spread(timeouts.deliver_hints_ms, 100),
+            Timer::Expire => spread_by_fraction(timeouts.expire_hints_ms, 1, 180),
+            Timer::Compare(_) => spread(timeouts.compare_ms, 100),
+            Timer::Collect => spread(timeouts.collect_ms, 100),
+            Timer::Finish => spread(timeouts.finish_ms, 100),
+        }
+    }
+
+    fn holds(&self, state: &State<Self>) -> bool {
+        state.volatile.is_sound(self.limits)
+            && state.volatile.trees == self.trees(&state.durable.table.cells)
+            && state.volatile.leftovers == self.leftovers(&state.durable)
+    }
+
+    fn still_holds(&self, _: &State<Self>, after: &State<Self>) -> bool {
+        after.volatile.is_sound(self.limits)
+    }
+}
+
+impl Database {
+    /// Runs a handler, begins the transactions that were queued behind those it ended, and brings
+    /// the indexes up to date with the disk.
+    pub(crate) fn step(
+        &self,
+        state: &mut State<Self>,
+        out: &mut Outbox<Self>,
+        handler: impl FnOnce(&mut State<Self>, &mut Outbox<Self>),
+    ) {
+        // Persistent maps share their entries, so this copy is cheap, and so is the comparison.
+        let before = Durable {
+            table: state.durable.table.clone(),
+            promises: state.durable.promises.clone(),
+            ..Durable::default()
+        };
+        handler(state, out);
+        self.begin_queued(state, out);
+        self.update_trees(&before.table.cells, state);
+        self.update_leftovers(&mut state.volatile.leftovers, &before, &state.durable);
+    }
+
+    /// Sends a message to these nodes. If this node is among them, it handles the message at once.
+    fn send(
+        &self,
+        state: &mut State<Self>,
+        to: impl IntoIterator<Item = NodeId>,
+        message: Message,
+        out: &mut Outbox<Self>,
+    ) {
+        let mut is_for_me = false;
+        for node in to {
+            if node == self.me {
+                is_for_me = true;
+            } else {
+                out.send(node, message.clone());
+            }
+        }
+        if is_for_me {
+            self.receive(state, self.me, message, out);
+        }
+    }
+
+    fn begin_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
         match call {
             Call::Write {
                 call_id,
@@ -699,19 +815,21 @@ impl Machine for Database {
             }
             Call::Suspect { nodes } => state.volatile.suspects = nodes,
         }
-        self.begin_queued(state, out);
-        self.update_trees(before, state);
     }
 
     #[expect(clippy::too_many_lines, reason = "one table of short cases")]
-    fn on_message(
+    fn receive(
         &self,
         state: &mut State<Self>,
         from: NodeId,
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        let before = self.tracked_cells(state);
+        let bid = |operation, ballot| Bid {
+            coordinator: from,
+            operation,
+            ballot,
+        };
         match message {
             // Ignore answers to an operation from before a restart.
             Message::Data { operation, .. }
@@ -720,26 +838,30 @@ impl Machine for Database {
             | Message::Preempted { operation, .. }
             | Message::Committed { operation, .. }
                 if operation.incarnation != state.durable.incarnation => {}
-            Message::Write { operation, writes } => {
-                self.on_write(state, from, operation, &writes, out);
+            Message::Write {
+                operation,
+                writes,
+                as_of,
+            } => {
+                self.on_write(state, from, operation, &writes, as_of, out);
             }
             Message::Written { operation } => self.on_written(state, from, operation, out),
             Message::TooOld { operation, fence } => {
-                Self::on_too_old(state, from, operation, fence, out);
+                self.on_too_old(state, from, operation, fence, out);
             }
             Message::Read { operation, key } => self.on_read(state, from, operation, &key, out),
             Message::Data {
                 operation,
                 cell,
-                swept,
+                fence,
             } => {
-                self.on_data(state, from, operation.number, &cell, swept, out);
+                self.on_data(state, from, operation.number, &cell, fence, out);
             }
             Message::Prepare {
                 operation,
                 key,
                 ballot,
-            } => self.on_prepare(state, from, operation, &key, ballot, out),
+            } => self.on_prepare(state, &key, bid(operation, ballot), out),
             Message::Promised {
                 operation,
                 ballot,
@@ -759,7 +881,7 @@ impl Machine for Database {
                 key,
                 ballot,
                 version,
-            } => self.on_propose(state, from, operation, &key, ballot, version, out),
+            } => self.on_propose(state, &key, bid(operation, ballot), version, out),
             Message::Accepted { operation, ballot } => {
                 self.on_accepted(state, from, operation.number, ballot, out);
             }
@@ -768,17 +890,23 @@ impl Machine for Database {
                 ballot,
                 promised,
             } => {
-                Self::on_preempted(state, operation.number, ballot, promised);
+                self.on_preempted(state, operation.number, ballot, promised, out);
             }
             Message::Commit {
                 operation,
                 key,
                 ballot,
                 version,
-            } => self.on_commit(state, from, operation, &key, ballot, version, out),
+            } => self.on_commit(state, &key, bid(operation, ballot), version, out),
             Message::Committed { operation, ballot } => {
                 self.on_committed(state, from, operation.number, ballot, out);
             }
+            Message::Reserve {
+                operation,
+                key,
+                ballot,
+            } => self.on_reserve(state, &key, bid(operation, ballot), out),
+            Message::Release { key, ballot } => self.end_turn(state, &key, from, ballot, out),
             Message::Compare { place, digest } => {
                 self.on_compare(state, from, place, digest, out);
             }
@@ -788,57 +916,22 @@ impl Machine for Database {
             Message::Entries {
                 place,
                 cells,
+                as_of,
                 reply,
-            } => self.on_entries(state, from, place, &cells, reply, out),
-            Message::Fence { group, upto } => self.on_fence(state, from, group, upto, out),
+            } => self.on_entries(state, from, place, &cells, &as_of, reply, out),
+            Message::Fence { group, upto, cells } => {
+                self.on_fence(state, from, group, upto, &cells, out)
+            }
             Message::Fenced {
                 group,
+                asked,
                 upto,
-                digest,
-            } => self.on_fenced(state, from, group, upto, digest, out),
-            Message::Swept { group, upto } => self.on_swept(state, from, group, upto),
-        }
-        self.begin_queued(state, out);
-        self.update_trees(before, state);
-    }
-
-    fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
-        let before = self.tracked_cells(state);
-        match timer {
-            Timer::Retry(number) => self.retry(state, number, out),
-            Timer::Deliver => self.deliver_hints(state, out),
-            Timer::Expire => Self::expire_hints(state, out),
-            Timer::Compare(peer) => self.compare(state, peer, out),
-            Timer::Collect => self.collect(state, out),
-            Timer::Finish => self.finish_orphans(state, out),
-        }
-        self.begin_queued(state, out);
-        self.update_trees(before, state);
-    }
-
-    fn delay(&self, timer: &Timer) -> Range<Duration> {
-        let timeouts = &self.timeouts;
-        match timer {
-            Timer::Retry(_) => spread(timeouts.retry_ms, 100),
-            Timer::Deliver => spread(timeouts.deliver_hints_ms, 100),
-            Timer::Expire => spread_by_fraction(timeouts.expire_hints_ms, 1, 180),
-            Timer::Compare(_) => spread(timeouts.compare_ms, 100),
-            Timer::Collect => spread(timeouts.collect_ms, 100),
-            Timer::Finish => spread(timeouts.finish_ms, 100),
+                in_use,
+            } => self.on_fenced(state, from, group, asked, upto, &in_use, out),
+            Message::Swept { group, upto, keys } => self.on_swept(state, from, group, upto, &keys),
         }
     }
 
-    fn holds(&self, state: &State<Self>) -> bool {
-        state.volatile.is_sound(self.limits)
-            && state.volatile.trees == self.trees(&state.durable.table.cells)
-    }
-
-    fn still_holds(&self, _: &State<Self>, after: &State<Self>) -> bool {
-        after.volatile.is_sound(self.limits)
-    }
-}
-
-impl Database {
     /// Returns an explanation if the timeouts are inconsistent with each other, and otherwise
     /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {
@@ -872,10 +965,12 @@ impl Database {
     ) {
         self.redirect_hints(before, state, out);
         self.free_foreign_promises(&mut state.durable);
+        Self::clear_queues(state, out);
         self.restart_operations(state, out);
         self.begin_queued(state, out);
         self.set_replica_timers(out);
         state.volatile.trees = self.trees(&state.durable.table.cells);
+        state.volatile.leftovers = self.leftovers(&state.durable);
     }
 
     /// Merges an old replica's cell and acceptor state for a key into this pending replica.

@@ -130,7 +130,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::database::{
     self, Cell, Cleanup, Conflicts, Database, Hints, Key, Limits, Placement, Promise, Promises,
-    QuorumMode, ReadRepair, Tombstones,
+    QuorumMode, ReadRepair, Tombstones, Turns,
 };
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use quorate_values::merkle::keyed::Shape;
@@ -617,6 +617,7 @@ impl Rebalance {
                 Tombstones::Collected
             },
             promises: Promises::Freed,
+            turns: Turns::Taken,
             // With the default timeouts, a call fails after two to four seconds.
             retries_max: Some(20),
             // Each client takes about 60 bytes of every message that carries the key.

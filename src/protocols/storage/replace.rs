@@ -222,13 +222,13 @@ impl Rebuild for Database {
                 }
             }
         }
+        // A collection ends only after all replicas have its tombstones, and none could end since
+        // the disk was lost. So no copy has a value that a removed tombstone deleted.
         let fences = disks.iter().flat_map(|durable| &durable.fences);
         for (group, fence) in fences.filter(|(group, _)| group.contains(self.me)) {
             let own = new.durable.fences.entry_or_insert_with(*group, || *fence);
             own.upto = own.upto.max(fence.upto);
-            if let Some(swept) = fence.swept {
-                self.drop_tombstones(&mut new, *group, swept);
-            }
+            own.swept = own.swept.max(fence.swept);
         }
         Ok(new.durable)
     }

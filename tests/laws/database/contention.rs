@@ -1,7 +1,7 @@
 //! Coordinators that compete for one key, with the deployed settings, in simulated time.
 //!
-//! No world can require progress here, because on some fair runs two coordinators of Paxos preempt
-//! each other forever. These tests count how often a call fails when the timers are random.
+//! No world can require progress here, because a turn may time out at any moment, and two
+//! coordinators of Paxos may then preempt each other forever. These tests have realistic timers.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ fn increment(simulation: &mut Simulation<Database>, node: NodeId) {
     });
 }
 
-/// Runs a cluster with `clients[i]` clients at member `i` for 20 seconds. Each client increments
+/// Runs a cluster with `clients[i]` clients at member `i` for eight seconds. Each client increments
 /// the key again as soon as it has an answer. Returns the outcomes for each member.
 fn compete(clients: &[usize], speed: Speed, seed: u64) -> Vec<Outcomes> {
     let members = NodeSet::first(clients.len());
@@ -50,7 +50,7 @@ fn compete(clients: &[usize], speed: Speed, seed: u64) -> Vec<Outcomes> {
         (0..*count).for_each(|_| increment(&mut simulation, node));
     }
     let mut outcomes = vec![Outcomes::default(); clients.len()];
-    simulation.run_until(Duration::from_secs(20), |simulation, node, event| {
+    simulation.run_until(Duration::from_secs(8), |simulation, node, event| {
         let outcomes = &mut outcomes[usize::try_from(node.0).unwrap()];
         match event {
             Event::Replied {
@@ -79,34 +79,35 @@ fn deployed(me: NodeId, members: NodeSet) -> Database {
         .database
 }
 
-/// A key remembers the replies to its last few clients only, and each increment here has a new
-/// client id. So a preempted command must learn its outcome soon, or the outcome stays unknown.
 #[test]
-fn the_replicas_of_a_key_take_turns() {
-    for (seed, speed) in (1..).zip([FAST, NEAR, NEAR, NEAR]) {
-        for clients in [[1, 1, 0], [23, 1, 0], [2, 2, 2]] {
-            let all = compete(&clients, speed, seed);
+fn the_clients_of_a_key_take_turns_and_no_call_fails() {
+    let layouts: [&[usize]; 6] = [
+        &[1, 1, 0],
+        &[23, 1, 0],
+        &[2, 2, 2],
+        // Two of five members, and four of seven, are no replicas of the key.
+        &[1, 1, 1, 1, 1],
+        &[8, 1, 0, 1, 8],
+        &[2; 7],
+    ];
+    for (seed, speed) in (1..).zip([FAST, NEAR]) {
+        for clients in layouts {
+            let all = compete(clients, speed, seed);
             let context = format!("{clients:?} at {speed:?}, seed {seed}: {all:?}");
             let total: usize = all.iter().map(|it| it.done).sum();
-            for (outcomes, _) in all.iter().zip(clients).filter(|(_, count)| *count > 0) {
-                assert!(outcomes.done > total / 5, "{context}");
-                // Turns are random, so the end of a long queue sometimes runs out of retries.
-                assert!(outcomes.without_effect <= total / 20, "{context}");
-                assert!(outcomes.unknown <= total / 200, "{context}");
+            let share = total / clients.iter().sum::<usize>();
+            for (outcomes, count) in all.iter().zip(clients) {
+                assert!(outcomes.done >= count * share * 2 / 3, "{context}");
+                assert_eq!(outcomes.without_effect + outcomes.unknown, 0, "{context}");
             }
         }
     }
 }
 
-/// This test shows a limit that the book states.
+/// A queue that is too long for the deadline costs errors, but none that leaves a client in doubt.
 #[test]
-fn a_coordinator_that_is_no_replica_is_starved() {
-    let members = NodeSet::first(5);
-    let replicas = deployed(NodeId(0), members).placement.replicas(KEY);
-    let all = compete(&[1; 5], NEAR, 1);
-    let total: usize = all.iter().map(|it| it.done).sum();
-    for (node, outcomes) in members.iter().zip(&all) {
-        let is_starved = outcomes.done < total / 10 && outcomes.unknown > 0;
-        assert_eq!(is_starved, !replicas.contains(node), "{all:?}");
-    }
+fn calls_that_wait_too_long_fail_without_effect() {
+    let all = compete(&[200, 1, 1], NEAR, 1);
+    assert!(all[0].without_effect > 0 && all[0].done > 0, "{all:?}");
+    assert!(all.iter().all(|it| it.unknown == 0), "{all:?}");
 }

@@ -1,10 +1,10 @@
 //! Strategies for the inputs of a database, valid or not. The large ones are boxed, or tests
 //! overflow their stacks.
 
-use quorate_machine::NodeSet;
+use quorate_machine::{Map, NodeSet};
 use quorate_protocols::storage::database::{
-    Accepted, Attempt, Call, Cell, CompareAndSet, Level, Message, OperationId, Reply, Stamp, Timer,
-    Token, Version,
+    Accepted, Attempt, Call, Cell, CompareAndSet, Fence, Level, Message, OperationId, Reply, Stamp,
+    Timer, Token, Version,
 };
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Place;
@@ -60,7 +60,7 @@ fn token() -> impl Strategy<Value = Token> {
     vec((key(), cell()), 0..3).prop_map(|cells| {
         let mut token = Token::default();
         for (key, cell) in &cells {
-            token.saw(key, cell);
+            token.saw(key, cell, NodeSet::first(2));
         }
         token
     })
@@ -80,18 +80,21 @@ fn group() -> impl Strategy<Value = NodeSet> {
 
 pub(crate) fn replica_message() -> BoxedStrategy<Message> {
     let cells = || vec((key(), cell()), 0..4);
+    let fence = any_of! { Fence { upto: stamp(), swept: option::of(stamp()) } };
+    let fences = vec((group(), stamp()), 0..2).prop_map(Map::from_iter);
+    let reply = any_of! { Reply::Wanted, Reply::Unwanted };
     any_of! {
-        Message::Write { operation, writes: cells() },
+        Message::Write { operation, writes: cells(), as_of: option::of(stamp()) },
         Message::Written { operation },
         Message::TooOld { operation, fence: stamp() },
         Message::Read { operation, key },
-        Message::Data { operation, cell, swept: option::of(stamp()) },
+        Message::Data { operation, cell, fence: option::of(fence) },
         Message::Compare { place, digest: any::<u64>() },
         Message::Children { place, digests: vec(any::<u64>(), 0..3) },
-        Message::Entries { place, cells, reply: any_of! { Reply::Wanted, Reply::Unwanted } },
-        Message::Fence { group, upto: stamp() },
-        Message::Fenced { group, upto: stamp(), digest: any::<u64>() },
-        Message::Swept { group, upto: stamp() },
+        Message::Entries { place, cells, as_of: fences, reply: reply },
+        Message::Fence { group, upto: stamp(), cells },
+        Message::Fenced { group, asked: stamp(), upto: stamp(), in_use: vec(key(), 0..2) },
+        Message::Swept { group, upto: stamp(), keys: vec((key(), option::of(stamp())), 0..3) },
     }
 }
 
@@ -111,6 +114,8 @@ pub(crate) fn ballot_message() -> BoxedStrategy<Message> {
         Message::Preempted { operation, ballot: stamp(), promised: stamp() },
         Message::Commit { operation, key, ballot: stamp(), version },
         Message::Committed { operation, ballot: stamp() },
+        Message::Reserve { operation, key, ballot: stamp() },
+        Message::Release { key, ballot: stamp() },
     }
 }
 
@@ -144,6 +149,9 @@ pub(crate) fn timer() -> impl Strategy<Value = Timer> {
         1 => Timer::Expire,
         1 => Timer::Compare(node()),
         1 => Timer::Collect,
+        1 => Timer::Resume(group()),
         1 => Timer::Finish,
+        1 => Timer::Turn(key()),
+        1 => Timer::Pardon,
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A *cell* is a replica's value or tombstone for one key, and a *stamp* is the timestamp of a
 //! write. A *hint* is a write that its coordinator keeps for the replicas that have not
-//! acknowledged it. Before replicas *collect* (remove) tombstones, they raise a *fence*: a stamp up
+//! acknowledged it. Replicas that have *collected* (removed) tombstones keep a *fence*: a stamp up
 //! to which they reject writes.
 
 #![expect(
@@ -51,7 +51,7 @@ pub(super) enum Bug {
     NoTombstones,
     /// Tombstones are collected after a timeout, even if some replicas lack them.
     CollectedByTime,
-    /// Tombstones are collected when all replicas are equal, without a fence.
+    /// Tombstones are collected when all replicas have them, and older writes are still stored.
     CollectedWithoutFence,
     /// A replica stores writes that are older than its fence.
     FenceIgnored,
@@ -144,7 +144,18 @@ impl Modification<Database> for Bug {
             Self::HintsOnlyOnTimeout if before.durable.hints.len() < state.durable.hints.len() => {
                 state.durable.hints = before.durable.hints.clone();
             }
-            Self::CollectedWithoutFence => state.durable.fences = Map::new(),
+            Self::CollectedWithoutFence => {
+                let forget = |(group, fence): (&NodeSet, &Fence)| {
+                    (
+                        *group,
+                        Fence {
+                            swept: None,
+                            ..*fence
+                        },
+                    )
+                };
+                state.durable.fences = state.durable.fences.iter().map(forget).collect();
+            }
             Self::CommitForgetsBallot => {
                 if let Some(promise) = state.durable.promises.get_mut(&KEY.to_owned()) {
                     promise.accepted = (promise.accepted.take()).filter(|it| it.version.is_some());
@@ -197,7 +208,9 @@ impl Bug {
             ) => return Some((uncounted(correct, state, *operation, from), message)),
             (
                 Self::StoreUnconditionally | Self::FenceIgnored | Self::NoTombstones,
-                Message::Write { operation, writes },
+                Message::Write {
+                    operation, writes, ..
+                },
             ) if self != Self::NoTombstones || writes.iter().all(|(_, it)| it.is_tombstone()) => {
                 for (key, cell) in writes.drain(..) {
                     self.store(table, key, cell);
@@ -348,7 +361,7 @@ fn answer_without_proposal(
 ) {
     let changes_nothing = |(number, pending): (&u64, &Pending)| match &pending.task {
         Task::Transact(it)
-            if matches!(it.phase, Phase::Propose { .. }) && it.proposed != Some(it.ballot) =>
+            if matches!(it.phase, Phase::Propose { .. }) && !it.proposed.contains(&it.ballot) =>
         {
             Some((*number, pending.call_id, it.decision.clone()?))
         }
@@ -385,7 +398,7 @@ fn answer_before_repair(
         };
         if !earlier.is_some_and(|earlier| is_repair(&(number, earlier))) {
             let mut token = Token::default();
-            token.saw(key, cell);
+            token.saw(key, cell, NodeSet::EMPTY);
             outputs.push(Output::Event(Event::Read {
                 call_id: pending.call_id,
                 values: cell.values(),
@@ -395,8 +408,8 @@ fn answer_before_repair(
     }
 }
 
-/// The seeded bug in which a read does not repair the replica that coordinates it. The bug puts up
-/// a fence for the duration of one step, so that the replica ignores its own repair.
+/// The seeded bug in which a read does not repair the replica that coordinates it. For the steps in
+/// which a repair happens, the node takes itself for a node that is no replica.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CoordinatorNotRepaired;
 
@@ -406,35 +419,27 @@ impl Modification<Database> for CoordinatorNotRepaired {
         correct: &Database,
         state: &mut State<Database>,
         input: Input<Database>,
-        _: &mut Outbox<Database>,
+        out: &mut Outbox<Database>,
     ) -> Option<Input<Database>> {
-        if let Input::Timer(_)
+        let (Input::Timer(_)
         | Input::Message {
             message: Message::Data { .. },
             ..
-        } = input
-        {
-            let mut upto = Stamp {
-                time: state.durable.time,
-                writer: correct.me,
-            };
-            upto.time.physical = u64::MAX;
-            state
-                .durable
-                .fences
-                .insert(correct.placement.members(), Fence { upto, swept: None });
+        }) = input
+        else {
+            return Some(input);
+        };
+        let outsider = Database {
+            me: NodeId(9),
+            ..correct.clone()
+        };
+        let mut outputs = Outbox::default();
+        quorate_machine::handle(&outsider, state, input, &mut outputs);
+        for output in outputs.drain() {
+            if !matches!(output, Output::Send { to, .. } if to == correct.me) {
+                out.push(output);
+            }
         }
-        Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        correct: &Database,
-        _: &State<Database>,
-        state: &mut State<Database>,
-        outputs: Vec<Output<Database>>,
-    ) -> Vec<Output<Database>> {
-        state.durable.fences.remove(&correct.placement.members());
-        outputs
+        None
     }
 }

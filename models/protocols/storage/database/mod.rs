@@ -3,9 +3,10 @@
 //! This file has the worlds of reads and writes at consistency levels. Further worlds are in the
 //! modules `repair`, `transactions`, `request_ids` and `sessions`.
 
+use quorate_checker::bounded::Bound;
 use quorate_storage::database::{
-    Call, Conflicts, Database, Event, Hints, Level, Limits, Placement, Promises, QuorumMode,
-    ReadRepair, Timeouts, Timer, Token, Tombstones, Volatile,
+    Call, Conflicts, Database, Durable, Event, Hints, Level, Limits, Placement, Promises,
+    QuorumMode, ReadRepair, Timeouts, Timer, Token, Tombstones, Turns, Volatile,
 };
 use quorate_values::kv;
 use quorate_values::merkle::keyed::Shape;
@@ -57,6 +58,8 @@ struct Cluster {
     quorum_mode: QuorumMode,
     anti_entropy: bool,
     tombstones: Tombstones,
+    /// The number of collections of one tombstone after which a replica begins no further one.
+    collections_max: u32,
     conflicts: Conflicts,
     retries_max: Option<u32>,
     clients_max: u32,
@@ -73,6 +76,7 @@ const QUORUM: Cluster = Cluster {
     quorum_mode: QuorumMode::Strict,
     anti_entropy: false,
     tombstones: Tombstones::Kept,
+    collections_max: 2,
     conflicts: Conflicts::LastWriterWins,
     retries_max: None,
     clients_max: 0,
@@ -150,6 +154,8 @@ impl Cluster {
                 anti_entropy: self.anti_entropy.then_some(TREE),
                 tombstones: self.tombstones,
                 promises: Promises::Kept,
+                // Turns only delay messages, so these worlds have every order that turns allow.
+                turns: Turns::Off,
                 retries_max: self.retries_max,
                 clients_max: self.clients_max,
                 limits: Limits::default(),
@@ -157,6 +163,31 @@ impl Cluster {
             })
         };
         self.nodes().iter().map(machine).collect()
+    }
+
+    /// The machines of a world, with a bound on their collections if they collect tombstones.
+    fn variants(self, make: Make<'_, Database>) -> Vec<Variant<Database>> {
+        self.machines(|database| match self.tombstones {
+            Tombstones::Collected => make(database).within(Attempts(self.collections_max)),
+            Tombstones::Kept => make(database),
+        })
+    }
+}
+
+/// The number of successive collections of its latest garbage in which a replica has taken part.
+/// Each attempt takes a new stamp, whose counter is one higher, so a search must limit them.
+pub(crate) fn collections(durable: &Durable) -> u32 {
+    let counters = durable.fences.values().map(|fence| fence.upto.time.counter);
+    counters.max().unwrap_or(0)
+}
+
+/// A limit on the [`collections`] of a replica.
+#[derive(Debug)]
+struct Attempts(u32);
+
+impl Bound<Database> for Attempts {
+    fn is_beyond(&self, state: &State<Database>, timer: &Timer) -> bool {
+        *timer == Timer::Collect && collections(&state.durable) >= self.0
     }
 }
 
@@ -307,7 +338,7 @@ fn clients<G: Ghost<Variant<Database>>>(
     ghost: G,
     make: Make<'_, Database>,
 ) -> Model<G> {
-    let world = World::new(name, cluster.machines(make), ghost);
+    let world = World::new(name, cluster.variants(make), ghost);
     let scripts = scripts(ops, cluster).into_iter();
     let world = scripts.fold(world, World::client);
     serving(world.contacts(cluster.contacts()), cluster, new_write())

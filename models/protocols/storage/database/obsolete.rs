@@ -2,7 +2,8 @@
 //! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
 
 use quorate_storage::database::{
-    Cell, Database, Durable, Fence, Key, Message, OperationId, Phase, Reply, Stamp, Task, Volatile,
+    Cell, Database, Durable, Key, Message, OperationId, Phase, Reply, Stamp, Task, Volatile,
+    may_be_deleted,
 };
 
 use crate::prelude::*;
@@ -64,13 +65,11 @@ impl<'a> Replica<'a> {
             | Message::Compare { .. }
             | Message::Children { .. }
             | Message::Entries { .. }
+            | Message::Reserve { .. }
+            | Message::Release { .. }
             | Message::Fenced { .. }
             | Message::Swept { .. } => true,
-            // A replica that has already collected its tombstones says so in its answer, which ends
-            // the sender's collection. So the message matters until the sender has collected too.
-            Message::Fence { group, upto } => self
-                .durable
-                .is_none_or(|durable| has_swept(durable, *group, *upto)),
+            Message::Fence { group, upto, .. } => !self.awaits_fenced(*group, *upto, envelope.to),
         }
     }
 
@@ -79,16 +78,16 @@ impl<'a> Replica<'a> {
         let Some(durable) = self.durable else {
             return true;
         };
-        let covers_all = |cells: &[(Key, Cell)]| {
+        let covers_all = |cells: &[(Key, Cell)], as_of| {
             let mut cells = cells.iter();
-            cells.all(|(key, cell)| covers(durable, key, cell))
+            cells.all(|(key, cell)| covers(durable, key, cell, as_of))
         };
         let promise = |key| durable.promises.get(key);
         match envelope.message {
             Message::Read { .. } => true,
             Message::Data { operation, .. } => !self.awaits_data(*operation, envelope.from),
             Message::Written { operation } => !self.awaits_written(*operation, envelope.from),
-            Message::Write { writes, .. } => covers_all(writes),
+            Message::Write { writes, as_of, .. } => covers_all(writes, *as_of),
             Message::Prepare { key, ballot, .. } => {
                 promise(key).is_some_and(|promise| *ballot <= promise.promised)
             }
@@ -96,9 +95,12 @@ impl<'a> Replica<'a> {
                 let is_accepted = promise.accepted.iter().any(|it| it.ballot == *ballot);
                 *ballot < promise.promised || (*ballot == promise.promised && is_accepted)
             }),
-            Message::Commit { key, version, .. } => {
-                covers(durable, key, &Cell::Last(version.clone()))
-            }
+            Message::Commit {
+                key,
+                ballot,
+                version,
+                ..
+            } => covers(durable, key, &Cell::Last(version.clone()), Some(*ballot)),
             Message::Promised {
                 operation, ballot, ..
             }
@@ -109,32 +111,51 @@ impl<'a> Replica<'a> {
             Message::Preempted {
                 operation, ballot, ..
             } => !self.can_be_preempted(*operation, *ballot),
-            Message::TooOld { operation, fence } => {
-                fence.time <= durable.time
-                    && !self.awaits_written(*operation, envelope.from)
-                    && !matches!(self.task(*operation), Some(Task::Transact(_)))
-            }
+            Message::TooOld { operation, .. } => match self.task(*operation) {
+                Some(Task::Transact(transaction)) => {
+                    let from = envelope.from;
+                    matches!(transaction.phase, Phase::Commit { stored, .. } if stored.contains(from))
+                }
+                _ => !self.awaits_written(*operation, envelope.from),
+            },
             Message::Entries {
                 cells,
+                as_of,
                 reply: Reply::Unwanted,
                 ..
-            } => covers_all(cells),
+            } => covers_all(cells, as_of.values().max().copied()),
             // The answer depends on the cells of the receiver.
             Message::Entries {
                 reply: Reply::Wanted,
                 ..
             }
             | Message::Compare { .. }
-            | Message::Children { .. } => false,
-            Message::Fence { group, upto }
-            | Message::Fenced { group, upto, .. }
-            | Message::Swept { group, upto } => has_swept(durable, *group, *upto),
+            | Message::Children { .. }
+            | Message::Reserve { .. }
+            | Message::Release { .. } => false,
+            Message::Swept { group, upto, .. } => durable
+                .fences
+                .get(group)
+                .is_some_and(|fence| fence.swept >= Some(*upto)),
+            Message::Fence { group, upto, .. } => {
+                let fence = durable.fences.get(group);
+                fence.is_some_and(|fence| fence.upto > *upto || fence.swept == Some(*upto))
+            }
+            Message::Fenced { group, asked, .. } => {
+                !self.awaits_fenced(*group, *asked, envelope.from)
+            }
         }
     }
 
     fn task(self, operation: OperationId) -> Option<&'a Task> {
         let pending = self.volatile?.pending.get(&operation.number)?;
         (self.durable?.incarnation == operation.incarnation).then_some(&pending.task)
+    }
+
+    /// True if the collector still waits for this replica to take part in the collection `upto`.
+    fn awaits_fenced(self, group: NodeSet, upto: Stamp, replica: NodeId) -> bool {
+        let collection = self.volatile.and_then(|it| it.collections.get(&group));
+        collection.is_some_and(|it| it.upto == upto && it.missing.contains(replica))
     }
 
     /// True if the coordinator still waits for the cell of this replica.
@@ -214,13 +235,11 @@ impl<'a> Replica<'a> {
     }
 }
 
-fn has_swept(durable: &Durable, group: NodeSet, upto: Stamp) -> bool {
-    Some(upto) <= durable.fences.get(&group).and_then(|fence| fence.swept)
-}
-
-/// True if storing `cell` would change nothing: the disk has this cell or a newer one, or has
-/// collected its tombstones up to the cell's stamp and so rejects the cell.
-fn covers(durable: &Durable, key: &str, cell: &Cell) -> bool {
-    let is_swept = |fence: &Fence| cell.stamp().is_some() && cell.stamp() <= fence.swept;
-    durable.table.cell(key).covers(cell) || durable.fences.values().any(is_swept)
+/// True if storing `cell` will never change anything: the disk has this cell or a newer one, or has
+/// collected a tombstone that may have deleted it. The worlds that drop messages have one key.
+fn covers(durable: &Durable, key: &str, cell: &Cell, as_of: Option<Stamp>) -> bool {
+    let swept = durable.fences.values().filter_map(|it| it.swept).max();
+    // A tombstone that has outlasted its own collection elsewhere may be stored a second time.
+    let may_return = cell.is_tombstone() && as_of > cell.stamp();
+    may_be_deleted(cell, as_of, swept) || (durable.table.cell(key).covers(cell) && !may_return)
 }

@@ -35,7 +35,7 @@ pub(super) const WHOLE: &str = "batches are whole in the end";
 pub(super) const CONCURRENT_STAY: &str = "concurrent writes are kept";
 /// A read returns no value that was deleted before the read began.
 pub(crate) const DELETED_STAYS: &str = "deleted keys stay deleted";
-/// A replica stores nothing older than the tombstones that it collected.
+/// A replica stores no value that a tombstone which it has collected had deleted.
 pub(super) const SWEPT_STAYS: &str = "no resurrection at a replica";
 /// A write supersedes every write that returned before it began. The database does not guarantee
 /// this, because that would need synchronized clocks.
@@ -54,7 +54,7 @@ pub(super) const ONE_MOMENT: &str = "a command takes effect at one moment";
 /// A command whose request id is used for the first time is never told that the id has expired,
 /// unless the command's ballot is preempted.
 pub(super) const NEW: &str = "fresh request ids do not expire";
-/// No replica accepts a Paxos proposal that is older than the tombstones that it has collected.
+/// No replica accepts a proposal of a value that is older than the tombstone that it has collected.
 /// Such a proposal could bring a deleted value back.
 pub(super) const GONE_STAYS: &str = "collected proposals are not resumed";
 
@@ -157,13 +157,13 @@ pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
     has(0, KEY) != has(1, "y")
 }
 
-/// True if no replica has a cell that is older than the tombstones that it collected.
+/// True if no replica has a value that is older than its collection. The world has only one key.
 pub(super) fn nothing_comes_back(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|durable| {
         let stamp = durable.table.cell(KEY).stamp();
         let mut swept = durable.fences.values().map(|fence| fence.swept);
-        stamp.is_none() || swept.all(|swept| swept < stamp)
+        !durable.table.has_value(KEY) || swept.all(|swept| swept < stamp)
     })
 }
 

@@ -256,6 +256,7 @@ fn cell_worlds() -> Vec<Check> {
     };
     let three = Cluster {
         replicas: 3,
+        collections_max: 1,
         ..COLLECTED_ALONE
     };
     vec![
@@ -278,7 +279,7 @@ fn cell_worlds() -> Vec<Check> {
         }),
         Check::holds(move || {
             tombstones("tombstones-of-three", three, &[Write("A"), Delete])
-                .describe("a client writes and deletes, while three replicas collect")
+                .describe("a client writes and deletes, while three replicas collect once")
         }),
         Check::holds_by_subsumption(move || {
             tombstones(
@@ -286,7 +287,7 @@ fn cell_worlds() -> Vec<Check> {
                 three,
                 &[Write("A"), Delete, Read],
             )
-            .describe("a client writes, deletes and reads, while three replicas collect")
+            .describe("a client writes, deletes and reads, while three replicas collect once")
         }),
         Check::holds(|| {
             batches("batches", &Variant::correct)
@@ -372,7 +373,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 &make,
             )
             .describe(
-                "tombstones go when all replicas are equal, though an older write is under way",
+                "tombstones go when all replicas have them, though an older write is under way",
             )
             .contacts(NodeSet::first(1))
         }),
@@ -431,6 +432,7 @@ pub(super) fn obligations() -> Vec<Obligation> {
         Obligation::obsolete("obsolete with collection and anti-entropy", || {
             let compared = Cluster {
                 anti_entropy: true,
+                collections_max: 1,
                 ..COLLECTED_ALONE
             };
             collecting("", compared, &[&[Delete]])

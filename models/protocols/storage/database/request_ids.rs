@@ -6,8 +6,8 @@
 
 use quorate_checker::histories::OperationId;
 use quorate_storage::database::{
-    Attempt, Call, Database, Durable, Event, Failure, Level, Outcome, Pending, Phase, Task, Timer,
-    Token, Version,
+    Attempt, Call, Database, Durable, Event, Failure, Level, Message, Outcome, Pending, Phase,
+    Task, Timer, Token, Version,
 };
 use quorate_values::clock::HybridTime;
 use quorate_values::kv::{self, Reply, RequestId};
@@ -205,7 +205,7 @@ fn world(
         0 => NodeSet::first(2),
         _ => cluster.contacts(),
     };
-    let world = World::new(name, cluster.machines(make), History::default());
+    let world = World::new(name, cluster.variants(make), History::default());
     let increment = Call::Command {
         call_id: NEW_CALL,
         now: NEW_CALL,
@@ -268,7 +268,7 @@ fn is_superseded(durable: &Durable, version: &Version) -> bool {
         .values()
         .filter_map(|fence| fence.swept)
         .max();
-    Some(version.stamp) <= swept
+    version.value.is_some() && Some(version.stamp) < swept
 }
 
 /// True for a transaction that waits for another transaction at the same coordinator.
@@ -276,21 +276,12 @@ fn is_queued(pending: &Pending) -> bool {
     matches!(&pending.task, Task::Transact(transaction) if transaction.phase == Phase::Wait)
 }
 
-/// True if a transaction of this replica waits for its retry with a ballot that it has not sent.
-/// Only a ballot later than the replica's promise is recognized as unsent, so some yields are
-/// missed.
-fn is_yielding(state: &State<Variant<Database>>) -> bool {
-    let promised = state.durable.promises.get(KEY).map(|it| it.promised);
-    state.volatile.pending.values().any(|pending| {
-        matches!(&pending.task, Task::Transact(it) if it.is_preempted && promised < Some(it.ballot))
-    })
-}
-
 /// Two replicas that collect tombstones.
 const SWEEPING: Cluster = Cluster {
     anti_entropy: false,
     clients_max: 2,
     retries_max: Some(0),
+    collections_max: 1,
     ..COLLECTED
 };
 
@@ -311,7 +302,7 @@ const FORGETTING: Cluster = Cluster {
     ..TWO
 };
 
-/// Two replicas, and two ballots for each command. A command that yields sends only its second.
+/// Two replicas, and two ballots for each command.
 const RETRYING: Cluster = Cluster {
     retries_max: TWO_BALLOTS.retries_max,
     ..TWO
@@ -442,25 +433,9 @@ pub(super) fn worlds() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]])
-                .sometimes("a command yields to another coordinator", |snapshot| {
-                    snapshot.running().any(|(_, state)| is_yielding(state))
-                })
-                .describe(
-                    "two clients increment; a preempted command learns whether it took effect",
-                )
-        }),
-        Check::holds_by_subsumption(|| {
-            let cluster = Cluster {
-                retries_max: Some(2),
-                ..FORGETTING
-            };
-            correct(
-                "yielded-and-preempted",
-                cluster,
-                &[&[FreshIncrement], &[Increment]],
+            correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]]).describe(
+                "two clients increment; a preempted command learns whether it took effect",
             )
-            .describe("two clients increment; a command that yields still has two ballots")
         }),
         Check::holds(|| {
             sees_retry(sees_forgotten(correct(
@@ -577,10 +552,16 @@ fn retry_bugs() -> Vec<Check> {
         Check::violates(GONE_STAYS, || {
             buggy(
                 SWEEPING,
-                &[&[Increment, DeleteAsOtherClient, Retry, Get]],
+                &[&[Increment, DeleteAsOtherClient]],
                 Bug::ResumesCollectedProposal,
             )
-            .describe("a proposal that a collected tombstone superseded counts as unfinished")
+            .drop_obsolete(obsolete_at_sender, |sent, to| {
+                // With this bug a replica breaks its promises, so a proposal is never obsolete.
+                !matches!(sent.message, Message::Propose { .. }) && obsolete_at_receiver(sent, to)
+            })
+            .describe(
+                "a replica forgets its promise with the tombstone, and accepts an old proposal",
+            )
         }),
         Check::violates(ONCE, || {
             buggy(

@@ -14,8 +14,7 @@ use super::script::{TransactionOp, TransactionScript};
 use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, serving};
 use crate::prelude::*;
 
-/// A cluster in which a transaction gives up after two ballots. A transaction that yields to
-/// another coordinator sends only the second.
+/// A cluster in which a transaction gives up after two ballots.
 pub(super) const TWO_BALLOTS: Cluster = Cluster {
     coordinators: 0,
     retries_max: Some(1),

@@ -50,6 +50,7 @@ use bugs::Bug;
 use history::History;
 use obsolete::Droppable;
 use script::Script;
+pub use served::Regression;
 
 /// Every node learns the steps in their order, even across crashes.
 const IN_ORDER: &str = "steps are learned in order";
@@ -248,6 +249,7 @@ impl Scenario {
             }),
             tombstones: Tombstones::Kept,
             promises: Promises::Kept,
+            turns: database::Turns::Off,
             retries_max: self.retries_max,
             clients_max: 0,
             limits: Limits::default(),

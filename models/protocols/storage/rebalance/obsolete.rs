@@ -167,6 +167,8 @@ fn is_answer(message: &database::Message) -> bool {
         | database::Message::Prepare { .. }
         | database::Message::Propose { .. }
         | database::Message::Commit { .. }
+        | database::Message::Reserve { .. }
+        | database::Message::Release { .. }
         | database::Message::Compare { .. }
         | database::Message::Children { .. }
         | database::Message::Entries { .. }

@@ -14,7 +14,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Mutex;
 
-use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver};
+use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_storage::database::{
     self, Database, Failure, Hints, KEY_BYTES_MAX, Level, Limits, Phase, Seen, Task, Token,
     VALUE_BYTES_MAX, WRITE_KEYS_MAX,
@@ -39,6 +39,8 @@ use crate::prelude::*;
 mod bugs;
 mod calls;
 mod cleanup;
+mod collection;
+mod contention;
 mod cuts;
 mod deployment;
 mod ledger;
@@ -46,6 +48,7 @@ mod members_down;
 mod placement;
 mod probes;
 mod properties;
+mod regressions;
 mod steps;
 
 use bugs::Bug;
@@ -58,6 +61,7 @@ use ledger::Ledger;
 use placement::{PLACED, is_placed};
 use probes::{IGNORED, LIMITED, Probed, REFUSED};
 use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS, TIMED};
+pub use regressions::Regression;
 
 /// The time limit of a recovery: enough for three collections of tombstones, and for the repair
 /// that precedes them.
@@ -319,6 +323,16 @@ fn is_comparison(timer: &Timer) -> bool {
     matches!(timer, Timer::Database(database::Timer::Compare(_)))
 }
 
+fn is_turn(timer: &Timer) -> bool {
+    matches!(timer, Timer::Database(database::Timer::Turn(_)))
+}
+
+/// True if some ballot waits for another at this replica.
+fn is_waited_for(state: &quorate_machine::State<Rebalance>) -> bool {
+    let mut queues = state.volatile.database.queues.values();
+    queues.any(|queue| queue.len() > 1)
+}
+
 fn commands(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let deployment = Deployment {
         stored: vec![stored("here", 1, &[0]), stored("there", 1, &[1])],
@@ -507,6 +521,7 @@ fn tombstones(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let mut token = Token::default();
     let seen = Seen {
         stamp: Some(stamp(20)),
+        holders: nodes(&[0]),
         ..Seen::default()
     };
     token.seen.insert("x".into(), seen);
@@ -540,8 +555,9 @@ fn repaired_meanwhile() -> Model<Ledger> {
         stored: vec![stored("x", 1, &[0, 1, 2]), stored("y", 1, &[2])],
         arrives: |route| !matches!(route.of_database(), Some(database::Message::Written { .. })),
         fires: |timer| *timer == COLLECT || is_comparison(timer),
-        fires_at: |me, _, timer| {
-            me == 0 && *timer != Timer::Database(database::Timer::Compare(NodeId(1)))
+        fires_at: |me, state, timer| {
+            let is_first = *timer != COLLECT || state.durable.database.fences.is_empty();
+            me == 0 && is_first && *timer != Timer::Database(database::Timer::Compare(NodeId(1)))
         },
         ..Deployment::new(3, 0)
     };
@@ -652,13 +668,46 @@ fn undecided() -> Model<Ledger> {
 }
 
 /// The run after which `collected_change` begins. Node 1 has accepted the compare-and-set of node
-/// 0, but node 0 never learns of that. Node 1 then begins to delete the value.
+/// 0, but node 0 never learns of that. Node 1 then begins to delete the value, and ends the turn
+/// of node 0.
 const CHOSEN_UNHEARD: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N0),
     deliver(N0, N1, database!(Prepare { .. })),
     deliver(N1, N0, database!(Promised { .. })),
     deliver(N0, N1, database!(Propose { .. })),
     client_calls(1, N1),
+    fire(N1, pattern!(Timer::Database(database::Timer::Turn(_)))),
+];
+
+/// The run from [`CHOSEN_UNHEARD`] until the nodes 1 and 2 have finished the compare-and-set, and
+/// have chosen the delete.
+const DELETE_CHOSEN: &[PrefixStep<Message, Timer>] = &[
+    deliver(N1, N2, database!(Prepare { .. })),
+    deliver(N2, N1, database!(Promised { .. })),
+    deliver(N1, N2, database!(Propose { .. })),
+    deliver(N2, N1, database!(Accepted { .. })),
+    deliver(N1, N2, database!(Commit { .. })),
+    deliver(N2, N1, database!(Committed { .. })),
+    deliver(
+        N1,
+        N2,
+        database!(Prepare { ballot, .. } if ballot.time.counter > 0),
+    ),
+    deliver(
+        N2,
+        N1,
+        database!(Promised { ballot, .. } if ballot.time.counter > 0),
+    ),
+    deliver(
+        N1,
+        N2,
+        database!(Propose { ballot, .. } if ballot.time.counter > 0),
+    ),
+    deliver(
+        N2,
+        N1,
+        database!(Accepted { ballot, .. } if ballot.time.counter > 0),
+    ),
 ];
 
 fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
@@ -676,7 +725,9 @@ fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions
             _ => true,
         },
         fires: |timer| {
-            matches!(timer, Timer::Database(database::Timer::Retry(_))) || *timer == COLLECT
+            matches!(timer, Timer::Database(database::Timer::Retry(_)))
+                || is_turn(timer)
+                || *timer == COLLECT
         },
         fires_at: |me, state, timer| {
             let durable = &state.durable.database;
@@ -689,6 +740,9 @@ fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions
                 me == 1
                     && state.volatile.database.pending.is_empty()
                     && durable.table.cell("x").is_tombstone()
+                    && durable.fences.is_empty()
+            } else if is_turn(timer) {
+                me == 1 && state.volatile.database.slow.is_empty() && is_waited_for(state)
             } else {
                 me == 0 && is_preempted && knows_of_delete
             }
@@ -1011,9 +1065,10 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(slow_clock),
         Check::holds(fast_clock),
-        Check::holds(undecided),
+        Check::holds_by_subsumption(undecided),
         Check::holds_by_subsumption(|| {
             collected_change("served-collected-change", &Variant::correct)
+                .never(kind!(fire Timer::Database, database::Timer::Turn))
                 .never(kind!(call Call::Database, database::Call::Transact))
         }),
         Check::holds(|| {
@@ -1045,6 +1100,8 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(calls_during_join).deep(),
     ];
     worlds.extend(cleanup::worlds());
+    worlds.extend(collection::worlds());
+    worlds.extend(contention::worlds());
     worlds.extend(cuts::worlds());
     worlds.extend(members_down::worlds());
     worlds
@@ -1064,12 +1121,41 @@ fn seeded<G: Ghost<Variant<Database>>>(
     })
 }
 
+/// As [`seeded`], for a wrong answer that the database once gave.
+fn regression<G: Ghost<Variant<Database>>>(
+    bug: Regression,
+    property: &'static str,
+    world: fn(&str, Make<'_, Rebalance>) -> Model<G>,
+) -> Check {
+    Check::violates(property, move || {
+        world(&name_of(bug), &with(bug))
+            .only(&[property])
+            .describe(bug.description())
+    })
+}
+
 pub(super) fn bugs() -> Vec<Check> {
     vec![
+        regression(
+            Regression::PromiseAcrossCollection,
+            AS_ONE_MAP,
+            collection::increment,
+        ),
+        regression(
+            Regression::OwnProposalForgotten,
+            LINEARIZABLE,
+            contention::proposed_twice,
+        ),
+        regression(
+            Regression::AbsentTakenForDeleted,
+            AS_ONE_MAP,
+            collection::other_key,
+        ),
         seeded(Bug::ConditionIgnored, AS_ONE_MAP, commands),
         seeded(Bug::DroppedUnfenced, KEPT, two_tombstones),
-        seeded(Bug::CollectedChangeRepeated, LINEARIZABLE, collected_change),
-        seeded(Bug::SweepNotRepeated, RESTS, two_tombstones),
+        seeded(Bug::CollectedChangeRepeated, LINEARIZABLE, |name, make| {
+            collected_change(name, make).begins_after(&[CHOSEN_UNHEARD, DELETE_CHOSEN].concat())
+        }),
         seeded(Bug::NoDescent, CONVERGE, anti_entropy),
         seeded(Bug::FirstChunkOnly, VISIBLE, streams),
         seeded(Bug::SentOnRetry, PROMPT, commands),
@@ -1078,7 +1164,12 @@ pub(super) fn bugs() -> Vec<Check> {
         seeded(Bug::HintsAllAtOnce, LIMITED, hints),
         seeded(Bug::StrangerBelieved, IGNORED, hints),
         seeded(Bug::OneToken, PLACED, one_member),
-        seeded(Bug::OrphanLeft, cleanup::TOMBSTONES_FREED, cleanup::orphan),
+        seeded(
+            Bug::CollectedInSilence,
+            cleanup::TOMBSTONES_FREED,
+            cleanup::orphan,
+        ),
+        seeded(Bug::OrphanLeft, cleanup::FINISHED, cleanup::orphan),
         seeded(
             Bug::OnlyOwnOrphans,
             cleanup::FINISHED,
@@ -1089,10 +1180,16 @@ pub(super) fn bugs() -> Vec<Check> {
             cleanup::PROMISES_FREED,
             cleanup::superseded,
         ),
-        seeded(Bug::DisplacedForgotten, LINEARIZABLE, cleanup::displaced),
-        seeded(Bug::DisplacedLeft, RESTS, cleanup::superseded),
-        seeded(Bug::CollectedValueRead, RESTS, cleanup::displaced),
-        seeded(Bug::RejectedCommitCounted, VISIBLE, cleanup::hidden),
+        seeded(Bug::OpenProposalCollected, RESTS, cleanup::superseded),
+        seeded(Bug::TurnNeverEnds, RESTS, cleanup::orphan),
+        seeded(Bug::OldEntriesStored, KEPT, tombstones),
+        seeded(Bug::CollectedValueRead, KEPT, collection::read_of_deleted),
+        seeded(
+            Bug::SessionTakesAbsentForDeleted,
+            AS_ONE_MAP,
+            collection::session,
+        ),
+        seeded(Bug::RejectedCommitCounted, VISIBLE, collection::late_commit),
         seeded(
             Bug::LateAnswerIgnored,
             members_down::HINTS_FREED,

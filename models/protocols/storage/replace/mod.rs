@@ -359,6 +359,7 @@ fn replica(me: NodeId, members: NodeSet) -> Database {
         anti_entropy: None,
         tombstones: database::Tombstones::Kept,
         promises: database::Promises::Kept,
+        turns: database::Turns::Off,
         retries_max: None,
         clients_max: 0,
         limits: database::Limits::default(),

@@ -6,9 +6,10 @@ use alloc::vec::Vec;
 
 use super::table::tick;
 use super::{
-    Cell, Conflicts, Database, Event, Failure, KEY_BYTES_MAX, Key, Level, Message, OperationId,
-    Pending, Phase, QuorumMode, ReadRepair, Refusal, Seen, Stamp, Task, Timer, Token,
-    VALUE_BYTES_MAX, Value, Version, Volatile, WRITE_BYTES_MAX, WRITE_KEYS_MAX,
+    Cell, Conflicts, Database, Event, Failure, Fence, KEY_BYTES_MAX, Key, Level, Message,
+    OperationId, Pending, Phase, QuorumMode, ReadRepair, Refusal, Seen, Stamp, Task, Timer, Token,
+    Tombstones, VALUE_BYTES_MAX, Value, Version, Volatile, WRITE_BYTES_MAX, WRITE_KEYS_MAX,
+    may_be_deleted,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 use quorate_values::clock::HybridTime;
@@ -32,10 +33,7 @@ impl Database {
         }
         self.admit(&state.volatile, writes.iter().map(|(key, _)| key), level)?;
         let replicas = self.all_replicas(writes.iter().map(|(key, _)| key));
-        let operation = OperationId {
-            incarnation: state.durable.incarnation,
-            number: state.volatile.next,
-        };
+        let operation = Self::operation_id(state, state.volatile.next);
         if !self.has_room_for_hint(state, replicas, writes.len()) {
             return Err(Refusal::Busy);
         }
@@ -157,6 +155,14 @@ impl Database {
         Ok(alloc::vec![(key.clone(), cell)])
     }
 
+    /// The id of this node's operation with the given number.
+    pub(super) fn operation_id(state: &State<Self>, number: u64) -> OperationId {
+        OperationId {
+            incarnation: state.durable.incarnation,
+            number,
+        }
+    }
+
     fn begin(
         state: &mut State<Self>,
         call_id: CallId,
@@ -164,16 +170,22 @@ impl Database {
         task: Task,
         out: &mut Outbox<Self>,
     ) {
-        let number = state.volatile.next;
-        state.volatile.next += 1;
         let pending = Pending {
             call_id,
             level,
             retries: 0,
             task,
         };
+        Self::resume(state, pending, out);
+    }
+
+    /// Gives an operation the next number and a retry timer. Returns the number.
+    fn resume(state: &mut State<Self>, pending: Pending, out: &mut Outbox<Self>) -> u64 {
+        let number = state.volatile.next;
+        state.volatile.next += 1;
         state.volatile.pending.insert(number, pending);
         out.set_timer(Timer::Retry(number));
+        number
     }
 
     /// Begins a transaction's operation, whose level is always a majority.
@@ -216,28 +228,43 @@ impl Database {
         }
     }
 
-    /// Handles a replica's rejection of a write that is older than its fence.
+    /// Handles a replica's rejection of a cell that [`may_be_deleted`].
     pub(super) fn on_too_old(
+        &self,
         state: &mut State<Self>,
         from: NodeId,
         operation: OperationId,
         fence: Stamp,
         out: &mut Outbox<Self>,
     ) {
+        Self::remove_hint_for(state, operation, from, out);
+        let pending = state.volatile.pending.get(&operation.number);
+        let Some(pending) = pending.filter(|_| operation.incarnation == state.durable.incarnation)
+        else {
+            return; // The operation returned long ago.
+        };
+        let stored = match &pending.task {
+            Task::Write { stored, .. }
+            | Task::Repair {
+                holders: stored, ..
+            } => Some(*stored),
+            Task::Transact(transaction) => match transaction.phase {
+                Phase::Commit { stored, .. } => Some(stored),
+                Phase::Wait | Phase::Prepare { .. } | Phase::Propose { .. } => None,
+            },
+            Task::Read { .. } => None,
+        };
+        if stored.is_none_or(|stored| stored.contains(from)) {
+            return; // The replica has rejected a duplicate, or the commit of an earlier ballot.
+        }
         // Advance the clock, so that the next stamp is later than the fence.
         state.durable.time = state.durable.time.max(fence.time);
-        Self::remove_hint_for(state, operation, from, out);
-        if operation.incarnation != state.durable.incarnation {
-            return;
-        }
-        let pending = state.volatile.pending.get(&operation.number);
-        match pending.map(|pending| &pending.task) {
-            Some(Task::Write { .. }) => {
-                Self::fail(state, operation.number, Failure::TooOld, out);
+        match pending.task {
+            Task::Write { .. } => self.fail(state, operation.number, Failure::TooOld, out),
+            Task::Transact(_) => Self::on_commit_rejected(state, operation.number),
+            Task::Read { .. } | Task::Repair { .. } => {
+                self.read_again(state, operation.number, out)
             }
-            Some(Task::Transact(_)) => Self::on_commit_rejected(state, operation.number),
-            // Anti-entropy brings the replica what it lacks.
-            Some(Task::Repair { .. } | Task::Read { .. }) | None => {}
         }
     }
 
@@ -262,12 +289,20 @@ impl Database {
         }
         let mut token = Token::default();
         for (key, cell) in writes {
-            token.saw(key, cell);
+            token.saw(key, cell, self.holders_for_session(*stored));
         }
         let call_id = pending.call_id;
         Self::end(state, number, out);
         out.emit(Event::Wrote { call_id, token });
         true
+    }
+
+    /// The holders that a session must remember. It needs them only if tombstones are collected.
+    fn holders_for_session(&self, holders: NodeSet) -> NodeSet {
+        match self.tombstones {
+            Tombstones::Collected => holders,
+            Tombstones::Kept => NodeSet::EMPTY,
+        }
     }
 
     /// True if the nodes in `stored` suffice to acknowledge a write of `key` at `level`.
@@ -291,7 +326,7 @@ impl Database {
         from: NodeId,
         number: u64,
         theirs: &Cell,
-        theirs_swept: Option<Stamp>,
+        fence: Option<Fence>,
         out: &mut Outbox<Self>,
     ) {
         let Some(pending) = state.volatile.pending.get_mut(&number) else {
@@ -303,6 +338,7 @@ impl Database {
             answered,
             holders,
             cell,
+            as_of,
             swept,
         } = &mut pending.task
         else {
@@ -314,23 +350,17 @@ impl Database {
         if !answered.insert(from) && seen.is_in(cell) {
             return; // Counted already, and not asked again for a newer version.
         }
-        // All replicas were equal up to a collection's stamp. So if an answer from after the
-        // collection lacks a cell from before it, then the cell was deleted, although its tombstone
-        // is no longer there to win the merge. That holds whichever of the two answers arrives
-        // first.
-        let is_collected = |cell: &Cell, upto| cell.stamp().is_some() && cell.stamp() <= upto;
-        if is_collected(cell, theirs_swept) && !theirs.covers(cell) {
-            *holders = NodeSet::EMPTY;
-            *cell = theirs.clone();
-        } else if !cell.covers(theirs) && !is_collected(theirs, *swept) {
+        if !cell.covers(theirs) {
             // The merge changes, so the earlier holders no longer have all of it.
             *holders = NodeSet::EMPTY;
+            *as_of = None;
             cell.merge(theirs);
         }
         if theirs.covers(cell) {
             holders.insert(from);
+            *as_of = (*as_of).max(fence.map(|fence| fence.upto));
         }
-        *swept = (*swept).max(theirs_swept);
+        *swept = (*swept).max(fence.and_then(|fence| fence.swept));
         self.end_read(state, number, out);
     }
 
@@ -346,6 +376,7 @@ impl Database {
             answered,
             holders,
             cell,
+            as_of,
             swept,
         } = &pending.task
         else {
@@ -354,37 +385,61 @@ impl Database {
         if !(self.placement).is_read(key, pending.level, *answered, self.nearby) {
             return;
         }
-        // If the session has seen a version that no answer has, then either that version is a
-        // collected tombstone, or the answers are stale and the read must keep waiting.
-        if !seen.is_in(cell) && (seen.stamp.is_none() || *swept < seen.stamp) {
-            return;
+        if may_be_deleted(cell, *as_of, *swept) {
+            return self.read_again(state, number, out);
         }
-        // Without read repair, or with an empty result, there is nothing to write back, so every
-        // replica counts as a holder.
-        let holders = match (self.read_repair, &cell) {
-            (ReadRepair::Off, _) | (ReadRepair::Blocking, Cell::Empty) => {
-                self.placement.replicas(key)
-            }
-            (ReadRepair::Blocking, Cell::Last(_) | Cell::Siblings(_)) => *holders,
-        };
+        if !seen.allows(cell, *answered) {
+            return; // The answers are stale, so the read must keep waiting.
+        }
         pending.task = Task::Repair {
             key: key.clone(),
-            holders,
+            seen: seen.clone(),
+            holders: *holders,
             cell: cell.clone(),
+            // An empty result stands for any tombstone that has been collected.
+            as_of: (*as_of).max(*swept),
         };
         if !self.end_repair(state, number, out) {
             self.repair(state, number, out);
         }
     }
 
+    /// Discards the answers of a read whose result [`may_be_deleted`], and asks again. The read
+    /// gets a new number, so that delayed answers to the old one do not count.
+    fn read_again(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
+        let Some(mut pending) = state.volatile.pending.get(&number).cloned() else {
+            return;
+        };
+        if !self.count_retry(&mut pending) {
+            return self.fail(state, number, Failure::TimedOut, out);
+        }
+        let (Task::Read { key, seen, .. } | Task::Repair { key, seen, .. }) = pending.task else {
+            return;
+        };
+        pending.task = unanswered(key, seen, Cell::Empty);
+        Self::end(state, number, out);
+        let number = Self::resume(state, pending, out);
+        self.ask_replicas(state, number, out);
+    }
+
     /// Writes a read's result back to the stale replicas. This node repairs its own cell first,
     /// because it is needed for the quorum if another replica is down.
     fn repair(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
         if let Some(mut pending) = state.volatile.pending.get(&number).cloned()
-            && let Task::Repair { key, holders, cell } = &mut pending.task
+            && let Task::Repair {
+                key,
+                holders,
+                cell,
+                as_of,
+                ..
+            } = &mut pending.task
+            && self.is_replica(key)
             && holders.insert(self.me)
-            && self.repair_own(state, key, cell)
         {
+            if self.may_store(state, key, cell, *as_of).is_err() {
+                return self.read_again(state, number, out);
+            }
+            Self::store(state, key, cell);
             state.volatile.pending.insert(number, pending);
         }
         if !self.end_repair(state, number, out) {
@@ -397,14 +452,26 @@ impl Database {
         let Some(pending) = state.volatile.pending.get(&number) else {
             return false;
         };
-        let Task::Repair { key, holders, cell } = &pending.task else {
+        let Task::Repair {
+            key,
+            holders,
+            cell,
+            as_of,
+            ..
+        } = &pending.task
+        else {
             return false;
         };
-        if !(self.placement).is_written(key, pending.level, *holders, self.nearby) {
+        let writes_back = self.read_repair == ReadRepair::Blocking && *cell != Cell::Empty;
+        let level = pending.level;
+        if writes_back && !self.placement.is_written(key, level, *holders, self.nearby) {
             return false;
         }
-        let mut token = Token::default();
-        token.saw(key, cell);
+        let mut token = Token {
+            time: as_of.map(|stamp| stamp.time).unwrap_or_default(),
+            ..Token::default()
+        };
+        token.saw(key, cell, self.holders_for_session(*holders));
         let call_id = pending.call_id;
         let values = cell.values();
         // Later writes of this node get later stamps than the version read.
@@ -431,18 +498,19 @@ impl Database {
 
     /// Fails an operation.
     pub(super) fn fail(
+        &self,
         state: &mut State<Self>,
         number: u64,
         failure: Failure,
         out: &mut Outbox<Self>,
     ) {
-        let Some(pending) = state.volatile.pending.get(&number) else {
+        let Some(pending) = state.volatile.pending.get(&number).cloned() else {
             return;
         };
         let failure = match &pending.task {
             // The transaction may have finished proposals of others, but never proposed its own
             // change.
-            Task::Transact(transaction) if transaction.proposed.is_none() => Failure::NoEffect,
+            Task::Transact(transaction) if transaction.proposed.is_empty() => Failure::NoEffect,
             Task::Transact(_) | Task::Write { .. } | Task::Read { .. } | Task::Repair { .. } => {
                 failure
             }
@@ -452,20 +520,20 @@ impl Database {
         if let Some(call_id) = caller {
             out.emit(Event::Failed { call_id, failure });
         }
+        if let Task::Transact(transaction) = pending.task {
+            self.give_up_turn(state, *transaction, out);
+        }
     }
 
     /// Retries an operation: its requests or the answers may be lost.
     pub(super) fn retry(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
-        let operation = OperationId {
-            incarnation: state.durable.incarnation,
-            number,
-        };
+        let operation = Self::operation_id(state, number);
         let is_hinted = state.durable.hints.contains_key(&operation);
         let Some(pending) = state.volatile.pending.get_mut(&number) else {
             return;
         };
         if !self.count_retry(pending) {
-            return Self::fail(state, number, Failure::TimedOut, out);
+            return self.fail(state, number, Failure::TimedOut, out);
         }
         out.set_timer(Timer::Retry(number));
         match &mut pending.task {
@@ -496,7 +564,7 @@ impl Database {
                 continue;
             };
             if !self.count_retry(pending) {
-                Self::fail(state, number, Failure::TimedOut, out);
+                self.fail(state, number, Failure::TimedOut, out);
                 continue;
             }
             match pending.task.clone() {
@@ -508,15 +576,14 @@ impl Database {
                     self.send_requests(state, number, out);
                     self.end_write(state, number, out);
                 }
+                // The new read starts from the result found so far.
                 Task::Read {
+                    key, seen, cell, ..
+                }
+                | Task::Repair {
                     key, seen, cell, ..
                 } => {
                     pending.task = unanswered(key, seen, cell);
-                    self.ask_replicas(state, number, out);
-                }
-                // The new read starts from the result found so far.
-                Task::Repair { key, cell, .. } => {
-                    pending.task = unanswered(key, Seen::default(), cell);
                     self.ask_replicas(state, number, out);
                 }
                 // Still queued: nothing was sent yet.
@@ -526,14 +593,9 @@ impl Database {
         }
     }
 
-    /// True if the operation's next timeout retries it, and false if that timeout fails it.
-    pub(super) fn has_retry_left(&self, pending: &Pending) -> bool {
-        (self.retries_max).is_none_or(|retries_max| pending.retries < retries_max)
-    }
-
     /// Counts a retry. Returns false if none is left.
-    fn count_retry(&self, pending: &mut Pending) -> bool {
-        let may = self.has_retry_left(pending);
+    pub(super) fn count_retry(&self, pending: &mut Pending) -> bool {
+        let may = self.retries_max.is_none_or(|max| pending.retries < max);
         if may && self.retries_max.is_some() {
             pending.retries += 1;
         }
@@ -547,8 +609,9 @@ impl Database {
             return;
         };
         if self.placement.readers(&key).contains(self.me) {
-            let (cell, swept) = self.local_answer(state, &key);
-            self.on_data(state, self.me, number, &cell, swept, out);
+            let cell = state.durable.table.cell(&key);
+            let fence = self.fence(state, &key);
+            self.on_data(state, self.me, number, &cell, fence, out);
         }
         if let Some(Task::Read { .. }) = task(state) {
             self.send_requests(state, number, out);
@@ -569,17 +632,20 @@ impl Database {
         let Some(pending) = state.volatile.pending.get(&number) else {
             return;
         };
-        let operation = OperationId {
-            incarnation: state.durable.incarnation,
-            number,
-        };
+        let operation = Self::operation_id(state, number);
         match &pending.task {
             Task::Write { writes, stored } => {
-                self.send_writes(operation, writes, *stored, out);
+                self.send_writes(operation, writes, None, *stored, out);
             }
-            Task::Repair { key, holders, cell } => {
+            Task::Repair {
+                key,
+                holders,
+                cell,
+                as_of,
+                ..
+            } => {
                 let writes = alloc::vec![(key.clone(), cell.clone())];
-                self.send_writes(operation, &writes, *holders, out);
+                self.send_writes(operation, &writes, *as_of, *holders, out);
             }
             Task::Read {
                 key,
@@ -611,6 +677,7 @@ impl Database {
         &self,
         operation: OperationId,
         writes: &[(Key, Cell)],
+        as_of: Option<Stamp>,
         stored: NodeSet,
         out: &mut Outbox<Self>,
     ) {
@@ -624,7 +691,14 @@ impl Database {
                 .filter(|(key, _)| self.placement.replicas(key).contains(node))
                 .cloned()
                 .collect();
-            out.send(node, Message::Write { operation, writes });
+            out.send(
+                node,
+                Message::Write {
+                    operation,
+                    writes,
+                    as_of,
+                },
+            );
         }
     }
 
@@ -649,6 +723,7 @@ fn unanswered(key: Key, seen: Seen, cell: Cell) -> Task {
         answered: NodeSet::EMPTY,
         holders: NodeSet::EMPTY,
         cell,
+        as_of: None,
         swept: None,
     }
 }

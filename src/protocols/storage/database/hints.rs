@@ -95,7 +95,8 @@ impl Database {
         state.durable.hints.insert(operation, hint);
     }
 
-    fn others(&self, replicas: NodeSet) -> NodeSet {
+    /// The given nodes, without this one.
+    pub(super) fn others(&self, replicas: NodeSet) -> NodeSet {
         replicas.iter().filter(|node| *node != self.me).collect()
     }
 
@@ -145,7 +146,13 @@ impl Database {
                 sent.insert(node, count + 1);
             }
             let replicas = self.all_replicas(hint.writes.iter().map(|(key, _)| key));
-            self.send_writes(*operation, &hint.writes, replicas.difference(due), out);
+            self.send_writes(
+                *operation,
+                &hint.writes,
+                None,
+                replicas.difference(due),
+                out,
+            );
         }
         if !state.durable.hints.is_empty() {
             out.set_timer(Timer::Deliver);
@@ -218,7 +225,7 @@ impl Database {
                 missing,
                 lasts: true,
             };
-            self.send_writes(operation, &hint.writes, NodeSet::EMPTY, out);
+            self.send_writes(operation, &hint.writes, None, NodeSet::EMPTY, out);
             Self::put(state, operation, hint, out);
         }
         if is_all {

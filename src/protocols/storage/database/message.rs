@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Accepted, Cell, Key, Level, Outcome, Stamp, Token, Value, Version};
-use quorate_machine::{CallId, NodeId, NodeSet};
+use super::{Accepted, Cell, Fence, Key, Level, Outcome, Stamp, Token, Value, Version};
+use quorate_machine::{CallId, Map, NodeId, NodeSet};
 use quorate_values::kv::{self, RequestId};
 use quorate_values::merkle::keyed::Place;
 pub use quorate_values::operation_id::OperationId;
@@ -99,19 +99,22 @@ pub enum Message {
         operation: OperationId,
         /// Cells of which the receiver is a replica.
         writes: Vec<(Key, Cell)>,
+        /// In a read repair, the stamp of the latest collection that the cell is known to have
+        /// outlasted.
+        as_of: Option<Stamp>,
     },
     /// From a replica: its disk has the write or a newer one.
     Written {
         /// The operation id, copied from the request.
         operation: OperationId,
     },
-    /// From a replica: the write or commit is no later than its fence and was rejected.
+    /// From a replica: the write or commit was rejected, because a tombstone that the replica has
+    /// collected may have deleted it.
     TooOld {
         /// The operation id, copied from the request.
         operation: OperationId,
-        /// The replica's fence or, for a commit, the stamp up to which the replica has collected
-        /// tombstones. The coordinator advances its clock to this stamp, so that its next write is
-        /// later.
+        /// The stamp up to which the replica has collected tombstones. The coordinator advances its
+        /// clock to this stamp, so that its next write is later.
         fence: Stamp,
     },
     /// To a replica: read a key.
@@ -127,8 +130,8 @@ pub enum Message {
         operation: OperationId,
         /// The sender's cell for the key.
         cell: Cell,
-        /// The stamp up to which the sender has collected tombstones, if it has.
-        swept: Option<Stamp>,
+        /// The sender's fence for the key, if it has taken part in a collection.
+        fence: Option<Fence>,
     },
     /// Paxos phase 1a: promise to take part in no older ballot.
     Prepare {
@@ -176,7 +179,7 @@ pub enum Message {
         operation: OperationId,
         /// Rejected ballot.
         ballot: Stamp,
-        /// Promised ballot.
+        /// The latest ballot that the replica has promised or delayed.
         promised: Stamp,
     },
     /// To a replica: store the chosen version.
@@ -195,6 +198,23 @@ pub enum Message {
         /// The operation id, copied from the request.
         operation: OperationId,
         /// The Paxos ballot that the message belongs to.
+        ballot: Stamp,
+    },
+    /// To a replica: keep a place for the ballot that the sender will prepare after its current
+    /// one.
+    Reserve {
+        /// The transaction that is queued at the sender.
+        operation: OperationId,
+        /// The key of the transaction.
+        key: Key,
+        /// The ballot of the transaction.
+        ballot: Stamp,
+    },
+    /// To a replica: the sender has given up its transaction, so the next ballot need not wait.
+    Release {
+        /// The key of the transaction.
+        key: Key,
+        /// The last ballot of the transaction.
         ballot: Stamp,
     },
     /// Anti-entropy: digest of the sender's cells at a place of the shared tree.
@@ -219,34 +239,39 @@ pub enum Message {
         place: Place,
         /// Cells by key.
         cells: Vec<(Key, Cell)>,
+        /// The sender's fences for the replica sets of those keys.
+        as_of: Map<NodeSet, Stamp>,
         /// Whether the receiver should answer with its own cells.
         reply: Reply,
     },
-    /// Tombstone collection: raise the fence, and from now on accept older writes only from the
-    /// other replicas.
+    /// Tombstone collection, step 1: store these cells, and raise the fence.
     Fence {
-        /// The replicas of the keys whose tombstones are being collected.
+        /// The replicas of the keys.
         group: NodeSet,
-        /// The stamp to which the fence is raised. The fence also covers writes with exactly this
-        /// stamp.
+        /// The stamp of the collection.
         upto: Stamp,
+        /// The tombstones to collect. A key that has only a promise has an empty cell.
+        cells: Vec<(Key, Cell)>,
     },
-    /// Tombstone collection: the fence is raised.
+    /// Tombstone collection, step 2: a replica's answer.
     Fenced {
-        /// The replicas of the keys whose tombstones are being collected.
+        /// The replicas of the keys.
         group: NodeSet,
-        /// Stamp of the fence.
+        /// The stamp of the collection.
+        asked: Stamp,
+        /// The sender's fence. If it is later than `asked`, the sender has refused the collection.
         upto: Stamp,
-        /// Digest of the sender's cells up to the fence.
-        digest: u64,
+        /// The keys that this collection must leave alone.
+        in_use: Vec<Key>,
     },
-    /// Tombstone collection: all replicas were fenced and equal, so the receiver may remove its
-    /// tombstones up to the fence.
+    /// Tombstone collection, step 3: all replicas have these tombstones, so remove them.
     Swept {
-        /// The replicas of the keys whose tombstones are being collected.
+        /// The replicas of the keys.
         group: NodeSet,
-        /// Stamp of the fence.
+        /// The stamp of the collection.
         upto: Stamp,
+        /// The keys, each with the stamp of its tombstone if it has one.
+        keys: Vec<(Key, Option<Stamp>)>,
     },
 }
 
@@ -272,8 +297,14 @@ pub enum Timer {
     Compare(NodeId),
     /// Collects tombstones.
     Collect,
+    /// Continues the collections of this replica set, which has more garbage than one can take.
+    Resume(NodeSet),
     /// Finishes the proposals that have been open since this timer last fired.
     Finish,
+    /// Ends the turn of the ballot that other ballots of this key wait for.
+    Turn(Key),
+    /// Waits again for the coordinators whose turns took too long.
+    Pardon,
 }
 
 /// Answers to calls.
@@ -352,7 +383,7 @@ pub enum Failure {
     TimedOut,
     /// A transaction timed out before it proposed its change, which therefore never takes effect.
     NoEffect,
-    /// A replica's fence was later than the stamp: this node's clock is far behind, or the write
-    /// was delayed for long.
+    /// A replica has collected tombstones that are later than the stamp: this node's clock is far
+    /// behind, or the write was delayed for long.
     TooOld,
 }

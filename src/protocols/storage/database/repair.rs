@@ -13,7 +13,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{Cell, Database, Key, Message, Reply, Timer, WRITE_BYTES_MAX};
+use super::{Cell, Database, Key, Message, Reply, Stamp, Timer, WRITE_BYTES_MAX, WRITE_KEYS_MAX};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::merkle::Hasher;
 use quorate_values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
@@ -79,13 +79,6 @@ fn digest(key: &str, cell: &Cell) -> u64 {
     Murmur.leaf(&bytes)
 }
 
-/// Digest of some cells, in the order of keys.
-pub(super) fn digest_of<'a>(cells: impl Iterator<Item = (&'a Key, &'a Cell)>) -> u64 {
-    cells.fold(Murmur.empty(), |all, (key, cell)| {
-        Murmur.node(&all, &digest(key, cell))
-    })
-}
-
 impl Database {
     /// Sets the timers of a replica: one for each other replica, and those that clean up.
     pub(super) fn set_replica_timers(&self, out: &mut Outbox<Self>) {
@@ -137,27 +130,20 @@ impl Database {
         }
     }
 
-    /// Returns a snapshot of the cells before a step, for [`update_trees`](Self::update_trees), or
-    /// `None` without anti-entropy.
-    pub(crate) fn tracked_cells(&self, state: &State<Self>) -> Option<Map<Key, Cell>> {
-        let cells = &state.durable.table.cells;
-        self.anti_entropy.map(|_| cells.clone())
-    }
-
     /// Updates the trees after a step. The cost is that of the cells that changed since `before`.
-    pub(crate) fn update_trees(&self, before: Option<Map<Key, Cell>>, state: &mut State<Self>) {
-        let (Some(shape), Some(before)) = (self.anti_entropy, before) else {
+    pub(super) fn update_trees(&self, before: &Map<Key, Cell>, state: &mut State<Self>) {
+        let Some(shape) = self.anti_entropy else {
             return;
         };
         let cells = &state.durable.table.cells;
         let trees = &mut state.volatile.trees;
-        for (key, cell) in cells.changed_since(&before) {
+        for (key, cell) in cells.changed_since(before) {
             for peer in self.co_replicas(key) {
                 let tree = trees.entry_or_insert_with(peer, KeyedTree::default);
                 tree.insert(&Murmur, shape, key, digest(key, cell));
             }
         }
-        for key in cells.removed_since(&before) {
+        for key in cells.removed_since(before) {
             for peer in self.co_replicas(key) {
                 if let Some(tree) = trees.get_mut(&peer) {
                     tree.remove(&Murmur, shape, key);
@@ -210,7 +196,7 @@ impl Database {
             let digests = tree.children(&Murmur, shape, place);
             out.send(from, Message::Children { place, digests });
         } else {
-            Self::send_bucket(state, from, place, &tree, shape, out);
+            self.send_bucket(state, from, place, &tree, shape, out);
         }
     }
 
@@ -228,7 +214,7 @@ impl Database {
         };
         let tree = Self::tree(state, from);
         if !tree.branches(shape, place) {
-            Self::send_bucket(state, from, place, &tree, shape, out);
+            self.send_bucket(state, from, place, &tree, shape, out);
             return;
         }
         let mine = tree.children(&Murmur, shape, place);
@@ -242,6 +228,7 @@ impl Database {
 
     /// Sends all cells of a bucket and asks for those of the other replica.
     fn send_bucket(
+        &self,
         state: &State<Self>,
         to: NodeId,
         place: Place,
@@ -249,8 +236,7 @@ impl Database {
         shape: Shape,
         out: &mut Outbox<Self>,
     ) {
-        let keys = tree.keys(shape, place).cloned().collect();
-        let mut batches = batches(state, keys);
+        let mut batches: Vec<_> = batches(state, tree.keys(shape, place)).collect();
         if batches.is_empty() {
             batches.push(Vec::new()); // Even an empty bucket must ask for the other's cells.
         }
@@ -262,35 +248,53 @@ impl Database {
             } else {
                 Reply::Unwanted
             };
-            let entries = Message::Entries {
-                place,
-                cells,
-                reply,
-            };
-            out.send(to, entries);
+            out.send(to, self.entries(state, place, cells, reply));
+        }
+    }
+
+    /// The message that carries these cells of this replica.
+    fn entries(
+        &self,
+        state: &State<Self>,
+        place: Place,
+        cells: Vec<(Key, Cell)>,
+        reply: Reply,
+    ) -> Message {
+        let fence_of = |(key, _): &(Key, Cell)| {
+            let group = self.placement.replicas(key);
+            Some((group, state.durable.fences.get(&group)?.upto))
+        };
+        let as_of = cells.iter().filter_map(fence_of).collect();
+        Message::Entries {
+            place,
+            cells,
+            as_of,
+            reply,
         }
     }
 
     /// Merges the peer's cells. If the peer asks for it, answers with the cells of the subtree that
     /// the peer did not send in the same form.
+    #[expect(clippy::too_many_arguments, reason = "the message has as many parts")]
     pub(super) fn on_entries(
         &self,
         state: &mut State<Self>,
         from: NodeId,
         place: Place,
         cells: &[(Key, Cell)],
+        as_of: &Map<NodeSet, Stamp>,
         reply: Reply,
         out: &mut Outbox<Self>,
     ) {
         let Some(shape) = self.anti_entropy.filter(|shape| place.is_in(*shape)) else {
             return;
         };
-        let both = [self.me, from].into_iter().collect::<NodeSet>();
-        let shared = |key: &Key| {
-            both.is_subset(self.placement.replicas(key)) && key.len() <= super::KEY_BYTES_MAX
-        };
-        for (key, cell) in cells.iter().filter(|(key, _)| shared(key)) {
-            if !self.is_swept(state, key, cell) {
+        for (key, cell) in cells {
+            let group = self.placement.replicas(key);
+            let as_of = as_of.get(&group).copied();
+            let is_shared = self.is_valid_key(key) && group.contains(from);
+            // The next comparison asks again for a cell that is refused.
+            if is_shared && self.may_store(state, key, cell, as_of).is_ok() {
                 Self::store(state, key, cell);
             }
         }
@@ -302,17 +306,9 @@ impl Database {
                 let newer = |key: &&String| {
                     theirs(key).is_none_or(|(_, cell)| *cell != state.durable.table.cell(key))
                 };
-                let keys = tree.keys(shape, place).filter(newer).cloned().collect();
-                for cells in batches(state, keys).into_iter().take(ANSWERS_MAX) {
-                    let reply = Reply::Unwanted;
-                    out.send(
-                        from,
-                        Message::Entries {
-                            place,
-                            cells,
-                            reply,
-                        },
-                    );
+                let keys = tree.keys(shape, place).filter(newer);
+                for cells in batches(state, keys).take(ANSWERS_MAX) {
+                    out.send(from, self.entries(state, place, cells, Reply::Unwanted));
                 }
             }
         }
@@ -320,22 +316,23 @@ impl Database {
 }
 
 /// Cells of these keys, in batches that fit one datagram each.
-fn batches(state: &State<Database>, keys: Vec<Key>) -> Vec<Vec<(Key, Cell)>> {
-    let mut batches: Vec<Vec<(Key, Cell)>> = Vec::new();
-    let mut room = 0;
-    for key in keys {
-        let cell = state.durable.table.cell(&key);
-        let bytes = key.len() + cell.size();
-        match batches.last_mut() {
-            Some(batch) if bytes <= room && batch.len() < super::WRITE_KEYS_MAX => {
-                room -= bytes;
-                batch.push((key, cell));
-            }
-            Some(_) | None => {
-                room = WRITE_BYTES_MAX.saturating_sub(bytes);
-                batches.push(alloc::vec![(key, cell)]);
-            }
+pub(super) fn batches<'a>(
+    state: &'a State<Database>,
+    keys: impl Iterator<Item = &'a Key> + 'a,
+) -> impl Iterator<Item = Vec<(Key, Cell)>> + 'a {
+    let size = |(key, cell): &(Key, Cell)| key.len() + cell.size();
+    let cells = keys.map(|key| (key.clone(), state.durable.table.cell(key)));
+    let mut cells = cells.peekable();
+    core::iter::from_fn(move || {
+        let first = cells.next()?;
+        let mut room = WRITE_BYTES_MAX.saturating_sub(size(&first));
+        let mut batch = alloc::vec![first];
+        while batch.len() < WRITE_KEYS_MAX
+            && let Some(next) = cells.next_if(|next| size(next) <= room)
+        {
+            room -= size(&next);
+            batch.push(next);
         }
-    }
-    batches
+        Some(batch)
+    })
 }

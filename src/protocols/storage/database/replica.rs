@@ -8,18 +8,6 @@ use super::{
 };
 use quorate_machine::{NodeId, Outbox, State};
 
-/// Decision about a cell that a coordinator sends. See the [fences](super::sweep).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Admission {
-    /// Merge the cell into the table.
-    Taken,
-    /// Acknowledge the cell without storing it, because it is a tombstone that this replica has
-    /// already collected.
-    Gone,
-    /// Reject the cell, because it is no later than the fence with this stamp.
-    TooOld(Stamp),
-}
-
 impl Database {
     /// Stores the newer cells and acknowledges them. One rejected cell rejects the whole write.
     pub(super) fn on_write(
@@ -28,6 +16,7 @@ impl Database {
         from: NodeId,
         operation: OperationId,
         writes: &[(Key, Cell)],
+        as_of: Option<Stamp>,
         out: &mut Outbox<Self>,
     ) {
         if is_oversized(writes) {
@@ -40,19 +29,13 @@ impl Database {
             // This node replicates none of the keys, so its acknowledgement would not count.
             return;
         }
-        let admissions: Vec<Admission> = (mine.iter())
-            .map(|(key, cell)| self.admission(state, key, cell))
-            .collect();
-        for admission in &admissions {
-            if let Admission::TooOld(fence) = *admission {
-                out.send(from, Message::TooOld { operation, fence });
-                return;
+        for (key, cell) in &mine {
+            if let Err(fence) = self.may_store(state, key, cell, as_of) {
+                return out.send(from, Message::TooOld { operation, fence });
             }
         }
-        for ((key, cell), admission) in mine.into_iter().zip(admissions) {
-            if admission == Admission::Taken {
-                Self::store(state, key, cell);
-            }
+        for (key, cell) in mine {
+            Self::store(state, key, cell);
         }
         // The acknowledgement leaves only after the disk has the write: see `Sealed`.
         out.send(from, Message::Written { operation });
@@ -69,24 +52,12 @@ impl Database {
         if !self.placement.readers(key).contains(self.me) {
             return; // This node does not serve reads of the key, and its cell may be stale.
         }
-        let (cell, swept) = self.local_answer(state, key);
-        out.send(
-            from,
-            Message::Data {
-                operation,
-                cell,
-                swept,
-            },
-        );
-    }
-
-    /// Cell of the key at this replica, and the stamp up to which its tombstones were collected.
-    pub(super) fn local_answer(&self, state: &State<Self>, key: &str) -> (Cell, Option<Stamp>) {
-        let fence = state.durable.fences.get(&self.placement.replicas(key));
-        (
-            state.durable.table.cell(key),
-            fence.and_then(|fence| fence.swept),
-        )
+        let answer = Message::Data {
+            operation,
+            cell: state.durable.table.cell(key),
+            fence: self.fence(state, key),
+        };
+        out.send(from, answer);
     }
 
     /// Stores those of `writes` for which this coordinator is itself a replica. No fence is
@@ -97,43 +68,18 @@ impl Database {
         }
     }
 
-    /// Stores the result of this coordinator's read in its own table. Returns false if this node is
-    /// not a replica of the key, or if its fence rejects the cell.
-    pub(super) fn repair_own(&self, state: &mut State<Self>, key: &str, cell: &Cell) -> bool {
-        let admission = self
-            .is_replica(key)
-            .then(|| self.admission(state, key, cell));
-        if admission == Some(Admission::Taken) {
-            Self::store(state, key, cell);
-        }
-        matches!(admission, Some(Admission::Taken | Admission::Gone))
-    }
-
-    /// Merges a cell and advances the clock. Returns true if the cell was new.
-    pub(super) fn store(state: &mut State<Self>, key: &str, cell: &Cell) -> bool {
-        let is_news = state.durable.table.merge(key, cell);
+    /// Merges a cell and advances the clock.
+    pub(super) fn store(state: &mut State<Self>, key: &str, cell: &Cell) {
+        state.durable.table.merge(key, cell);
         if let Some(stamp) = cell.stamp() {
             state.durable.time = state.durable.time.max(stamp.time);
             Self::settle(state, key, stamp);
         }
-        is_news
     }
 
-    fn admission(&self, state: &State<Self>, key: &str, cell: &Cell) -> Admission {
-        let fence = state.durable.fences.get(&self.placement.replicas(key));
-        let (Some(fence), Some(stamp)) = (fence, cell.stamp()) else {
-            return Admission::Taken;
-        };
-        let here = state.durable.table.cell(key);
-        if here.covers(cell) || fence.upto < stamp {
-            return Admission::Taken;
-        }
-        // All replicas had this tombstone when it was collected, so nothing older is left for it to
-        // delete.
-        if cell.is_tombstone() && here == Cell::Empty && Some(stamp) <= fence.swept {
-            return Admission::Gone;
-        }
-        Admission::TooOld(fence.upto)
+    /// True if this node replicates the key, and a correct node could send it.
+    pub(super) fn is_valid_key(&self, key: &str) -> bool {
+        key.len() <= KEY_BYTES_MAX && self.is_replica(key)
     }
 }
 

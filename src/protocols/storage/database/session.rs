@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Key;
 use super::table::{Cell, Stamp};
-use quorate_machine::Map;
+use quorate_machine::{Map, NodeSet};
 use quorate_values::clock::{HybridTime, Vector};
 
 /// The maximum number of keys in a [`Token`].
@@ -32,20 +32,24 @@ pub struct Seen {
     pub stamp: Option<Stamp>,
     /// Causal context, with siblings.
     pub context: Vector,
+    /// Replicas that are known to have had the version of `stamp`. The set is empty unless
+    /// tombstones are collected.
+    pub holders: NodeSet,
 }
 
 impl Seen {
-    /// Versions that a client has seen after it read or wrote this cell.
-    pub fn of(cell: &Cell) -> Self {
-        Self {
-            stamp: cell.stamp(),
-            context: cell.context(),
-        }
-    }
-
     /// True if `cell` is at least as new as these versions.
     pub fn is_in(&self, cell: &Cell) -> bool {
         self.stamp <= cell.stamp() && cell.context().dominates(&self.context)
+    }
+
+    /// True if a read of the session may return `cell`, the newest cell of the replicas `answered`.
+    ///
+    /// An empty cell is either older than the version seen, or is what remains of a later
+    /// tombstone. Only a replica that had the version can show the latter. Among quorums there
+    /// always is one.
+    pub fn allows(&self, cell: &Cell, answered: NodeSet) -> bool {
+        self.is_in(cell) || (*cell == Cell::Empty && !self.holders.is_disjoint(answered))
     }
 }
 
@@ -55,9 +59,13 @@ impl Token {
         self.seen.get(key).cloned().unwrap_or_default()
     }
 
-    /// Records that this cell was read or written.
-    pub fn saw(&mut self, key: &str, cell: &Cell) {
-        let new = Seen::of(cell);
+    /// Records that this cell was read or written, and that the replicas `holders` had it.
+    pub fn saw(&mut self, key: &str, cell: &Cell, holders: NodeSet) {
+        let new = Seen {
+            stamp: cell.stamp(),
+            context: cell.context(),
+            holders: cell.stamp().map_or(NodeSet::EMPTY, |_| holders),
+        };
         let Some(stamp) = new.stamp else {
             self.note(key, new);
             return;
@@ -81,7 +89,12 @@ impl Token {
         let seen = self
             .seen
             .entry_or_insert_with(String::from(key), Seen::default);
-        seen.stamp = seen.stamp.max(new.stamp);
+        if new.stamp > seen.stamp {
+            seen.stamp = new.stamp;
+            seen.holders = new.holders;
+        } else if new.stamp == seen.stamp {
+            seen.holders = seen.holders.union(new.holders);
+        }
         seen.context.merge(&new.context);
         if self.seen.len() > TOKEN_KEYS_MAX {
             let oldest = self.seen.iter().min_by_key(|(_, seen)| seen.stamp);

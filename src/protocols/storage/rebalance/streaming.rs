@@ -218,12 +218,12 @@ impl Rebalance {
         if progress == Progress::Ignored {
             return;
         }
-        self.with_database(state, out, |database, state, _| {
-            let before = database.tracked_cells(state);
-            for Item { key, cell, promise } in items {
-                Database::merge_streamed(state, key, cell, promise.as_ref());
-            }
-            database.update_trees(before, state);
+        self.with_database(state, out, |database, state, out| {
+            database.step(state, out, |state, _| {
+                for Item { key, cell, promise } in items {
+                    Database::merge_streamed(state, key, cell, promise.as_ref());
+                }
+            });
         });
         match progress {
             Progress::Partial(next) => {

@@ -197,7 +197,7 @@ pub(super) const PROFILE: Profile = Profile {
 };
 
 impl FromSettings for Rebalance {
-    const VERSION: &'static str = "database/3";
+    const VERSION: &'static str = "database/4";
     type ClusterParameters = ClusterParameters;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
@@ -455,11 +455,11 @@ impl Health for Rebalance {
             ),
             Stored::per_key("promises_with_value", with_value),
             Stored::freed("open_proposals", open.count()),
-            Stored::freed("displaced_proposals", durable.displaced.len()),
             Stored::per_key("completions", records.map(kv::Records::len).sum()),
             Stored::freed("hints", durable.hints.len()),
             Stored::freed("operations", memory.pending.len()),
-            Stored::freed("collections", memory.sweeps.len()),
+            Stored::freed("collections", memory.collections.len()),
+            Stored::freed("ballot_queues", memory.queues.len()),
             Stored::at_most("fences", durable.fences.len(), replica_sets),
         ]
     }

@@ -32,8 +32,7 @@ pub(super) enum Bug {
     /// A coordinator answers from a proposal that it has accepted, whether or not that proposal was
     /// chosen.
     RetryAnsweredLocally,
-    /// A proposal that is older than a collected tombstone is treated as unfinished, and is
-    /// proposed again.
+    /// A replica that has collected a tombstone accepts a proposal that the tombstone superseded.
     ResumesCollectedProposal,
     /// A plain write discards the completion records without marking them as expired.
     PlainWriteHidesExpiry,
@@ -63,6 +62,9 @@ impl Modification<Database> for Bug {
     ) -> Option<Input<Database>> {
         if *self == Self::CounterSaturates && matches!(input, Input::Call(_)) {
             state.durable.time = state.durable.time.min(ALMOST_FULL);
+            if let Some(promise) = state.durable.promises.get_mut(&KEY.to_owned()) {
+                promise.promised.time = promise.promised.time.min(ALMOST_FULL);
+            }
         }
         match input {
             Input::Call(call) => self.modify_call(state, call, out).map(Input::Call),
@@ -176,10 +178,7 @@ impl Bug {
                     ..
                 },
             ) if *ballot < version.stamp => version.stamp.time = HybridTime::default(),
-            (
-                Self::CollectedSessionAccepted | Self::ResumesCollectedProposal,
-                Message::Promised { swept, .. },
-            ) => {
+            (Self::CollectedSessionAccepted, Message::Promised { swept, .. }) => {
                 *swept = None;
             }
             (
@@ -194,8 +193,7 @@ impl Bug {
                 let operation = *operation;
                 let ballot = *ballot;
                 let promise = state.durable.promises.get_mut(&KEY.to_owned());
-                if let Some(promise) = promise.filter(|promise| promise.promised <= ballot) {
-                    promise.promised = ballot;
+                if let Some(promise) = promise {
                     promise.accepted = Some(Accepted {
                         ballot,
                         version: Some(version.clone()),
@@ -220,7 +218,7 @@ impl Bug {
                 (Self::NewIdAfterPreemption, Request::Command { request_id, .. }) => {
                     request_id.serial += 1;
                 }
-                (Self::FreshAfterProposal, _) => transaction.proposed = None,
+                (Self::FreshAfterProposal, _) => transaction.proposed.clear(),
                 _ => {}
             }
         }

@@ -1,9 +1,15 @@
 //! Seeded bugs of a deployed cluster.
 
-use quorate_storage::database::{self, Level, Limits, Promises, Task};
+use quorate_storage::database::{self, Cell, Fence, Level, Limits, Promises, Stamp, Task};
 use quorate_storage::rebalance::{Call, Message, Proposal, Rebalance, Timer};
 
+use super::deployment::stamp;
+use super::properties::has_open_proposal;
+use super::regressions::{fence_ignoring, retain_proposals};
 use crate::prelude::*;
+
+/// A stamp that is later than any collection in a world.
+const LATER: Stamp = stamp(900);
 
 /// A seeded bug. [`Bug::description`] describes each bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,7 +17,6 @@ pub(super) enum Bug {
     ConditionIgnored,
     DroppedUnfenced,
     CollectedChangeRepeated,
-    SweepNotRepeated,
     NoDescent,
     FirstChunkOnly,
     SentOnRetry,
@@ -20,11 +25,14 @@ pub(super) enum Bug {
     HintsAllAtOnce,
     StrangerBelieved,
     OneToken,
+    CollectedInSilence,
     OrphanLeft,
     OnlyOwnOrphans,
     PromisesKept,
-    DisplacedForgotten,
-    DisplacedLeft,
+    OpenProposalCollected,
+    OldEntriesStored,
+    SessionTakesAbsentForDeleted,
+    TurnNeverEnds,
     RejectedCommitCounted,
     CollectedValueRead,
     LateAnswerIgnored,
@@ -42,22 +50,26 @@ impl Bug {
             Self::CollectedChangeRepeated => {
                 "a change whose effect was deleted and collected counts as not proposed"
             }
-            Self::SweepNotRepeated => {
-                "a replica that missed the end of a collection and begins a later one is not told"
-            }
             Self::NoDescent => "a comparison ends where a tree branches",
             Self::FirstChunkOnly => "a stream ends with its first chunk",
             Self::SentOnRetry => "requests are first sent when their timer fires",
             Self::TimersNotCancelled => "timers outlive their calls and hints",
             Self::NoBackpressure => "batches are accepted however many hints wait",
             Self::HintsAllAtOnce => "a replica that was away gets all its hints at once",
-            Self::StrangerBelieved => "any node may tell a replica to drop its tombstones",
+            Self::StrangerBelieved => "any node may tell a replica to raise its fence",
             Self::OneToken => "a node joins with one token",
+            Self::CollectedInSilence => "a collector does not tell the others to remove tombstones",
             Self::OrphanLeft => "no replica finishes a proposal whose coordinator has died",
             Self::OnlyOwnOrphans => "a replica finishes only the proposals that it made itself",
             Self::PromisesKept => "a collection leaves the promises that its fence has passed",
-            Self::DisplacedForgotten => "a fence passes a version that a later proposal displaced",
-            Self::DisplacedLeft => "a replica begins no ballot for a version that was displaced",
+            Self::OpenProposalCollected => "a collection frees a key that has an open proposal",
+            Self::OldEntriesStored => {
+                "anti-entropy stores a cell that was sent before a collection"
+            }
+            Self::SessionTakesAbsentForDeleted => {
+                "a session believes any replica that lacks its key"
+            }
+            Self::TurnNeverEnds => "a replica waits for a dead coordinator's ballot for ever",
             Self::RejectedCommitCounted => "a replica counts as having what its collection rejects",
             Self::CollectedValueRead => "a read keeps a value whose tombstone was collected",
             Self::LateAnswerIgnored => "an acknowledgement after the call's end frees no hint",
@@ -73,6 +85,7 @@ impl Bug {
         let is_first = me == NodeId(0);
         match input {
             Input::Timer(Timer::Database(database::Timer::Finish)) => self == Self::OrphanLeft,
+            Input::Timer(Timer::Database(database::Timer::Turn(_))) => self == Self::TurnNeverEnds,
             Input::Timer(Timer::Database(database::Timer::Collect)) => {
                 self == Self::FirstReplicaCollects && !is_first
             }
@@ -91,6 +104,17 @@ impl Bug {
                 let pending = &state.volatile.database.pending;
                 self == Self::LateAnswerIgnored && !pending.contains_key(&operation.number)
             }
+            Input::Message {
+                message:
+                    Message::Database {
+                        message: database::Message::Swept { .. },
+                        ..
+                    },
+                ..
+            } => {
+                self == Self::CollectedInSilence
+                    || (self == Self::OpenProposalCollected && has_open_proposal(&state.durable))
+            }
             Input::Call(_) | Input::Message { .. } | Input::Timer(_) => false,
         }
     }
@@ -99,8 +123,22 @@ impl Bug {
         match (self, message) {
             (Self::FirstChunkOnly, Message::Chunk { next, .. }) => *next = None,
             (Self::CollectedValueRead, Message::Database { message, .. }) => {
-                if let database::Message::Data { swept, .. } = message {
-                    *swept = None;
+                // The result seems to have outlasted any collection, unless it is empty.
+                if let database::Message::Data {
+                    cell: Cell::Last(_),
+                    fence,
+                    ..
+                } = message
+                {
+                    *fence = Some(Fence {
+                        upto: LATER,
+                        swept: None,
+                    });
+                }
+            }
+            (Self::OldEntriesStored, Message::Database { message, .. }) => {
+                if let database::Message::Entries { as_of, .. } = message {
+                    as_of.insert(NodeSet::first(2), LATER);
                 }
             }
             (Self::NoDescent, Message::Database { message, .. }) => {
@@ -109,7 +147,7 @@ impl Bug {
                 }
             }
             (Self::StrangerBelieved, Message::Database { message, .. }) => {
-                if let database::Message::Swept { group, .. } = message {
+                if let database::Message::Fence { group, .. } = message {
                     *from = group.iter().next().unwrap_or(*from);
                 }
             }
@@ -136,14 +174,7 @@ fn handle_with(
 fn forget_collected_proposals(state: &mut State<Rebalance>) {
     let fences = state.durable.database.fences.values();
     let swept = fences.filter_map(|fence| fence.swept).max();
-    let all = &mut state.volatile.database.pending;
-    for (number, pending) in &all.clone() {
-        let mut pending = pending.clone();
-        if let Task::Transact(transaction) = &mut pending.task {
-            transaction.proposed.take_if(|it| Some(*it) <= swept);
-        }
-        all.insert(*number, pending);
-    }
+    retain_proposals(state, |own, _| Some(own) > swept);
 }
 
 /// Turns the rejection of a transaction's commit into its acknowledgement.
@@ -176,16 +207,24 @@ impl Modification<Rebalance> for Bug {
                 let mut machine = correct.clone();
                 machine.database.promises = Promises::Kept;
                 quorate_machine::handle(&machine, state, input, out);
+                state.volatile.database.leftovers = rebuilt(correct, state).leftovers;
                 return None;
             }
             (Self::OnlyOwnOrphans, _) => {
                 let undecided = &mut state.volatile.database.undecided;
                 undecided.retain(|_, ballot| ballot.writer == me);
             }
-            (Self::DisplacedLeft, _) => {
-                let displaced = &state.durable.database.displaced;
-                let undecided = &mut state.volatile.database.undecided;
-                undecided.retain(|key, _| !displaced.contains_key(key));
+            (Self::OpenProposalCollected, _) => {
+                return fence_ignoring(correct, state, input, out, |promise, upto| {
+                    promise.promised < upto
+                });
+            }
+            (Self::SessionTakesAbsentForDeleted, Input::Call(Call::Database(call))) => {
+                if let database::Call::Read { key, token, .. } = call
+                    && let Some(seen) = token.seen.get_mut(key)
+                {
+                    seen.holders = correct.first.members();
+                }
             }
             (Self::SilenceIgnored, _) => state.volatile.missed_polls = Map::new(),
             (Self::WritesWaitForAll, Input::Call(Call::Database(call))) => {
@@ -206,7 +245,9 @@ impl Modification<Rebalance> for Bug {
             (Self::CollectedChangeRepeated, _) => forget_collected_proposals(state),
             (Self::DroppedUnfenced, Input::Timer(Timer::Database(database::Timer::Collect))) => {
                 table.cells.retain(|_, cell| !cell.is_tombstone());
-                state.volatile.database.trees = rebuilt(correct, state).trees;
+                let indexes = rebuilt(correct, state);
+                state.volatile.database.trees = indexes.trees;
+                state.volatile.database.leftovers = indexes.leftovers;
             }
             (Self::ConditionIgnored, Input::Call(Call::Database(call))) => {
                 if let database::Call::Transact {
@@ -243,16 +284,6 @@ impl Modification<Rebalance> for Bug {
         if *self == Self::SentOnRetry && has_begun {
             outputs.retain(|output| !matches!(output, Output::Send { .. }));
         }
-        if *self == Self::SweepNotRepeated {
-            let is_swept = |it: &database::Message| matches!(it, database::Message::Swept { .. });
-            let is_fenced = |it: &database::Message| matches!(it, database::Message::Fenced { .. });
-            if outputs.iter().filter_map(sent).any(is_fenced) {
-                outputs.retain(|output| !sent(output).is_some_and(is_swept));
-            }
-        }
-        if *self == Self::DisplacedForgotten {
-            state.durable.database.displaced = Map::new();
-        }
         if *self == Self::TimersNotCancelled {
             outputs.retain(|output| !matches!(output, Output::CancelTimer(_)));
         }
@@ -264,16 +295,4 @@ impl Modification<Rebalance> for Bug {
 fn rebuilt(correct: &Rebalance, state: &State<Rebalance>) -> database::Volatile {
     let mut durable = state.durable.clone();
     correct.boot(&mut durable, &mut Outbox::default()).database
-}
-
-/// The database message that this output sends, if any.
-fn sent(output: &Output<Rebalance>) -> Option<&database::Message> {
-    let Output::Send {
-        message: Message::Database { message, .. },
-        ..
-    } = output
-    else {
-        return None;
-    };
-    Some(message)
 }

@@ -4,27 +4,24 @@
 //!
 //! - A proposal or version is *open* at a replica that has accepted it without knowing whether it
 //!   was chosen. An *orphan* is an open proposal whose coordinator has died or given up.
-//! - An open version is *displaced* when its replica accepts a later proposal in its place.
 //! - A *collection* removes old tombstones and promises. First it *fences* each replica, which then
-//!   rejects writes and ballots up to the stamp of the fence.
+//!   rejects ballots up to the stamp of the fence.
 //! - A *change* is a compare-and-set.
 //! - The *recovery* is the fair, fault-free run that the checker makes from every state.
 
-use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
+use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_storage::database::{self, Database, Level};
-use quorate_storage::rebalance::{Call, Message, Rebalance, Timer};
+use quorate_storage::rebalance::{Message, Rebalance, Timer};
 use quorate_values::kv::Operation;
 
-use super::calls::{command, compare_and_set, delete, read, serial_read, write};
+use super::calls::{command, compare_and_set, delete, serial_read};
 use super::deployment::{Deployment, nodes, stamp};
 use super::ledger::Ledger;
-use super::properties::{
-    are_promises_freed, has_open_proposal, has_tombstone, is_kept, is_visible,
-};
+use super::properties::{are_promises_freed, has_open_proposal, has_tombstone};
 use super::{
     COLLECT, Client, FINISH, Model, RECOVERY, State, client, ledgered, settings, some_disk, world,
 };
-use crate::database::properties::{LINEARIZABLE, SETTLED, VISIBLE};
+use crate::database::properties::{LINEARIZABLE, SETTLED};
 use crate::database::transactions;
 use crate::prelude::*;
 
@@ -149,12 +146,6 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
             if *timer == COLLECT {
                 let mut promises = state.durable.database.promises.values();
                 me == 2 && promises.any(|promise| promise.accepted.is_some())
-            } else if me == 1 {
-                // The first read yields to the ballot that node 0 has given up, and so begins only
-                // with its retry.
-                let first_read = state.volatile.database.pending.get(&0);
-                *timer == Timer::Database(database::Timer::Retry(0))
-                    && first_read.is_some_and(|read| read.retries == 0)
             } else {
                 // Node 0 tries once to finish its orphan, in up to two ballots.
                 me == 0 && (*timer != FINISH || state.volatile.database.next == 1)
@@ -198,175 +189,10 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
     .describe("three members; an orphan is finished while another reads and a third collects")
 }
 
-/// The run after which `displaced` begins. All nodes store a value. Only node 0 accepts the
-/// deletion of that value, and then gives up. Node 2 begins to collect a later promise for another
-/// key, and node 1 is fenced. Then a read at node 1 gets the deletion chosen, and only node 1
-/// stores the deletion.
-const CHOSEN_BEHIND_FENCE: &[PrefixStep<Message, Timer>] = &[
-    client_calls(0, N0),
-    deliver(N0, N1, database!(Prepare { .. })),
-    deliver(N1, N0, database!(Promised { .. })),
-    deliver(N0, N1, database!(Propose { .. })),
-    deliver(N1, N0, database!(Accepted { .. })),
-    deliver(N0, N1, database!(Commit { .. })),
-    deliver(N0, N2, database!(Commit { .. })),
-    deliver(N1, N0, database!(Committed { .. })),
-    client_calls(0, N0),
-    deliver(
-        N0,
-        N2,
-        database!(Prepare { operation, .. } if operation.number == 1),
-    ),
-    deliver(N2, N0, database!(Promised { .. })),
-    fire(N0, pattern!(Timer::Database(database::Timer::Retry(1)))),
-    fire(N0, pattern!(Timer::Database(database::Timer::Retry(1)))),
-    client_calls(1, N2),
-    fire(N2, pattern!(Timer::Database(database::Timer::Collect))),
-    fire(N2, pattern!(Timer::Database(database::Timer::Collect))),
-    deliver(N2, N1, database!(Fence { .. })),
-    deliver(N1, N2, database!(Fenced { .. })),
-    client_calls(2, N1),
-    deliver(N1, N0, database!(Prepare { .. })),
-    deliver(N0, N1, database!(Promised { .. })),
-    deliver(N1, N0, database!(Propose { .. })),
-    deliver(N0, N1, database!(Accepted { .. })),
-];
-
-/// A world in which a compare-and-set deletes a key, and the deletion is chosen. Only the open
-/// version at node 0 keeps garbage collection from discarding the deletion. The next
-/// compare-and-set displaces that open version.
-pub(super) fn displaced(name: &str, make: Make<'_, Rebalance>) -> Model<transactions::History> {
-    use database::Message::{Prepare, Propose, Read};
-    let deployment = Deployment {
-        sizes: |database| Database {
-            retries_max: Some(1),
-            ..database
-        },
-        // Node 0 prepares the deletion at node 2, and runs its other compare-and-sets with node 1.
-        // The read of the other key reaches nobody, and the plain read does not hear from node 1.
-        arrives: |route| match (route.from, route.to, route.of_database()) {
-            (0, to, Some(Prepare { ballot, .. })) => (*ballot == stamp(20)) == (to == 2),
-            (0, to, Some(Propose { ballot, .. })) => *ballot != stamp(20) && to == 1,
-            (1, 2, Some(Prepare { .. } | Propose { .. })) | (2, _, Some(Prepare { .. })) => false,
-            (_, _, Some(Read { .. })) => !route.involves(1),
-            _ => true,
-        },
-        fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(1))].contains(timer),
-        fires_at: |me, state, timer| {
-            if *timer == COLLECT {
-                me == 2 && state.durable.database.fences.is_empty()
-            } else {
-                me == 0
-            }
-        },
-        ..Deployment::new(3, 0)
-    };
-    let clients = vec![
-        client(
-            &[0],
-            [
-                compare_and_set("x", None, Some("A")),
-                compare_and_set("x", Some("A"), None),
-            ],
-        ),
-        // The history ignores keys, and so treats this call as a read of `x` that finds nothing.
-        // That is harmless, because `x` is empty at some moment of the call.
-        client(&[2], [serial_read("y")]),
-        client(&[1, 2], [serial_read("x"), read("x")]),
-        client(&[0], [compare_and_set("x", None, Some("B"))]),
-    ];
-    let is_right = |_: &Rebalance, _: &super::properties::Nodes<'_>, it: &transactions::History| {
-        it.is_linearizable && it.is_settled
-    };
-    let ghost = transactions::History::default();
-    let world = world(name, &deployment, clients, ghost, is_right, make);
-    some_disk(world, "a chosen version is displaced", |durable| {
-        !durable.database.displaced.is_empty()
-    })
-    .begins_after(CHOSEN_BEHIND_FENCE)
-    .always(observed(LINEARIZABLE), |seen| {
-        seen.ghost.calls.is_linearizable
-    })
-    .always(observed(SETTLED), |seen| seen.ghost.calls.is_settled)
-    .describe("three members; a deletion is chosen during a collection, and a change displaces it")
-}
-
-/// The run after which `hidden` begins. Node 2 begins to collect its promise of a ballot, and node
-/// 1 is fenced. Then the second ballot of node 0 gets the same change chosen, and only node 0
-/// stores the change.
-const RETRIED_BEHIND_FENCE: &[PrefixStep<Message, Timer>] = &[
-    client_calls(0, N0),
-    deliver(N0, N2, database!(Prepare { .. })),
-    deliver(N2, N0, database!(Promised { .. })),
-    fire(N2, pattern!(Timer::Database(database::Timer::Collect))),
-    fire(N2, pattern!(Timer::Database(database::Timer::Collect))),
-    deliver(N2, N1, database!(Fence { .. })),
-    deliver(N1, N2, database!(Fenced { .. })),
-    deliver(N0, N1, database!(Propose { .. })),
-    deliver(N1, N0, database!(Preempted { .. })),
-    fire(N0, pattern!(Timer::Database(database::Timer::Retry(0)))),
-    deliver(
-        N0,
-        N1,
-        database!(Prepare { ballot, .. } if ballot.time.counter == 1),
-    ),
-    deliver(N1, N0, database!(Promised { .. })),
-    deliver(
-        N0,
-        N1,
-        database!(Propose { ballot, .. } if ballot.time.counter == 1),
-    ),
-    deliver(N1, N0, database!(Accepted { .. })),
-];
-
-/// A world in which a plain write replaces the only copy of a chosen version, so that the digests
-/// which replicas compare in a collection do not show that version. The write and the version have
-/// the same value, so the `Ledger` of expected values allows that value whichever call returns
-/// first.
-pub(super) fn hidden(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    let deployment = Deployment {
-        arrives: |route| !is_of_write(route.of_database()),
-        fires: |timer| [COLLECT, Timer::Database(database::Timer::Retry(0))].contains(timer),
-        fires_at: |me, state, timer| {
-            let durable = &state.durable.database;
-            if *timer == COLLECT {
-                me == 2 && durable.fences.is_empty()
-            } else {
-                me == 0 && durable.table.cells.is_empty()
-            }
-        },
-        ..Deployment::new(3, 0)
-    };
-    let clients = vec![
-        client(&[0], [compare_and_set("x", None, Some("A"))]),
-        client(&[0], [write("x", "A", Level::Quorum)]),
-    ];
-    let world = world(name, &deployment, clients, Ledger::new(&[]), is_kept, make);
-    let machine = settings(&world);
-    super::collecting(world)
-        .begins_after(RETRIED_BEHIND_FENCE)
-        .always(VISIBLE, move |state| {
-            let nodes: Vec<_> = state.nodes().collect();
-            is_visible(&machine, &nodes, &state.ghost.calls, &[])
-        })
-        .describe("three members; a change is chosen during a collection, and a write replaces it")
-}
-
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| orphan("served-orphan", &Variant::correct)),
         Check::holds(|| orphan_of_outsider("served-orphan-of-outsider", &Variant::correct)),
         Check::holds_by_subsumption(|| superseded("served-superseded", &Variant::correct)),
-        Check::holds_by_subsumption(|| {
-            displaced("served-displaced", &Variant::correct)
-                .never(kind!(fire Timer::Database, database::Timer::Collect))
-                .never(kind!(fire Timer::Database, database::Timer::Retry))
-        }),
-        Check::holds_by_subsumption(|| {
-            hidden("served-hidden", &Variant::correct)
-                .never(kind!(call Call::Database, database::Call::Transact))
-                .never(kind!(fire Timer::Database, database::Timer::Collect))
-                .never(kind!(fire Timer::Database, database::Timer::Retry))
-        }),
     ]
 }

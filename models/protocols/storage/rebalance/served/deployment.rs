@@ -14,10 +14,14 @@ use quorate_values::clock::HybridTime;
 use quorate_values::ring::Rack;
 
 use super::steps;
+use crate::database::collections;
 use crate::prelude::*;
 
-/// The stamp of everything that is on the disks when a world begins.
+/// The stamp of the values and ballots that are on the disks when a world begins.
 pub(super) const EARLIER: Stamp = stamp(1);
+
+/// The number of collections of the same garbage after which a replica begins no further one.
+const COLLECTIONS_MAX: u32 = 2;
 
 /// The first stamp that node 0 gives at this clock reading.
 pub(super) const fn stamp(physical: u64) -> Stamp {
@@ -56,15 +60,27 @@ pub(super) struct Stored {
     /// The nodes that have accepted the value in Paxos, but have not stored it. If `value` is
     /// `None`, the nodes that took part only in an earlier ballot.
     pub(super) lagging: NodeSet,
+    /// The nodes that have a tombstone from a later delete, which has returned.
+    pub(super) deleted: NodeSet,
 }
 
 impl Stored {
     fn put_on(&self, node: NodeId, durable: &mut database::Durable) {
+        if self.deleted.contains(node) {
+            let tombstone = Version {
+                stamp: stamp(2),
+                value: None,
+                completions: None,
+            };
+            durable.time = durable.time.max(tombstone.stamp.time);
+            durable.table.merge(&self.key, &Cell::Last(tombstone));
+            return;
+        }
         let is_holder = self.holders.contains(node);
         if !is_holder && !self.lagging.contains(node) {
             return;
         }
-        durable.time = EARLIER.time;
+        durable.time = durable.time.max(EARLIER.time);
         let version = self.value.is_some().then(|| Version {
             stamp: EARLIER,
             value: self.value.clone(),
@@ -93,6 +109,15 @@ pub(super) fn stored(key: &str, bytes: usize, holders: &[u64]) -> Stored {
         value: Some("o".repeat(bytes)),
         holders: nodes(holders),
         lagging: NodeSet::EMPTY,
+        deleted: NodeSet::EMPTY,
+    }
+}
+
+/// A key whose tombstone is at the `holders`.
+pub(super) fn deleted(key: &str, holders: &[u64]) -> Stored {
+    Stored {
+        deleted: nodes(holders),
+        ..stored(key, 1, holders)
     }
 }
 
@@ -197,7 +222,9 @@ struct Host {
 
 impl Bound<Rebalance> for Host {
     fn is_beyond(&self, state: &State<Rebalance>, timer: &Timer) -> bool {
-        !(self.deployment.fires_at)(self.me.0, state, timer)
+        let is_collection = *timer == Timer::Database(database::Timer::Collect);
+        (is_collection && collections(&state.durable.database) >= COLLECTIONS_MAX)
+            || !(self.deployment.fires_at)(self.me.0, state, timer)
     }
 
     fn is_lost(&self, from: NodeId, message: &Message) -> bool {

@@ -61,6 +61,9 @@ impl fmt::Debug for Ledger {
 impl Ledger {
     pub(super) fn new(stored: &[Stored]) -> Self {
         let possible = |it: &Stored| {
+            if !it.deleted.is_empty() {
+                return [None].into();
+            }
             // A change that no node has stored may never take effect, so the key may also have no
             // value.
             let absent = it.holders.is_empty().then_some(None);

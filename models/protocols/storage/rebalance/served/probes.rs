@@ -281,6 +281,7 @@ fn requests_to_store(key: &str, bytes: usize) -> Vec<database::Message> {
         database::Message::Write {
             operation,
             writes: vec![(key.into(), Cell::Last(version.clone()))],
+            as_of: None,
         },
         database::Message::Propose {
             operation,
@@ -305,9 +306,17 @@ fn misconfigured_requests(view: &View, me: NodeId) -> Vec<database::Message> {
     let cell = |key| (key, Cell::Last(newest(1)));
     let mut requests = requests_to_store("x", WRITE_BYTES_MAX + KEY_BYTES_MAX);
     let writes = names().map(cell).collect();
-    requests.push(database::Message::Write { operation, writes });
+    requests.push(database::Message::Write {
+        operation,
+        writes,
+        as_of: None,
+    });
     let writes = vec![cell("x".into()), cell(text(KEY_BYTES_MAX + 1))];
-    requests.push(database::Message::Write { operation, writes });
+    requests.push(database::Message::Write {
+        operation,
+        writes,
+        as_of: None,
+    });
     let foreign = names().find(|key| !view.writers(key).all().contains(me));
     for key in foreign.iter().chain([&text(KEY_BYTES_MAX + 1)]) {
         requests.extend(requests_to_store(key, 1));
@@ -319,6 +328,7 @@ fn misconfigured_requests(view: &View, me: NodeId) -> Vec<database::Message> {
         requests.push(database::Message::Entries {
             place: Place::ROOT,
             cells: vec![cell(key.clone())],
+            as_of: Map::new(),
             reply: Reply::Unwanted,
         });
     }
@@ -331,6 +341,7 @@ fn misconfigured_requests(view: &View, me: NodeId) -> Vec<database::Message> {
         requests.push(database::Message::Entries {
             place,
             cells: vec![cell("x".into())],
+            as_of: Map::new(),
             reply: Reply::Wanted,
         });
     }
@@ -341,13 +352,22 @@ fn misconfigured_requests(view: &View, me: NodeId) -> Vec<database::Message> {
 fn collection(group: NodeSet) -> [database::Message; 3] {
     let upto = newest(1).stamp;
     [
-        database::Message::Fence { group, upto },
-        database::Message::Fenced {
+        database::Message::Fence {
             group,
             upto,
-            digest: 0,
+            cells: Vec::new(),
         },
-        database::Message::Swept { group, upto },
+        database::Message::Fenced {
+            group,
+            asked: upto,
+            upto,
+            in_use: Vec::new(),
+        },
+        database::Message::Swept {
+            group,
+            upto,
+            keys: Vec::new(),
+        },
     ]
 }
 
@@ -356,7 +376,7 @@ fn answers(operation: OperationId, task: &Task) -> Vec<database::Message> {
     let data = database::Message::Data {
         operation,
         cell: Cell::Last(newest(1)),
-        swept: None,
+        fence: None,
     };
     let Task::Transact(transaction) = task else {
         return vec![data];

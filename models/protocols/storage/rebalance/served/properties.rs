@@ -124,6 +124,12 @@ pub(super) fn are_timed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
             && has(database::Timer::Deliver) != hints.is_empty()
             && has(database::Timer::Expire) == hints.values().any(|hint| !hint.lasts)
             && has(database::Timer::Collect) == collects
+            && volatile
+                .database
+                .queues
+                .keys()
+                .all(|key| has(database::Timer::Turn(key.clone())))
+            && has(database::Timer::Pardon) != volatile.database.slow.is_empty()
             && (!finishes || has(database::Timer::Finish))
             && (!members.contains(me) || peers.all(|peer| has(database::Timer::Compare(peer))))
             && timers.contains(&Timer::Poll)
@@ -142,6 +148,7 @@ pub(super) fn is_idle(nodes: &Nodes<'_>) -> bool {
         && nodes.iter().all(|node| {
             node.up().is_some_and(|State { durable, volatile }| {
                 volatile.database.pending.is_empty()
+                    && volatile.database.queues.is_empty()
                     && volatile.call.is_none()
                     && volatile.round.is_none()
                     && volatile.ready.is_empty()
@@ -170,12 +177,10 @@ pub(super) fn have_converged(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     })
 }
 
-/// True if the disk has accepted a version without knowing whether that version was chosen. This
-/// includes a version that a later proposal has since replaced.
+/// True if the disk has accepted a version without knowing whether that version was chosen.
 pub(super) fn has_open_proposal(durable: &Durable) -> bool {
     let mut promises = durable.database.promises.values();
     promises.any(|promise| promise.open_version().is_some())
-        || !durable.database.displaced.is_empty()
 }
 
 pub(super) fn has_tombstone(durable: &Durable) -> bool {
@@ -206,7 +211,7 @@ pub(super) fn is_at_rest(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     let collects = machine.database.tombstones == Tombstones::Collected;
     let is_done = |State { durable, volatile }: &State<Variant<Rebalance>>| {
         durable.database.hints.is_empty()
-            && volatile.database.sweeps.is_empty()
+            && volatile.database.collections.is_empty()
             && volatile.cleanup == Cleanup::Done
             && !has_open_proposal(durable)
             && !(collects && has_tombstone(durable))

@@ -39,7 +39,7 @@ pub(super) fn watch(
         only_advances(&database, old, new),
         "a clock, a fence or a promise goes back"
     );
-    assert!(is_tidy(&database, new), "the disk is not tidy");
+    assert!(is_tidy(new), "the disk is not tidy");
     assert!(
         keeps_proposals(&database, old, new),
         "an open proposal is forgotten"
@@ -63,7 +63,7 @@ pub(super) fn watch(
             "an answer or a vote outlives its stage"
         );
     }
-    if has_new_view || old.table != new.table {
+    if has_new_view || old.table != new.table || old.promises != new.promises {
         let shape = database.anti_entropy.expect("deployed replicas compare");
         let is_large = |keys: usize| keys > shape.bucket_max as usize;
         let mut trees = after.volatile.database.trees.values();
@@ -79,7 +79,7 @@ pub(super) fn watch(
         };
         assert!(
             database.holds(&inner),
-            "the trees are not those of the cells"
+            "the trees or the leftovers are not those of the disk"
         );
     }
 }
@@ -182,11 +182,11 @@ fn is_backed(durable: &database::Durable, message: &Message) -> bool {
     let Message::Database { message, .. } = message else {
         return true;
     };
-    if let database::Message::Fence { group, upto }
+    if let database::Message::Fence { group, upto, .. }
     | database::Message::Fenced { group, upto, .. } = message
     {
         durable.fences.get(group).is_some_and(|it| *upto <= it.upto)
-    } else if let database::Message::Swept { group, upto } = message {
+    } else if let database::Message::Swept { group, upto, .. } = message {
         durable
             .fences
             .get(group)
@@ -222,30 +222,23 @@ fn only_advances(
 }
 
 /// True if the clock is at or after the stamps of all cells and fences, and the disk keeps no
-/// collected tombstone and no superseded proposal.
-fn is_tidy(database: &Database, durable: &database::Durable) -> bool {
-    let swept = |key: &str| {
-        let fence = durable.fences.get(&database.placement.replicas(key));
-        fence.and_then(|fence| fence.swept)
-    };
+/// superseded proposal.
+fn is_tidy(durable: &database::Durable) -> bool {
     let mut fences = durable.fences.values();
     let mut cells = durable.table.cells.iter();
     let mut promises = durable.promises.iter();
     fences.all(|fence| fence.upto.time <= durable.time && fence.swept <= Some(fence.upto))
-        && cells.all(|(key, cell)| {
-            cell.stamp().is_some_and(|stamp| stamp.time <= durable.time)
-                && (!cell.is_tombstone() || swept(key) < cell.stamp())
-        })
+        && cells.all(|(_, cell)| cell.stamp().is_some_and(|stamp| stamp.time <= durable.time))
         && promises.all(|(key, promise)| {
             let accepted = promise.accepted.as_ref();
             let open = accepted.and_then(|it| it.version.as_ref());
-            open.is_none_or(|it| durable.table.cell(key).stamp().max(swept(key)) < Some(it.stamp))
+            open.is_none_or(|it| durable.table.cell(key).stamp() < Some(it.stamp))
         })
 }
 
 /// True if a message with several cells stays within the limits that let it fit into one datagram.
 fn fits(machine: &Rebalance, message: &Message) -> bool {
-    use database::Message::{Entries, Write};
+    use database::Message::{Entries, Fence, Write};
     let bytes = |key: &Key, cell: &Cell| key.len() + cell.values().concat().len();
     if let Message::Chunk { items, .. } = message {
         let accepted = |item: &Item| {
@@ -259,7 +252,8 @@ fn fits(machine: &Rebalance, message: &Message) -> bool {
     let Message::Database { message, .. } = message else {
         return true;
     };
-    let (Entries { cells, .. } | Write { writes: cells, .. }) = message else {
+    let (Entries { cells, .. } | Fence { cells, .. } | Write { writes: cells, .. }) = message
+    else {
         return true;
     };
     let sum: usize = cells.iter().map(|(key, cell)| bytes(key, cell)).sum();
@@ -296,8 +290,7 @@ fn leaves_nothing_out(
 }
 
 /// True if each accepted version is still on the disk. A version may be gone if its key has moved,
-/// or if it was superseded by a later ballot, a newer cell, or a collection among the key's
-/// replicas.
+/// or if it was superseded by a later ballot or a newer cell.
 fn keeps_proposals(
     database: &Database,
     before: &database::Durable,
@@ -312,10 +305,8 @@ fn keeps_proposals(
             return true;
         };
         let new = after.promises.get(key).and_then(|it| it.accepted.as_ref());
-        let fence = after.fences.get(&database.placement.replicas(key));
-        let swept = fence.and_then(|fence| fence.swept);
         new.is_some_and(|new| *ballot < new.ballot || new.version.is_some())
-            || Some(version.stamp) <= after.table.cell(key).stamp().max(swept)
+            || Some(version.stamp) <= after.table.cell(key).stamp()
             || !database.placement.replicas(key).contains(database.me)
     })
 }
