@@ -378,12 +378,21 @@ pub fn boot<M: Machine>(machine: &M, durable: M::Durable) -> Step<M> {
 
 /// Handles one input: `(state, input) -> (state, outputs)`. Equal arguments give equal results, in
 /// the checker, in the simulator and on a cluster.
-pub fn step<M: Machine>(machine: &M, mut state: State<M>, input: Input<M>) -> Step<M> {
+pub fn step<M: Machine>(machine: &M, state: State<M>, input: Input<M>) -> Step<M> {
+    step_with(state, |state, out| handle(machine, state, input, out))
+}
+
+/// Like [`step`], with `handler` in place of the machine's own handler. A simulator seeds bugs in
+/// this way. The outputs are withheld until the changes are durable, as in any step.
+pub fn step_with<M: Machine>(
+    mut state: State<M>,
+    handler: impl FnOnce(&mut State<M>, &mut Outbox<M>),
+) -> Step<M> {
     let mut out = Outbox::default();
     // Handlers change the durable state in place. Comparing it with this copy afterwards yields the
     // changes to persist, so no handler can forget to record one.
     let before = state.durable.clone();
-    handle(machine, &mut state, input, &mut out);
+    handler(&mut state, &mut out);
     let changes = state.durable.changes_since(&before);
     seal(state, changes, out)
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 use crate::journal::{BATCHES_IN_FLIGHT_MAX, Flush, JournalError};
 use crate::net::{Received, Socket, Transport};
 use crate::recording::Recorder;
-use crate::runner::{Effect, InvariantViolation, Runner};
+use crate::runner::{Effect, Interceptor, InvariantViolation, Runner};
 use crate::statistics::{Histogram, type_of};
 use quorate_machine::{Input, Machine, NodeId, Sealed, State};
 use std::io;
@@ -112,6 +112,11 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         };
         event_loop.submit(sealed)?;
         Ok(event_loop)
+    }
+
+    /// Passes all later steps of the machine through `interceptor`.
+    pub fn intercept(&mut self, interceptor: Box<dyn Interceptor<M>>) {
+        self.runner.intercept(interceptor);
     }
 
     /// Runs one batch without blocking, and returns the events that have become durable. Most of

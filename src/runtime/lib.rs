@@ -234,7 +234,7 @@ pub use embedded::{
 pub use event_loop::{EventLoop, Io, Stop};
 pub use identity::Identity;
 pub use quorate_machine::NodeId;
-pub use runner::{Effect, InvariantViolation, Runner};
+pub use runner::{Effect, Interceptor, InvariantViolation, Runner};
 pub use statistics::{Histogram, TypeCounts};
 
 // Public only for the tests of this repository.

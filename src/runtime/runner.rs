@@ -30,6 +30,17 @@ pub struct Runner<M: Machine> {
     random: Random,
     recorded_inputs: Option<Vec<Input<M>>>,
     timer_lateness: Histogram,
+    interceptor: Option<Box<dyn Interceptor<M>>>,
+}
+
+/// A layer between a runner and its machine, by which a simulator watches the machine's steps or
+/// seeds a bug into them. A deployed node has none.
+pub trait Interceptor<M: Machine>: fmt::Debug + Send + Sync {
+    /// Takes a step in place of [`quorate_machine::step`].
+    fn step(&mut self, machine: &M, state: State<M>, input: Input<M>) -> Step<M>;
+
+    /// The delay of a timer that is set at the time `now`, in place of [`Machine::delay`].
+    fn delay(&mut self, machine: &M, timer: &M::Timer, now: Duration) -> Range<Duration>;
 }
 
 /// An output that is ready to leave the node, because the state that it depends on is durable.
@@ -90,6 +101,7 @@ impl<M: Machine> Runner<M> {
             random: Random(seed),
             recorded_inputs: None,
             timer_lateness: Histogram::default(),
+            interceptor: None,
         };
         // The whole state is checked here, and later only what a batch changed.
         if !runner.machine.holds(&runner.state) {
@@ -97,6 +109,11 @@ impl<M: Machine> Runner<M> {
         }
         runner.set_timers(Duration::ZERO, &sealed);
         Ok((runner, sealed))
+    }
+
+    /// Passes all later steps through `interceptor`.
+    pub(crate) fn intercept(&mut self, interceptor: Box<dyn Interceptor<M>>) {
+        self.interceptor = Some(interceptor);
     }
 
     /// Boots again from the durable state, at the time `now`.
@@ -204,7 +221,10 @@ impl<M: Machine> Runner<M> {
         if let Some(recorded_inputs) = &mut self.recorded_inputs {
             recorded_inputs.push(input.clone());
         }
-        let Step { state, sealed } = quorate_machine::step(&self.machine, state, input);
+        let Step { state, sealed } = match &mut self.interceptor {
+            None => quorate_machine::step(&self.machine, state, input),
+            Some(interceptor) => interceptor.step(&self.machine, state, input),
+        };
         self.set_timers(now, &sealed);
         match batch {
             Some(batch) => batch.join(sealed),
@@ -217,7 +237,11 @@ impl<M: Machine> Runner<M> {
         for output in sealed.timers() {
             match output {
                 Output::SetTimer(timer) => {
-                    let delay = self.random.within(self.machine.delay(timer));
+                    let range = match &mut self.interceptor {
+                        None => self.machine.delay(timer),
+                        Some(interceptor) => interceptor.delay(&self.machine, timer, now),
+                    };
+                    let delay = self.random.within(range);
                     self.timers.set(timer.clone(), now.saturating_add(delay));
                 }
                 Output::CancelTimer(timer) => self.timers.cancel(timer),

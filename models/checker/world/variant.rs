@@ -178,6 +178,18 @@ impl<M: Machine> Variant<M> {
     }
 }
 
+/// Handles an input as the correct machine would with one modification. Unlike a [`Variant`], this
+/// keeps the machine's own type, which a served member needs.
+pub fn handle_modified<M: Machine>(
+    correct: &M,
+    modification: &dyn Modification<M>,
+    state: &mut State<M>,
+    input: Input<M>,
+    out: &mut Outbox<M>,
+) {
+    run(correct, &[modification], state, input, out);
+}
+
 /// Handles an input by passing it through `layers`, outermost first, to the correct machine.
 fn run<M: Machine>(
     correct: &M,
