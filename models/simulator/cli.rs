@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::cluster::{self, Bug, Subject};
+use crate::cluster::{self, Budget, Bug, Subject};
 use crate::recordings::Protocols;
 use crate::trace_replay::{self, NodeArguments};
 use crate::{nemesis, recordings};
@@ -21,9 +21,10 @@ use signal_hook::flag;
 #[derive(Subcommand)]
 pub enum Command {
     /// Simulate clusters in one thread: inject faults drawn from a seed, let the cluster recover,
-    /// and check the history of its clients.
+    /// and check the history of its clients. The first failing seed is shrunk, and printed as
+    /// steps. With 200 runs or more, a rare event that never happens is a failure too.
     #[command(
-        after_help = "Examples:\n  cargo simulator simulate-cluster raft --seeds 10000\n  \
+        after_help = "Examples:\n  cargo simulator simulate-cluster raft --cpu-seconds 180\n  \
                       cargo simulator simulate-cluster raft --seeds 1 --from 7 --log\n  \
                       cargo simulator simulate-cluster gossip --members 1000\n  \
                       cargo simulator simulate-cluster log --bug no-flush"
@@ -98,19 +99,25 @@ pub enum Command {
 pub struct SimulateArguments {
     /// The protocols, as in `quorate serve --protocol` [default: all]
     protocols: Vec<String>,
-    /// The number of seeds [default: 1000; with --members, 3]
+    /// The number of seeds [default: 1000; with --cpu-seconds, no limit; with --members, 3]
     #[arg(long)]
     seeds: Option<u64>,
+    /// Begin no further seed of a protocol after this much CPU time.
+    #[arg(long, conflicts_with = "bugs")]
+    cpu_seconds: Option<u64>,
+    /// Go on after a violation, list every failing seed, and shrink none.
+    #[arg(long)]
+    keep_going: bool,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Print the log of the first run.
+    /// Print the log of the first failing run after shrinking, or else of the first run.
     #[arg(long)]
     log: bool,
-    /// Seed a bug into the runtime.
+    /// Seed a bug into the runtime, or into a protocol.
     #[arg(long, value_enum, conflicts_with = "bugs")]
     bug: Option<Bug>,
-    /// Print how many seeds catch each seeded bug, by protocol.
+    /// Print how many seeds catch each seeded bug of the runtime, by protocol.
     #[arg(long)]
     bugs: bool,
     #[cfg(feature = "built-in")]
@@ -249,10 +256,15 @@ fn run(
                 let has_reached_all = arguments.many.run(&chosen, members, seeds)?;
                 return Ok(ExitCode::from(u8::from(!has_reached_all)));
             }
-            let chosen = if chosen.is_empty() {
-                all(protocols)
-            } else {
-                chosen
+            let buggy = arguments.bug.and_then(Bug::protocol);
+            let chosen = match buggy {
+                Some(buggy) if chosen.iter().all(|it| *it == buggy) => vec![buggy.into()],
+                Some(buggy) => {
+                    let name = buggy.name();
+                    return Err(format!("that bug is in {name}: name no other protocol"));
+                }
+                None if chosen.is_empty() => all(protocols),
+                None => chosen,
             };
             return Ok(simulate(&chosen, arguments));
         }
@@ -330,50 +342,76 @@ fn check_recordings(
     Ok(ExitCode::SUCCESS)
 }
 
-fn simulate(protocols: &[Subject], arguments: SimulateArguments) -> ExitCode {
-    let SimulateArguments {
-        seeds,
-        from,
-        log,
-        bug,
-        bugs,
-        ..
-    } = arguments;
-    let seeds = from..from.saturating_add(seeds.unwrap_or(1_000));
+/// The number of runs among which every rare event must have happened.
+const RUNS_FOR_RARE_EVENTS: u64 = 200;
 
-    if bugs {
+fn simulate(protocols: &[Subject], arguments: SimulateArguments) -> ExitCode {
+    let default_seeds = arguments.cpu_seconds.map_or(1_000, |_| u64::MAX);
+    let end = (arguments.from).saturating_add(arguments.seeds.unwrap_or(default_seeds));
+    let seeds = arguments.from..end;
+    if arguments.bugs {
         print!("{}", cluster::bug_table(protocols, &seeds));
         return ExitCode::SUCCESS;
     }
-    let mut status = ExitCode::SUCCESS;
+    let budget = Budget {
+        seeds,
+        cpu_time: Duration::from_secs(arguments.cpu_seconds.unwrap_or(u64::MAX)),
+        stops_at_first: !arguments.keep_going,
+    };
+    let mut has_failed = false;
     for protocol in protocols {
-        let report = cluster::run_seeds(protocol, seeds.clone(), bug);
-        let name = protocol.name();
-        let violations = report.violations.len();
-        println!(
-            "{name}: {} runs, {violations} with a violation",
-            report.runs
-        );
-        let counts = report.tally.counts();
-        let counts: Vec<String> = counts
-            .map(|(what, count)| format!("{count} {what}"))
-            .collect();
-        println!("  {}", counts.join(", "));
-        if let Some((seed, violation)) = report.violations.first() {
-            println!("  seed {seed}: {violation}");
-            status = ExitCode::from(1);
-        }
-        if log {
-            let outcome = cluster::run(cluster::Plan {
-                protocol: protocol.clone(),
-                seed: seeds.start,
-                bug,
-                log,
-            });
-            println!("{}", outcome.log.join("\n"));
-        }
+        has_failed |= !simulate_protocol(protocol, budget.clone(), &arguments);
     }
-    status
+    ExitCode::from(u8::from(has_failed))
+}
+
+/// Returns true if no run violates anything, and no rare event is missing.
+fn simulate_protocol(protocol: &Subject, budget: Budget, arguments: &SimulateArguments) -> bool {
+    let name = protocol.name();
+    let report = cluster::run_seeds(protocol, budget, arguments.bug, |report| {
+        if let Some((seed, violation)) = report.violations.last() {
+            let time = report.cpu_time;
+            println!("{name}, seed {seed}, after {time:.1?} of CPU time: {violation}");
+        }
+    });
+    println!(
+        "{name}: {} runs, {} with a violation, in {:.1?} of CPU time",
+        report.runs,
+        report.violations.len(),
+        report.cpu_time
+    );
+    let mut counts: Vec<_> = report.tally.counts().collect();
+    counts.retain(|(_, count)| *count > 0);
+    counts.sort_by_key(|(_, count)| *count);
+    let counts = counts.iter().map(|(what, count)| format!("{count} {what}"));
+    println!("  {}", counts.collect::<Vec<_>>().join(", "));
+    let missing = report.tally.missing();
+    let lacks_events = report.runs >= RUNS_FOR_RARE_EVENTS && !missing.is_empty();
+    if lacks_events {
+        println!("  never happened: {}", missing.join(", "));
+    }
+
+    let failed = report.violations.first().map(|(seed, _)| *seed);
+    let plan = cluster::Plan {
+        protocol: protocol.clone(),
+        seed: failed.unwrap_or(arguments.from),
+        bug: arguments.bug,
+        log: arguments.log,
+    };
+    let mut schedule = plan.schedule();
+    if failed.is_some()
+        && !arguments.keep_going
+        && let Some(shrunk) = cluster::shrink(&plan)
+    {
+        let (before, after) = (schedule.step_count(), shrunk.schedule.step_count());
+        println!("seed {}, shrunk from {before} to {after} steps:", plan.seed);
+        println!("{}\n{}", shrunk.schedule, shrunk.violation);
+        schedule = shrunk.schedule;
+    }
+    if arguments.log {
+        println!("{}", cluster::follow(plan, &schedule).log.join("\n"));
+    }
+    failed.is_none() && !lacks_events
 }
 
 #[cfg(feature = "built-in")]
@@ -416,7 +454,7 @@ fn run_lasting_cuts(arguments: CutArguments, protocols: &Protocols) -> Result<Ex
     let program = members_program(protocol, arguments.program)?;
     let mut plan = nemesis::Plan {
         protocol: protocol.clone(),
-        members: arguments.members.unwrap_or(cluster::size(protocol)),
+        members: arguments.members.unwrap_or(protocol.usual_members()),
         clients: 1,
         pause: Duration::ZERO,
         seed: 0,

@@ -1,5 +1,5 @@
-//! Tests the deployed runtime under faults. The models check the protocols, and this crate tests
-//! the code that runs them.
+//! Tests the deployed runtime under faults. The models check the protocols in small worlds, and
+//! this crate tests whole members: the protocols at real sizes, and the code that runs them.
 //!
 //! - [`program`] builds one program that checks, simulates and serves a protocol of your own.
 //! - [`workload`] describes the clients of a protocol of your own.

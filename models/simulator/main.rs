@@ -6,6 +6,10 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use quorate_simulator::cli::Command;
 use quorate_simulator::recordings::Protocols;
 
+/// A simulation spends an eighth of its time in the system's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Tests the deployed runtime under faults: in simulated clusters, and with real processes.
 #[derive(Parser)]
 #[command(name = "cargo simulator", bin_name = "cargo simulator", version)]

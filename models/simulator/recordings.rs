@@ -26,7 +26,7 @@ use quorate_server::served::{
 use quorate_server::settings::profile::Profile;
 use quorate_server::settings::{Cluster, LocalMember, Settings};
 
-use crate::cluster::{Guarantee, Subject, guarantee};
+use crate::cluster::{Guarantee, Subject};
 use crate::history::{ClientHistory, check_store, effect, operation};
 use crate::workload::Workload;
 
@@ -182,7 +182,7 @@ pub fn examine(
         }
     } else if orders_writes {
         check_quorum_reads(events).map_err(in_history)?
-    } else if guarantee(protocol) == Guarantee::Linearizable {
+    } else if protocol.promises().guarantee == Guarantee::Linearizable {
         check_linearizable(paths, clock_error_us).map_err(in_history)?
     } else {
         let name = protocol.name();
@@ -527,9 +527,9 @@ fn client_history(events: Vec<ClientEvent>) -> ClientHistory {
                 } else {
                     vec![command]
                 };
-                let calls = commands.into_iter().filter_map(|command| {
-                    Some((history.call(event.boot, operation(&command)?), command))
-                });
+                let calls = commands
+                    .into_iter()
+                    .filter_map(|command| Some((history.call(operation(&command)?), command)));
                 open.insert(id, calls.collect::<Vec<_>>());
             }
             (EventKind::Reply(answer, _), calls) => {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Cursor;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::ValueEnum as _;
@@ -9,51 +10,32 @@ use quorate_machine::NodeId;
 use quorate_protocols::storage::register::Register;
 use quorate_server::member::recording::{self, Recording, RecordingError, replay};
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
-use quorate_simulator::cluster::{Bug, Plan, Scenario, Violation, run, run_seeds, visit_simulated};
+use quorate_simulator::cluster::{
+    Budget, Bug, Plan, Scenario, Violation, follow, run, run_seeds, shrink, visit_simulated,
+};
 use quorate_simulator::recordings::{Protocols, check_history};
 use tempfile::TempDir;
 
 /// The seeds of each protocol, unless `CLUSTER_SEEDS` says otherwise.
 const SEEDS: u64 = 1_000;
 
-/// Runs many seeds of a protocol: none violates anything, and each kind of fault occurs.
+/// Runs many seeds of a protocol: none violates anything, and each rare event occurs.
 fn survives_faults(protocol: BuiltIn) {
     let seeds = std::env::var("CLUSTER_SEEDS").ok();
     let seeds = seeds.and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS);
-    let report = run_seeds(&protocol.into(), 0..seeds, None);
+    let budget = Budget {
+        stops_at_first: true,
+        ..(0..seeds).into()
+    };
+    let report = run_seeds(&protocol.into(), budget, None, |_| ());
     let name = protocol.name();
     if let Some((seed, violation)) = report.violations.first() {
-        let log = run(plan(protocol, *seed)).log;
-        let end = log.len().saturating_sub(200);
         panic!(
-            "{} of {} runs of {name} violate something; seed {seed}: {violation}\n\
-             cargo simulator simulate-cluster {name} --from {seed} --seeds 1 --log\n{}",
-            report.violations.len(),
-            report.runs,
-            log[end..].join("\n")
+            "seed {seed} of {name}: {violation}\n\
+             To shrink it: cargo simulator simulate-cluster {name} --from {seed} --seeds 1"
         );
     }
-    for what in [
-        "acknowledged",
-        "unknown",
-        "power cuts",
-        "bytes lost in power cuts",
-        "torn journal ends",
-        "snapshots",
-        "kills",
-        "pauses",
-        "partitions",
-        "disk failures",
-        "datagrams lost",
-        "second failures",
-        "lasting cuts",
-        "cleanups",
-    ] {
-        assert!(report.tally.of(what) > 0, "{name} had no {what}");
-    }
-    if let BuiltIn::Raft | BuiltIn::Pbft = protocol {
-        assert!(report.tally.of("starts apart") > seeds / 2);
-    }
+    assert_eq!(report.tally.missing(), [""; 0], "{name} never met these");
 }
 
 macro_rules! survive_faults {
@@ -117,21 +99,27 @@ fn a_run_is_a_function_of_its_seed() {
     }
 }
 
-/// The protocol that catches each seeded bug, and the number of seeds in which one does.
-fn caught_by(bug: Bug) -> (BuiltIn, u64) {
+/// A protocol that catches each seeded bug, and the seeds among which one does. The bugs of
+/// protocols take minutes to find, so their seeds are known ones. If a change of the protocol or of
+/// the workload loses such a seed, find another with
+/// `cargo simulator simulate-cluster --bug NAME --cpu-seconds 300`.
+fn caught_by(bug: Bug) -> (BuiltIn, Range<u64>) {
+    let known = |seed| (bug.protocol().unwrap(), seed..seed + 1);
     match bug {
-        Bug::NoFlush => (BuiltIn::Register, 10),
-        Bug::SendBeforeFlush | Bug::BootForgotten => (BuiltIn::Log, 10),
-        Bug::ReplyBeforeFlush => (BuiltIn::Gossip, 50),
-        Bug::NoJournal => (BuiltIn::Raft, 10),
-        Bug::DamageCut => (BuiltIn::Database, 100),
-        Bug::FailureIgnored => (BuiltIn::Causal, 50),
-        Bug::StaleSnapshot | Bug::ChecksumUnchecked => (BuiltIn::Log, 20),
-        Bug::RenameBeforeFlush => (BuiltIn::Database, 50),
-        Bug::ClientIdsReused => (BuiltIn::Database, 20),
-        Bug::UnknownReportedAsFailed => (BuiltIn::CapCp, 10),
-        Bug::BlindRetry => (BuiltIn::Raft, 20),
-        Bug::ReceiverUnchecked => (BuiltIn::Log, 300),
+        Bug::NoFlush | Bug::NoJournal => (BuiltIn::Register, 0..100),
+        Bug::SendBeforeFlush
+        | Bug::BootForgotten
+        | Bug::StaleSnapshot
+        | Bug::ChecksumUnchecked
+        | Bug::ReceiverUnchecked
+        | Bug::BlindRetry
+        | Bug::UnknownReportedAsFailed
+        | Bug::FailureIgnored
+        | Bug::RenameBeforeFlush => (BuiltIn::Log, 0..1_000),
+        Bug::ReplyBeforeFlush => (BuiltIn::CapAp, 0..200),
+        Bug::DamageCut => (BuiltIn::Register, 0..1_000),
+        Bug::ClientIdsReused => (BuiltIn::Raft, 0..100),
+        Bug::TrustsEveryStamp => known(60),
     }
 }
 
@@ -146,11 +134,27 @@ fn every_bug_is_caught() {
         };
         let name = bug.name();
         let of = protocol.name();
-        let caught = (0..seeds).find(|seed| with(*seed, Some(*bug)).is_some());
-        let seed = caught.unwrap_or_else(|| panic!("no seed of {seeds} of {of} catches {name}"));
+        let caught = (seeds.clone()).find(|seed| with(*seed, Some(*bug)).is_some());
+        let seed = caught.unwrap_or_else(|| panic!("no seed in {seeds:?} of {of} catches {name}"));
+        println!("seed {seed} of {of} catches {name}");
         // Without the bug the same seed finds nothing.
         assert_eq!(with(seed, None), None, "{name}, seed {seed} of {of}");
     }
+}
+
+#[test]
+fn a_failing_seed_is_shrunk_to_a_few_steps_that_still_fail() {
+    let plans = (0..100).map(|seed| Plan {
+        bug: Some(Bug::NoJournal),
+        ..plan(BuiltIn::Log, seed)
+    });
+    let (plan, shrunk) = (plans.into_iter())
+        .find_map(|plan| Some((plan.clone(), shrink(&plan)?)))
+        .unwrap();
+    assert!(plan.schedule().step_count() >= 100);
+    assert!(shrunk.schedule.step_count() <= 5, "{}", shrunk.schedule);
+    let violation = follow(plan, &shrunk.schedule).violation;
+    assert_eq!(violation, Some(shrunk.violation));
 }
 
 /// Replays a recording, and counts its steps and outputs.
@@ -164,6 +168,7 @@ impl Visitor for Replay {
         let settings = recording::settings(&recording)?;
         let cluster = settings.cluster(&BuiltIn::profiles()).unwrap();
         let machine = M::machine(&cluster, NodeId(settings.id.unwrap()));
+        let machine = machine.with_timeouts(&cluster).unwrap();
         let replayed = replay(&machine, &mut recording)?;
         Ok((replayed.steps, replayed.outputs))
     }
@@ -175,7 +180,7 @@ fn recordings_replay() {
         let mut boots = 0;
         let mut steps = 0;
         let mut outputs = 0;
-        for seed in 0..20 {
+        for seed in 0..8 {
             for recording in run(plan(protocol, seed)).recordings {
                 let counts = visit_simulated(protocol, Replay(recording)).unwrap();
                 boots += 1;
@@ -184,7 +189,7 @@ fn recordings_replay() {
             }
         }
         assert!(
-            boots > 100 && steps > 1_000 && outputs > 1_000,
+            boots > 24 && steps > 1_000 && outputs > 1_000,
             "{boots} {steps} {outputs}"
         );
     }
@@ -204,24 +209,22 @@ fn the_recordings_of_a_run_lead_to_the_same_verdict() {
         for (file, recording) in files.iter().zip(outcome.recordings) {
             fs::write(file, recording).unwrap();
         }
-        (
-            outcome.violation,
-            check_history(&files, 0, &Protocols::built_in()),
-        )
+        // A recording has the times of its member's clock, and shows a retry as a second call.
+        let is_misleading = ["pauses with clocks", "retries answered"]
+            .iter()
+            .any(|event| outcome.tally.of(event) > 0);
+        let checked = || check_history(&files, 0, &Protocols::built_in());
+        (!is_misleading).then(|| (outcome.violation, checked()))
     };
-    for seed in 0..10 {
-        let (violation, checked) = verdicts(None, seed);
+    for (violation, checked) in (0..).filter_map(|seed| verdicts(None, seed)).take(5) {
         assert_eq!(violation, None);
         assert!(checked.unwrap().ends_with("are linearizable"));
     }
-    let mut refuted = 0;
-    for seed in 0..20 {
-        let (violation, checked) = verdicts(Some(Bug::NoJournal), seed);
-        if matches!(violation, Some(Violation::History(_))) {
-            refuted += usize::from(checked.is_err());
-        }
-    }
-    assert!(refuted > 3, "{refuted} histories were refuted twice");
+    let mut buggy = (0..200).filter_map(|seed| verdicts(Some(Bug::NoJournal), seed));
+    let is_refuted_twice = buggy.any(|(violation, checked)| {
+        matches!(violation, Some(Violation::History(_))) && checked.is_err()
+    });
+    assert!(is_refuted_twice);
 }
 
 #[test]

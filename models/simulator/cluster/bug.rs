@@ -1,8 +1,19 @@
-//! Seeded bugs of the runtime. They show that the simulator is able to find bugs.
+//! Seeded bugs of the runtime and of the protocols. They show that the simulator is able to find
+//! bugs. A bug of a protocol is the same [`Modification`] that its worlds catch.
+
+use std::any::Any;
+use std::sync::Arc;
 
 use clap::ValueEnum;
+use quorate_checker::variant::Modification;
+use quorate_machine::Machine;
+#[cfg(feature = "built-in")]
+use quorate_models::keyspace::TrustsEveryStamp;
+#[cfg(feature = "built-in")]
+use quorate_protocols::consensus::raft::server::Server;
+use quorate_server::served::BuiltIn;
 
-/// A bug of the runtime, or of its clients.
+/// A bug of the runtime, of its clients, or of one protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, ValueEnum)]
 pub enum Bug {
     /// The journal is never flushed
@@ -33,9 +44,53 @@ pub enum Bug {
     ReceiverUnchecked,
     /// The checksum of a datagram is not checked
     ChecksumUnchecked,
+    /// raft: keys expire by a time that no other clock has confirmed
+    #[cfg(feature = "built-in")]
+    TrustsEveryStamp,
 }
 
 impl Bug {
+    /// The protocol that has the bug, unless the bug is in the runtime.
+    pub fn protocol(self) -> Option<BuiltIn> {
+        self.in_protocol().map(|(protocol, _)| protocol)
+    }
+
+    /// The bug as a modification of the machine `M`, if it is one.
+    pub(super) fn modification<M: Machine>(self) -> Option<Arc<dyn Modification<M>>> {
+        let (_, modification) = self.in_protocol()?;
+        modification.downcast().ok().map(|it| *it)
+    }
+
+    /// The protocol, and an `Arc<dyn Modification<M>>` for its served machine.
+    fn in_protocol(self) -> Option<(BuiltIn, Box<dyn Any>)> {
+        fn erased<M: Machine>(bug: impl Modification<M>) -> Box<dyn Any> {
+            Box::new(Arc::new(bug) as Arc<dyn Modification<M>>)
+        }
+        match self {
+            #[cfg(feature = "built-in")]
+            Self::TrustsEveryStamp => Some((BuiltIn::Raft, erased::<Server>(TrustsEveryStamp))),
+            Self::NoFlush
+            | Self::SendBeforeFlush
+            | Self::ReplyBeforeFlush
+            | Self::NoJournal
+            | Self::BootForgotten
+            | Self::DamageCut
+            | Self::FailureIgnored
+            | Self::StaleSnapshot
+            | Self::RenameBeforeFlush
+            | Self::ClientIdsReused
+            | Self::UnknownReportedAsFailed
+            | Self::BlindRetry
+            | Self::ReceiverUnchecked
+            | Self::ChecksumUnchecked => None,
+        }
+    }
+
+    /// True if the bug is in the checks of plain datagrams, which members with keys do not send.
+    pub(super) fn needs_plain_datagrams(self) -> bool {
+        matches!(self, Self::ReceiverUnchecked | Self::ChecksumUnchecked)
+    }
+
     /// The name on the command line.
     pub fn name(self) -> String {
         self.to_possible_value()

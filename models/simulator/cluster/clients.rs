@@ -1,126 +1,263 @@
-//! The clients of a simulated cluster.
+//! The clients of a simulated cluster: their connections, sessions and retries.
 //!
-//! While faults are injected, clients send random commands. In the *recovery*, after faults have
-//! ended, each client works through a *script*, a list of commands that must all succeed. A
-//! *registered* protocol is a user's own, whose `Workload` supplies the calls of its clients.
+//! In the fault phase, the schedule says when a client calls. Afterwards each client works through
+//! a *script*, a list of commands that must all succeed, or takes part in a steady load.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::time::Duration;
 
-use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_server::member::Value;
 use quorate_server::member::requests::{self, CALL_TIMEOUT, Request, RequestKind};
-use quorate_server::served::{Answer, BuiltIn, Command, Served};
+use quorate_server::served::{Answer, Command};
+use quorate_server::settings::profile::Deduplication;
 
-use super::faults::random_duration;
-use super::{
-    ANTI_ENTROPY, Bug, CLIENT_TIMEOUT, COUNTER, Connection, Event, FAILOVER_MAX, FAULT_PHASE,
-    Guarantee, KEYS, PendingCall, Phase, RECOVERY_MAX, SERVICE, Simulation, Subject, Violation,
-    guarantee,
-};
-use crate::history::{Effect, effect, operation};
+use super::calls::{Outcome, Record, Reply};
+use super::chance::{pick, up_to};
+use super::commands::{Form, Key, Operation, Verb};
+use super::schedule::Call;
+use super::{Bug, Event, Phase, Simulation};
 
-const LOG: &str = "log";
-/// The number of items that a client reads from a log at a time.
-const PAGE: u32 = 40;
+/// The time for which a client with a script waits for an answer.
+const SCRIPT_PATIENCE: Duration = Duration::from_millis(800);
+/// The most attempts of one call.
+const ATTEMPTS_MAX: u32 = 3;
+/// The number of keys after which a client begins a new session. A session's token has room for
+/// only a few more, and promises nothing for the keys that it drops.
+const SESSION_KEYS_MAX: usize = 12;
 
-impl<M: Served> Simulation<M> {
-    /// Gives each client its script for the recovery: some writes, then reads of everything.
-    pub(super) fn write_scripts(&mut self) {
-        if let Some(workload) = &self.workload {
-            // Each client makes each of its calls once, starting at its current position, unless
-            // all the members that it may contact are down permanently.
-            for (number, client) in self.clients.iter_mut().enumerate() {
-                let has_member = workload
-                    .contacts(number)
-                    .iter()
-                    .any(|node| !self.nodes[*node].excluded);
-                let turns = (client.replies..)
-                    .take(workload.script(number).len())
-                    .filter(|_| has_member);
-                client.script = turns
-                    .map(|turn| Command::Call(workload.call(number, turn).into()))
-                    .collect();
-                // A call in progress counts as the first call of the script.
-                if let Some(pending) = &mut client.pending {
-                    pending.is_scripted = true;
-                }
-            }
+#[derive(Default)]
+pub(super) struct Client {
+    /// The member that the client turns to next, unless a step or its script names one.
+    pub(super) node: usize,
+    connection: Option<Connection>,
+    /// The number of the session in the history.
+    session: u64,
+    /// The keys that the session has used.
+    keys: BTreeSet<Key>,
+    pending: Option<Pending>,
+    /// The number of calls that have taken effect.
+    replies: usize,
+    pub(super) script: VecDeque<Task>,
+}
+
+/// A command of a script.
+#[derive(Clone, Copy)]
+pub(super) struct Task {
+    pub(super) form: Form,
+    pub(super) key: Key,
+    /// The member that must answer, for a read that shows whether the members have converged.
+    pub(super) final_at: Option<usize>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Connection {
+    node: usize,
+    boot: u64,
+    number: u64,
+}
+
+/// A call that has not ended.
+struct Pending {
+    /// The position of the call in the history.
+    record: usize,
+    command: Command,
+    is_scripted: bool,
+    attempts: u32,
+    /// True if an earlier attempt may have taken effect.
+    is_in_doubt: bool,
+    /// The session with the call's request id, if the call has one.
+    token: Token,
+    /// The reply to the present attempt. There is none between two attempts.
+    reply: Option<Receiver<requests::Reply>>,
+}
+
+enum Token {
+    None,
+    Asked(Receiver<requests::Reply>),
+    Known(String),
+}
+
+impl Token {
+    fn text(&mut self) -> Option<String> {
+        if let Self::Asked(reply) = self
+            && let Ok(requests::Reply::Value(Value::Bulk(text))) = reply.try_recv()
+        {
+            *self = Self::Known(text);
+        }
+        match self {
+            Self::Known(text) => Some(text.clone()),
+            Self::None | Self::Asked(_) => None,
+        }
+    }
+}
+
+impl Client {
+    pub(super) fn is_idle(&self) -> bool {
+        self.pending.is_none()
+    }
+}
+
+impl Simulation {
+    /// Makes the call of a step, if the client is free and the member runs.
+    pub(super) fn call_as_scheduled(&mut self, mut call: Call) {
+        call.node = self.permitted_node(call.client, call.node);
+        if self.clients[call.client].is_idle() && self.nodes[call.node].running.is_some() {
+            self.begin_call(call, false);
+        }
+    }
+
+    /// `node`, unless a protocol of your own does not let the client turn to it.
+    fn permitted_node(&self, client: usize, node: usize) -> usize {
+        let contacts = self.plan.protocol.workload().map(|it| it.contacts(client));
+        match contacts {
+            Some(contacts) if !contacts.contains(&node) => contacts[node % contacts.len()],
+            Some(_) | None => node,
+        }
+    }
+
+    /// Makes the next call of a client's script or of the steady load, unless one is pending.
+    pub(super) fn next_call(&mut self, client: usize) {
+        if !self.clients[client].is_idle() {
             return;
         }
-        match guarantee(&self.plan.protocol) {
-            Guarantee::Linearizable | Guarantee::Convergent => {
-                let counter = can_add(&self.plan.protocol).then_some(COUNTER);
-                for client in 0..self.clients.len() {
-                    let writes = KEYS[..2].iter().map(|key| self.set(key));
-                    let mut script: VecDeque<Command> = writes.collect();
-                    let reads = KEYS.into_iter().chain(counter);
-                    script.extend(reads.map(|key| Command::Get { key: key.into() }));
-                    self.clients[client].script = script;
-                }
-            }
-            Guarantee::SingleService => {
-                for client in 0..self.clients.len() {
-                    self.clients[client].script = [self.set(SERVICE), self.set(SERVICE)].into();
-                }
-            }
-            Guarantee::ExactlyOnce => {
-                for client in 1..self.clients.len() {
-                    self.clients[client].script = [self.set(LOG), self.set(LOG)].into();
-                }
-                // The first client reads the whole log once the others are done.
-                let pages = (0..=self.values).step_by(PAGE as usize);
-                let pages = pages.map(|first| Command::Page {
-                    key: LOG.into(),
-                    first,
-                    count: PAGE,
-                });
-                self.clients[0].script = pages.collect();
-            }
+        let Some(task) = self.clients[client].script.front().copied() else {
+            return self.call_for_load(client);
+        };
+        let node = self.permitted_node(client, self.clients[client].node);
+        let node = task.final_at.unwrap_or(node);
+        if self.nodes[node].running.is_none() {
+            return self.change_node(client);
+        }
+        let call = Call {
+            client,
+            node,
+            operation: self.new_operation(task.form, task.key),
+            carries_session: false,
+        };
+        let record = self.history.len();
+        self.begin_call(call, true);
+        self.history[record].is_final = task.final_at.is_some();
+    }
+
+    /// An operation with a number that no step has.
+    pub(super) fn new_operation(&mut self, form: Form, key: Key) -> Operation {
+        self.operations += 1;
+        Operation::new(form, key, self.operations)
+    }
+
+    pub(super) fn begin_call(&mut self, call: Call, is_scripted: bool) {
+        let Call { client, node, .. } = call;
+        let mut operation = call.operation;
+        if operation.form.verb == Verb::Swap {
+            operation.expected = self.last_seen.get(&operation.key).copied();
+        }
+        let workload = self.plan.protocol.workload();
+        let text = workload.map(|it| it.call(client, self.clients[client].replies).to_owned());
+        let command = text
+            .clone()
+            .map_or_else(|| operation.command(), Command::Call);
+        if !self.clients[client].keys.contains(&operation.key)
+            && self.clients[client].keys.len() >= SESSION_KEYS_MAX
+        {
+            self.disconnect(client);
+        }
+        self.connect(client, node, call.carries_session);
+        self.clients[client].keys.insert(operation.key);
+        self.history.push(Record {
+            client,
+            node,
+            session: self.clients[client].session,
+            operation,
+            text: text.unwrap_or_default(),
+            is_final: false,
+            called: self.now,
+            ended: self.now,
+            outcome: Outcome::Unknown,
+        });
+        let token = if operation.form.has_id {
+            let key = operation.key.to_string();
+            Token::Asked(self.request(client, RequestKind::Session(Some(key))))
+        } else {
+            Token::None
+        };
+        self.clients[client].pending = Some(Pending {
+            record: self.history.len() - 1,
+            command,
+            is_scripted,
+            attempts: 0,
+            is_in_doubt: false,
+            token,
+            reply: None,
+        });
+        self.send_attempt(client);
+    }
+
+    /// Connects a client to `node`, unless it is connected there. A new connection begins a new
+    /// session, unless the client carries its session over, and its old member gives it a token.
+    fn connect(&mut self, client: usize, node: usize, carries_session: bool) {
+        let boot = self.nodes[node].boots;
+        let old = self.clients[client].connection;
+        self.clients[client].node = node;
+        if old.is_some_and(|it| (it.node, it.boot) == (node, boot)) {
+            return;
+        }
+        let token = old.filter(|_| carries_session).and_then(|old| {
+            let mut token = Token::Asked(self.request(client, RequestKind::Session(None)));
+            self.run_batch(old.node);
+            token.text()
+        });
+        self.reconnect(client, node, token);
+    }
+
+    /// Opens a new connection, which resumes the session in `token` or begins a new one.
+    fn reconnect(&mut self, client: usize, node: usize, token: Option<String>) {
+        self.disconnect(client);
+        self.connections += 1;
+        let caller = &mut self.clients[client];
+        caller.node = node;
+        caller.connection = Some(Connection {
+            node,
+            boot: self.nodes[node].boots,
+            number: self.connections,
+        });
+        if let Some(token) = token {
+            self.tally.count("sessions resumed");
+            self.request(client, RequestKind::Resume(token));
+        } else {
+            caller.session = self.connections;
+            caller.keys.clear();
         }
     }
 
-    /// Requires that every client writes and reads within [`FAILOVER_MAX`], at whichever member
-    /// serves it. The clients of a registered protocol make all their calls instead, and have
-    /// [`RECOVERY_MAX`] to do so.
-    pub(super) fn serves(&mut self) -> Result<(), Violation> {
-        for client in 0..self.clients.len() {
-            let key = KEYS[0].to_owned();
-            self.clients[client].script = match guarantee(&self.plan.protocol) {
-                Guarantee::Linearizable | Guarantee::Convergent => {
-                    [self.set(&key), Command::Get { key }].into()
-                }
-                Guarantee::SingleService => [self.set(SERVICE)].into(),
-                Guarantee::ExactlyOnce => [self.set(LOG)].into(),
-            };
-            self.schedule(Duration::ZERO, Event::ClientCall { client });
-        }
-        if self.workload.is_some() {
-            self.write_scripts();
-            return self.finish_scripts(RECOVERY_MAX);
-        }
-        self.finish_scripts(FAILOVER_MAX)
+    pub(super) fn disconnect(&mut self, client: usize) {
+        self.request(client, RequestKind::Disconnected);
+        self.clients[client].connection = None;
     }
 
-    /// Requires that every client finishes its script in time.
-    pub(super) fn finish_scripts(&mut self, limit: Duration) -> Result<(), Violation> {
-        if self.run_until(limit, &mut Self::is_served)? {
-            return Ok(());
+    /// Queues a request on a client's connection. If that is broken, so is the returned channel.
+    fn request(&mut self, client: usize, kind: RequestKind) -> Receiver<requests::Reply> {
+        let (reply_to, reply) = sync_channel(1);
+        if let Some(Connection { node, boot, number }) = self.clients[client].connection
+            && let Some(running) = self.running(node, boot)
+        {
+            running.requests.push_back(Request {
+                connection: number,
+                kind,
+                reply_to,
+            });
         }
-        let left: Vec<usize> = self.clients.iter().map(|it| it.script.len()).collect();
-        Err(Violation::Unavailable(format!(
-            "commands left of each client after {limit:?}: {left:?}"
-        )))
+        reply
     }
 
     /// Queues a command for the next batch of a node, on a connection of its own and outside the
     /// history.
     pub(super) fn submit(&mut self, node: usize, command: Command) -> Receiver<requests::Reply> {
         let (reply_to, reply) = sync_channel(1);
+        self.connections += 1;
         if let Some(running) = &mut self.nodes[node].running {
-            running.connections += 1;
             running.requests.push_back(Request {
-                connection: running.connections,
+                connection: self.connections,
                 kind: RequestKind::Command(command),
                 reply_to,
             });
@@ -128,343 +265,193 @@ impl<M: Served> Simulation<M> {
         reply
     }
 
-    /// True once every client has finished its script.
-    fn is_served(&self) -> bool {
-        let views_settle = self.phase == Phase::Recovery
-            && guarantee(&self.plan.protocol) == Guarantee::SingleService;
-        (!views_settle || self.now >= FAULT_PHASE + ANTI_ENTROPY)
-            && (0..self.clients.len()).all(|client| self.is_done(client))
-    }
-
-    fn is_done(&self, client: usize) -> bool {
-        self.clients[client].script.is_empty() && self.clients[client].pending.is_none()
-    }
-
-    /// A write of a new value. One value in three is longer than a sector of the disk, if the
-    /// protocol allows such a length.
-    pub(super) fn set(&mut self, key: &str) -> Command {
-        self.values += 1;
-        let is_short = matches!(
-            self.plan.protocol.built_in(),
-            Some(BuiltIn::Causal | BuiltIn::Gossip)
-        );
-        let long = if is_short { 200 } else { 600 };
-        let padding = "-".repeat([0, 0, long][self.rng.usize(..3)]);
-        let key = key.to_owned();
-        let value = format!("v{}{padding}", self.values);
-        if self.plan.protocol == BuiltIn::Log {
-            Command::Append { key, value }
-        } else {
-            Command::Set { key, value }
-        }
-    }
-
-    /// Draws a command for the fault phase.
-    fn draw(&mut self, client: usize) -> Command {
-        let key = KEYS[self.rng.usize(..KEYS.len())].to_owned();
-        let draw = self.rng.u32(..10);
-        let add = Command::Add {
-            key: COUNTER.into(),
-            by: 1,
-        };
-        let Some(protocol) = self.plan.protocol.built_in() else {
-            let workload = self
-                .workload
-                .as_ref()
-                .expect("a protocol of your own has one");
-            return Command::Call(workload.call(client, self.clients[client].replies).into());
-        };
-        match protocol {
-            BuiltIn::Register
-            | BuiltIn::CapAp
-            | BuiltIn::Gossip
-            | BuiltIn::Causal
-            | BuiltIn::Cache => match draw {
-                0..5 => self.set(&key),
-                _ => Command::Get { key },
-            },
-            BuiltIn::Log => self.set(LOG),
-            BuiltIn::Membership => self.set(SERVICE),
-            // Increments have a key of their own: they are not ordered with plain writes.
-            BuiltIn::Database => match draw {
-                0..3 => self.set(&key),
-                3..6 => add,
-                _ => Command::Get { key },
-            },
-            BuiltIn::CapCp => match draw {
-                0..4 => self.set(&key),
-                4 => Command::Delete { key },
-                _ => Command::Get { key },
-            },
-            BuiltIn::Store => match draw {
-                0..4 => self.set(&key),
-                4..6 => self.compare_and_swap(client, key),
-                _ => Command::Get { key },
-            },
-            BuiltIn::Raft | BuiltIn::Pbft => match draw {
-                0..3 => self.set(&key),
-                3 => self.compare_and_swap(client, key),
-                4 => Command::Delete { key },
-                5..8 => add,
-                _ => Command::Get { key },
-            },
-        }
-    }
-
-    /// A compare-and-swap that expects a recent value, so that some succeed.
-    fn compare_and_swap(&mut self, client: usize, key: String) -> Command {
-        let back = self.rng.u64(..4) + client as u64 % 2;
-        let expected = format!("v{}", self.values.saturating_sub(back));
-        self.values += 1;
-        Command::CompareAndSwap {
-            key,
-            expected: Some(expected),
-            new: format!("v{}", self.values),
-        }
-    }
-
-    /// Makes the next call of a client, unless one is pending.
-    pub(super) fn next_call(&mut self, client: usize) {
-        if self.clients[client].pending.is_some() {
-            return;
-        }
-        let is_scripted = !self.has_faults();
-        if self.phase == Phase::Recovery && guarantee(&self.plan.protocol) == Guarantee::Convergent
-        {
-            // Each node is read by a client that stays there, after anti-entropy. In a cache
-            // cluster the first member is the backing store, which clients reach through the other
-            // members.
-            let first = usize::from(self.plan.protocol == BuiltIn::Cache);
-            self.clients[client].node = first + client % (self.nodes.len() - first);
-            let next = self.clients[client].script.front();
-            let wait = (FAULT_PHASE + ANTI_ENTROPY).saturating_sub(self.now);
-            if next.is_some_and(Command::is_read) && !wait.is_zero() {
-                return self.schedule(wait, Event::ClientCall { client });
-            }
-        }
-        if let Some(contacts) = self.workload.as_ref().map(|it| it.contacts(client))
-            && !contacts.contains(&self.clients[client].node)
-        {
-            self.clients[client].node = contacts[self.rng.usize(..contacts.len())];
-        }
-        let node = self.clients[client].node;
-        if self.nodes[node].running.is_none() {
-            return self.change_node(client, None);
-        }
-        let command = if is_scripted {
-            match self.clients[client].script.front() {
-                Some(command) => command.clone(),
-                None => return,
-            }
-        } else {
-            self.draw(client)
-        };
-        let mut others = (0..self.clients.len()).filter(|other| *other != client);
-        if matches!(command, Command::Page { .. }) && !others.all(|other| self.is_done(other)) {
-            return self.schedule(Duration::from_millis(100), Event::ClientCall { client });
-        }
-        self.tally.count("operations");
-        // Only operator commands cannot be translated into an operation, and no client here sends
-        // one.
-        let Some(operation) = operation(&command).or_else(|| log_operation(&command)) else {
+    fn send_attempt(&mut self, client: usize) {
+        let Some(mut pending) = self.clients[client].pending.take() else {
             return;
         };
-        let call = self.history.call(node, operation);
-        self.send_request(client, call, command, is_scripted);
-    }
-
-    fn send_request(&mut self, client: usize, call: usize, command: Command, is_scripted: bool) {
         let node = self.clients[client].node;
-        let boot = self.nodes[node].boots;
-        let Some(running) = &mut self.nodes[node].running else {
-            return self.end_call(client, Effect::Unknown, None);
+        self.history[pending.record].node = node;
+        self.history[pending.record].session = self.clients[client].session;
+        pending.attempts += 1;
+        // This is the job of the Redis port. A member that compares clocks sets the time anew.
+        if let Command::Batch(batch) = &mut pending.command {
+            batch.now = self.nodes[node].wall_clock_ms(self.now);
+        }
+        pending.reply = Some(self.request(client, RequestKind::Command(pending.command.clone())));
+        let patience = match self.phase {
+            Phase::Faults => self.setup.patience,
+            _ if pending.is_scripted && self.plan.protocol.workload().is_none() => SCRIPT_PATIENCE,
+            Phase::Apart | Phase::Scripted => CALL_TIMEOUT,
         };
-        let connection = match self.clients[client].connection {
-            Some(connection) if (connection.node, connection.boot) == (node, boot) => connection,
-            Some(_) | None => {
-                running.connections += 1;
-                let number = running.connections;
-                Connection { node, boot, number }
-            }
-        };
-        let (reply_to, reply) = sync_channel(1);
-        running.requests.push_back(Request {
-            connection: connection.number,
-            kind: RequestKind::Command(command.clone()),
-            reply_to,
-        });
-        let caller = &mut self.clients[client];
-        caller.connection = Some(connection);
-        caller.calls += 1;
-        caller.pending = Some(PendingCall {
-            call,
-            command,
-            is_scripted,
-            reply,
-        });
-        let call = caller.calls;
-        let timeout = self
-            .workload
-            .as_ref()
-            .map_or(CLIENT_TIMEOUT, |_| CALL_TIMEOUT);
-        self.schedule(timeout, Event::ClientTimeout { client, call });
+        let attempt = (pending.record, pending.attempts);
+        self.schedule(patience, Event::ClientTimeout { client, attempt });
+        self.clients[client].pending = Some(pending);
         self.run_batch(node);
+        self.take_reply(client);
     }
 
     /// Takes the replies that a node has for its clients.
     pub(super) fn take_replies(&mut self, node: usize) {
         for client in 0..self.clients.len() {
-            if self.clients[client].node != node {
-                continue;
-            }
-            let Some(pending) = &self.clients[client].pending else {
-                continue;
-            };
-            match pending.reply.try_recv() {
-                Ok(requests::Reply::Answer(answer)) => {
-                    let leader = if let Answer::NotLeader(Some(leader)) = &answer {
-                        let leader = usize::try_from(leader.0).ok();
-                        leader.filter(|leader| *leader < self.nodes.len())
-                    } else {
-                        None
-                    };
-                    let effect = self.interpret(client, answer);
-                    self.end_call(client, effect, leader);
-                }
-                Ok(requests::Reply::Value(_)) | Err(TryRecvError::Empty) => {}
-                Err(TryRecvError::Disconnected) => {
-                    self.clients[client].connection = None;
-                    self.end_call(client, Effect::Unknown, None);
-                }
+            if self.clients[client].node == node {
+                self.take_reply(client);
             }
         }
     }
 
-    /// The effect of a client's command that got this answer. Keeps the reads of the recovery for
-    /// the final checks.
-    fn interpret(&mut self, client: usize, answer: Answer) -> Effect {
-        let node = self.clients[client].node;
-        let Some(pending) = &self.clients[client].pending else {
-            return Effect::Unknown;
+    fn take_reply(&mut self, client: usize) {
+        let Some(pending) = &mut self.clients[client].pending else {
+            return;
         };
-        let (values, effect) = match (&pending.command, answer) {
-            (Command::Page { first, .. }, Answer::Items(items)) => {
-                self.last.pages.insert(*first, items);
-                return Effect::Applied(Reply::Done);
-            }
-            (command, Answer::Siblings(values)) if command.is_read() => {
-                // The next write of this client supersedes all of these siblings.
-                let one = values.first().cloned();
-                (values, Effect::Applied(Reply::Value(one)))
-            }
-            (command, answer) => {
-                let effect = effect(command, answer);
-                let value = match &effect {
-                    Effect::Applied(Reply::Value(value)) => value.clone(),
-                    Effect::Applied(_) | Effect::Nothing | Effect::Unknown => None,
-                };
-                (value.into_iter().collect(), effect)
-            }
+        let answer = match pending.reply.as_ref().map(Receiver::try_recv) {
+            None | Some(Err(TryRecvError::Empty)) => return,
+            Some(Err(TryRecvError::Disconnected)) => Answer::Unknown,
+            Some(Ok(requests::Reply::Answer(answer))) => answer,
+            // The member itself has refused the command, for example because it doubts its clock.
+            Some(Ok(requests::Reply::Value(error))) => Answer::Refused(format!("{error:?}")),
         };
-        if let (Command::Get { key }, true, Effect::Applied(_)) =
-            (&pending.command, pending.is_scripted, &effect)
-        {
-            let values = values.into_iter().collect();
-            self.last.values.insert((node, key.clone()), values);
-        }
-        effect
+        self.end_attempt(client, answer);
     }
 
-    /// Ends a client's call. `leader` is the node that the answer referred the client to.
-    pub(super) fn end_call(&mut self, client: usize, effect: Effect, leader: Option<usize>) {
+    /// Gives up an attempt, if the client still waits for it.
+    pub(super) fn time_out(&mut self, client: usize, attempt: (usize, u32)) {
+        let pending = self.clients[client].pending.as_ref();
+        if pending.is_some_and(|it| (it.record, it.attempts) == attempt && it.reply.is_some()) {
+            self.end_attempt(client, Answer::Unknown);
+        }
+    }
+
+    fn end_attempt(&mut self, client: usize, answer: Answer) {
+        let next = self.next_member(client, &answer);
+        let Some(pending) = &mut self.clients[client].pending else {
+            return;
+        };
+        pending.reply = None;
+        pending.is_in_doubt |= answer == Answer::Unknown;
+        if let Some(node) = next.filter(|_| pending.attempts < ATTEMPTS_MAX) {
+            if let (Command::Batch(batch), Answer::Batch(_)) = (&mut pending.command, &answer) {
+                batch.is_logged = true;
+            }
+            return self.schedule(Duration::from_micros(100), Event::Retry { client, node });
+        }
+        let outcome = match Outcome::of(&self.history[pending.record].operation, answer) {
+            Outcome::NotExecuted(_) if pending.is_in_doubt => Outcome::Unknown,
+            outcome @ (Outcome::Applied(_) | Outcome::NotExecuted(_) | Outcome::Unknown) => outcome,
+        };
+        self.end_call(client, outcome);
+    }
+
+    /// The member at which the client sends its command again after this answer, if it does.
+    fn next_member(&mut self, client: usize, answer: &Answer) -> Option<usize> {
+        let here = self.clients[client].node;
+        let pending = self.clients[client].pending.as_mut()?;
+        let may_repeat = pending.token.text().is_some() || self.plan.bug == Some(Bug::BlindRetry);
+        let attempt = (
+            self.history[pending.record].operation.number,
+            pending.attempts,
+        );
+        if let Answer::NotLeader(Some(leader)) = answer {
+            let leader = usize::try_from(leader.0).ok()?;
+            return (leader < self.nodes.len()).then_some(leader);
+        }
+        // A read that finds an expired key has to go through the log.
+        if matches!(answer, Answer::Batch(verdicts) if verdicts.is_empty()) {
+            return Some(here);
+        }
+        if *answer != Answer::Unknown || !may_repeat || self.phase != Phase::Faults {
+            return None;
+        }
+        if self.cluster.protocol.deduplication == Deduplication::PerMember {
+            return Some(here);
+        }
+        let node = self.rng(("retry", attempt)).usize(..self.nodes.len());
+        Some(self.permitted_node(client, node))
+    }
+
+    /// Sends a client's command again, with its request id if it has one.
+    pub(super) fn retry(&mut self, client: usize, node: usize) {
+        let Some(pending) = &mut self.clients[client].pending else {
+            return;
+        };
+        if self.nodes[node].running.is_none() {
+            pending.attempts = ATTEMPTS_MAX;
+            return self.end_attempt(client, Answer::NotLeader(None));
+        }
+        let token = pending.token.text();
+        if token.is_some() || pending.is_in_doubt || node != self.clients[client].node {
+            self.reconnect(client, node, token);
+        }
+        self.send_attempt(client);
+    }
+
+    fn end_call(&mut self, client: usize, mut outcome: Outcome) {
         let Some(pending) = self.clients[client].pending.take() else {
             return;
         };
-        let node = self.clients[client].node;
-        self.log(|| format!("c{client} at n{node}: {:?} -> {effect:?}", pending.command));
-        let effect = match (effect, self.plan.bug) {
-            (Effect::Unknown, _) if pending.command.is_read() => Effect::Nothing,
-            (Effect::Unknown, Some(Bug::UnknownReportedAsFailed)) => Effect::Nothing,
-            (Effect::Unknown, Some(Bug::BlindRetry)) if self.has_faults() => {
-                self.disconnect(client);
-                self.clients[client].node = self.rng.usize(..self.nodes.len());
-                return self.retry(client, pending);
+        if outcome == Outcome::Unknown {
+            // A request id whose command may still take effect must not be used for another one.
+            self.disconnect(client);
+            if self.plan.bug == Some(Bug::UnknownReportedAsFailed) {
+                outcome = Outcome::NotExecuted("a seeded bug".into());
             }
-            (effect, _) => effect,
-        };
-        self.tally.count(match &effect {
-            Effect::Applied(_) => "acknowledged",
-            Effect::Nothing => "without effect",
-            Effect::Unknown => "unknown",
-        });
-        let is_applied = matches!(effect, Effect::Applied(_));
-        self.history.end(pending.call, effect);
-        if is_applied {
+        }
+        let record = &mut self.history[pending.record];
+        record.ended = self.now;
+        record.outcome = outcome;
+        let record = record.clone();
+        self.log(|| record.to_string());
+        self.note_outcome(&record, pending.is_in_doubt);
+        if record.reply().is_some() {
             self.clients[client].replies += 1;
             if pending.is_scripted {
                 self.clients[client].script.pop_front();
             }
-            let max = if self.has_faults() { 40 } else { 2 };
-            let delay = random_duration(&mut self.rng, Duration::from_millis(max));
-            self.schedule(delay, Event::ClientCall { client });
-        } else {
-            self.change_node(client, leader);
+        } else if pending.is_scripted {
+            return self.change_node(client);
+        }
+        if self.phase != Phase::Faults {
+            self.schedule(self.time_to_next_call(), Event::ClientCall { client });
         }
     }
 
-    fn retry(&mut self, client: usize, PendingCall { call, command, .. }: PendingCall) {
-        let node = self.clients[client].node;
-        if self.nodes[node].running.is_some() {
-            self.send_request(client, call, command, false);
-        } else {
-            self.history.end(call, Effect::Unknown);
-            self.change_node(client, None);
+    fn note_outcome(&mut self, record: &Record, was_in_doubt: bool) {
+        let Operation { form, key, .. } = record.operation;
+        self.tally.count("calls");
+        let reply = match &record.outcome {
+            Outcome::Applied(reply) => reply,
+            Outcome::NotExecuted(_) => return self.tally.count("calls not executed"),
+            Outcome::Unknown => return self.tally.count("calls of unknown outcome"),
+        };
+        if was_in_doubt {
+            self.tally.count("retries answered");
         }
+        let seen = match reply {
+            Reply::Mismatched => return self.tally.count("conditions that were false"),
+            Reply::Done | Reply::Stored | Reply::Text(_) => record.operation.written(),
+            Reply::Values(values) | Reply::Current(values) => values.first().copied(),
+            Reply::Number(number) => Some(*number),
+        };
+        self.tally.count(&format!("command {form}"));
+        match seen {
+            Some(value) => self.last_seen.insert(key, value),
+            None => self.last_seen.remove(&key),
+        };
     }
 
-    /// Lets the client continue after a moment, at the given node or at a random one.
-    pub(super) fn change_node(&mut self, client: usize, to: Option<usize>) {
-        self.disconnect(client);
-        let random = self.contacts[self.rng.usize(..self.contacts.len())];
-        self.clients[client].node = to.unwrap_or(random);
-        let delay = random_duration(&mut self.rng, Duration::from_millis(20));
+    /// Lets a client continue its script after a moment, at a random member.
+    pub(super) fn change_node(&mut self, client: usize) {
+        let mut rng = self.rng(("change", client, self.now));
+        if self.clients[client].is_idle() {
+            self.disconnect(client);
+            self.clients[client].node = pick(&mut rng, &self.contacts);
+        }
+        let delay = up_to(&mut rng, Duration::from_millis(20));
         self.schedule(delay, Event::ClientCall { client });
     }
 
-    pub(super) fn disconnect(&mut self, client: usize) {
-        let connection = self.clients[client].connection.take();
-        if let Some(Connection { node, boot, number }) = connection
-            && let Some(running) = self.running(node, boot)
-        {
-            running.requests.push_back(Request {
-                connection: number,
-                kind: RequestKind::Disconnected,
-                reply_to: sync_channel(1).0,
-            });
-        }
+    /// True if some client has waited for an answer since this time, or for longer.
+    pub(super) fn has_call_since(&self, time: Duration) -> bool {
+        let mut pending = self.clients.iter().filter_map(|it| it.pending.as_ref());
+        pending.any(|it| self.history[it.record].called <= time)
     }
-}
-
-/// Translates a log command into a key-value operation: an append is a write, and a page is a read.
-fn log_operation(command: &Command) -> Option<Operation> {
-    match command.clone() {
-        Command::Append { key, value } => Some(Operation::Put { key, value }),
-        Command::Page { key, .. } => Some(Operation::Get { key }),
-        Command::Get { .. }
-        | Command::Set { .. }
-        | Command::CompareAndSwap { .. }
-        | Command::Delete { .. }
-        | Command::Add { .. }
-        | Command::Members(_)
-        | Command::Call(_)
-        | Command::Batch(_)
-        | Command::TransferLeadership(_) => None,
-    }
-}
-
-fn can_add(protocol: &Subject) -> bool {
-    matches!(
-        protocol.built_in(),
-        Some(BuiltIn::Raft | BuiltIn::Pbft | BuiltIn::Database)
-    )
 }

@@ -1,11 +1,14 @@
-//! The simulated socket of a node, and the corruption of datagrams.
+//! The simulated socket of a node, the links between nodes, and the corruption of datagrams.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::time::Duration;
 
 use quorate_runtime::net::Socket;
+
+use super::schedule::Link;
 
 /// The capacity of a socket's receive queue. Further datagrams are dropped, as an operating system
 /// does.
@@ -49,6 +52,65 @@ impl Socket for SimulatedSocket {
     fn send(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
         self.outbox.push((datagram.to_vec(), to));
         Ok(())
+    }
+}
+
+/// The links between all nodes, each direction on its own.
+pub(super) struct Links {
+    nodes: usize,
+    /// The fault of each link, and the time at which it ends.
+    faults: Vec<Option<(Link, Duration)>>,
+    /// The last result of [`Self::turn`] for each link.
+    turns: Vec<(u128, u32)>,
+    /// For each link, the arrival of the last datagram that was sent [in order](Self::in_order).
+    arrivals: Vec<Duration>,
+}
+
+impl Links {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self {
+            nodes,
+            faults: vec![None; nodes * nodes],
+            turns: vec![(0, 0); nodes * nodes],
+            arrivals: vec![Duration::ZERO; nodes * nodes],
+        }
+    }
+
+    /// Gives a link a fault in place of its present one.
+    pub(super) fn set(&mut self, from: usize, to: usize, state: Link, until: Duration) {
+        self.faults[from * self.nodes + to] = Some((state, until));
+    }
+
+    /// Heals all links.
+    pub(super) fn clear(&mut self) {
+        self.faults.fill(None);
+    }
+
+    pub(super) fn state(&self, from: usize, to: usize, now: Duration) -> Option<Link> {
+        let (state, until) = self.faults[from * self.nodes + to]?;
+        (now < until).then_some(state)
+    }
+
+    /// Lengthens the delay of a datagram so that it overtakes no other, as on a healthy link.
+    pub(super) fn in_order(
+        &mut self,
+        from: usize,
+        to: usize,
+        now: Duration,
+        delay: Duration,
+    ) -> Duration {
+        let arrival = &mut self.arrivals[from * self.nodes + to];
+        *arrival = (now + delay).max(*arrival);
+        arrival.saturating_sub(now)
+    }
+
+    /// Identifies the next datagram on a link by its millisecond, and its position among the
+    /// datagrams of that millisecond. This does not depend on the traffic before.
+    pub(super) fn turn(&mut self, from: usize, to: usize, now: Duration) -> (u128, u32) {
+        let turn = &mut self.turns[from * self.nodes + to];
+        let ms = now.as_millis();
+        *turn = (ms, if turn.0 == ms { turn.1 + 1 } else { 0 });
+        *turn
     }
 }
 

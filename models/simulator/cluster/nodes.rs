@@ -3,33 +3,101 @@
 //! A *batch* is one iteration of a node's event loop. An *excluded* node is one that must stay
 //! down, because it has failed or its journal is damaged.
 
-use std::any::Any;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{io, iter};
 
 use quorate_checker::value::fingerprint;
-use quorate_machine::NodeId;
-use quorate_protocols::consensus::raft::{Elections, server::Server};
-use quorate_runtime::journal::{FileName, Journal, JournalError, Problem, Recovered};
-use quorate_runtime::net::{SecretKey, Transport, is_plain};
-use quorate_runtime::{Io, Stop};
+use quorate_machine::NodeSet;
+use quorate_runtime::Stop;
+use quorate_runtime::journal::{FileName, JournalError, Problem};
+use quorate_runtime::net::is_plain;
 use quorate_server::clock::with_clock_at;
 use quorate_server::member::recording::{Recorder, header_settings};
-use quorate_server::member::{Member, Seeds};
-use quorate_server::served::{BuiltIn, Served};
+use quorate_server::member::requests::Request;
+use quorate_server::served::Limit;
 use quorate_server::settings::Settings;
 
+use super::chance::{up_to, with_tail};
 use super::disk::SimulatedDisk;
-use super::faults::{Fault, chance, random_duration};
-use super::flush::SimulatedFlush;
-use super::network::{SimulatedSocket, correct_checksum, flip_bit, readdress};
-use super::{ALONE, Bug, Event, Phase, Running, Simulation, Violation, address, id};
+use super::network::{Links, correct_checksum, flip_bit, readdress};
+use super::process::{Boot, Process, StartError};
+use super::schedule::{Action, Crash, Damage, Link, address, id};
+use super::{ALONE, Bug, Event, Phase, Simulation, Violation};
 use crate::lasting_cuts::dispensable;
 
 /// The longest time for which a member runs alone before the others start.
 const ALONE_MAX: Duration = Duration::from_secs(20);
+/// The time for which a node stays down after its disk has failed.
+const DOWNTIME: Duration = Duration::from_millis(100);
+/// The true time at the start of a run, in milliseconds since 1970.
+const EPOCH_MS: u64 = 1_700_000_000_000;
+
+/// The computer on which a node runs. Its disk and its clocks outlive the node's restarts.
+pub(super) struct Host {
+    pub(super) disk: SimulatedDisk,
+    pub(super) running: Option<Running>,
+    pub(super) boots: u64,
+    /// A bit of the journal was flipped.
+    bit_flipped: bool,
+    /// The node stays down: it refused its damaged journal, or failed permanently.
+    pub(super) excluded: bool,
+    /// The amount by which the wall clock is ahead of the true time.
+    clock_error_ms: i64,
+    /// The time for which the monotonic clock has stood still, in all.
+    stopped: Duration,
+    /// The nodes that lose power during this node's next flush, and for how long.
+    power_cut_in_flush: Option<(NodeSet, Duration)>,
+}
+
+pub(super) struct Running {
+    pub(super) process: Box<dyn Process>,
+    /// The time at which the member's uptime was zero, had its clock never stopped.
+    booted_at: Duration,
+    pub(super) requests: VecDeque<Request>,
+    /// The time of the earliest [`Event::Wake`] that is scheduled for a timer.
+    pub(super) wakes_at: Option<Duration>,
+    pause: Option<Pause>,
+    /// At the last sample, the number of keys, and of each kind of item that gets freed.
+    sampled: (usize, BTreeMap<&'static str, usize>),
+}
+
+#[derive(Clone, Copy)]
+struct Pause {
+    since: Duration,
+    stops_clocks: bool,
+}
+
+impl Host {
+    pub(super) fn new(bug: Option<Bug>) -> Self {
+        Self {
+            disk: SimulatedDisk::new(bug),
+            running: None,
+            boots: 0,
+            bit_flipped: false,
+            excluded: false,
+            clock_error_ms: 0,
+            stopped: Duration::ZERO,
+            power_cut_in_flush: None,
+        }
+    }
+
+    /// The readings of the clocks at the true time `now`, as [`with_clock_at`] takes them.
+    fn clocks(&self, now: Duration) -> (u64, i64) {
+        let monotonic_ms = EPOCH_MS + millis(now) - millis(self.stopped);
+        let error_ms = self.clock_error_ms + millis(self.stopped).cast_signed();
+        (monotonic_ms, error_ms)
+    }
+
+    pub(super) fn wall_clock_ms(&self, now: Duration) -> u64 {
+        (EPOCH_MS + millis(now)).saturating_add_signed(self.clock_error_ms)
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
 
 /// A file in memory that the simulation reads at the end.
 struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
@@ -48,233 +116,146 @@ impl io::Write for SharedBuffer {
     }
 }
 
-#[derive(Clone, Copy)]
-enum Crash {
-    /// Writes that were not flushed are torn.
-    PowerCut,
-    /// The operating system completes all writes.
-    Kill,
-}
-
-impl<M: Served> Simulation<M> {
+impl Simulation {
     /// Starts a node, unless it is running or excluded.
     pub(super) fn start(&mut self, node: usize) {
-        let state = &mut self.nodes[node];
-        if state.running.is_some() || state.excluded {
+        let host = &mut self.nodes[node];
+        if host.running.is_some() || host.excluded {
             return;
         }
-        state.boots += 1;
-        let boots = state.boots;
+        host.boots += 1;
+        let boots = host.boots;
         if boots > 1 && self.plan.bug == Some(Bug::NoJournal) {
-            state.disk.erase();
+            host.disk.erase();
         }
-        match self.open_journal(node) {
-            Ok((journal, durable)) => match self.boot(node, journal, durable) {
-                Ok(running) => {
-                    self.nodes[node].running = Some(running);
-                    self.log(|| format!("n{node} starts, boot {boots}"));
-                    self.perform_io(node);
-                }
-                Err(stop) => self.stop(node, stop),
-            },
-            Err(JournalError {
-                problem: Problem::Damaged { offset, how },
-                path,
-            }) if self.nodes[node].bit_flipped => {
-                let name = path.file_name().and_then(|name| name.to_str());
-                if self.plan.bug == Some(Bug::DamageCut)
-                    && let Some(name) = name.and_then(FileName::parse)
-                {
-                    self.nodes[node].disk.truncate(name, offset);
-                    self.nodes[node].bit_flipped = false;
-                    return self.start(node);
-                }
-                self.log(|| format!("n{node} refuses its journal: {how}"));
-                self.tally.count("damaged journals refused");
-                self.nodes[node].excluded = true;
+        match self.boot(node) {
+            Ok(process) => {
+                self.nodes[node].running = Some(Running {
+                    process,
+                    booted_at: self.now,
+                    requests: VecDeque::new(),
+                    wakes_at: None,
+                    pause: None,
+                    sampled: (0, BTreeMap::new()),
+                });
+                self.log(|| format!("n{node} starts, boot {boots}"));
+                self.perform_io(node);
             }
-            Err(
-                error @ JournalError {
-                    problem: Problem::Unwritable(_),
-                    ..
-                },
-            ) => {
-                self.log(|| format!("n{node} does not start: {error}"));
-                self.tally.count("disk failures");
-                self.nodes[node].disk.lose_power(&mut self.rng);
-                self.schedule_start(node);
-            }
-            Err(error) => self.violation = Some(Violation::Stopped(error.to_string())),
+            Err(StartError::Stopped(stop)) => self.stop(node, stop),
+            Err(StartError::Journal(error)) => self.refuse_journal(node, error),
         }
     }
 
-    fn open_journal(
-        &mut self,
-        node: usize,
-    ) -> Result<(Journal<SimulatedDisk>, M::Durable), JournalError> {
-        let disk = self.nodes[node].disk.clone();
-        let identity = self.factory.identity(&self.cluster, id(node));
-        let place = format!("n{node}").into();
-        let (mut journal, durable) = if disk.is_empty() {
-            let journal = Journal::create_on(disk, place, &identity)?;
-            (journal, M::Durable::default())
-        } else {
-            let Recovered {
-                journal,
-                durable,
-                torn_bytes,
-            } = Journal::open_on::<M::Durable>(disk.clone(), place, &identity)?;
-            disk.complete();
-            let torn = u64::from(torn_bytes > 0);
-            self.tally.count_many("torn journal ends", torn);
-            (journal, durable)
+    fn boot(&mut self, node: usize) -> Result<Box<dyn Process>, StartError> {
+        let host = &self.nodes[node];
+        let is_alone = self.phase == Phase::Apart;
+        let mut recorder = || {
+            if !self.plan.log || is_alone {
+                return Ok(None);
+            }
+            let bytes = Arc::new(Mutex::new(Vec::new()));
+            self.recordings.push(Arc::clone(&bytes));
+            let settings = Settings {
+                id: Some(node as u64),
+                ..self.setup.settings.clone()
+            };
+            let began = u64::try_from(self.now.as_micros()).unwrap_or(u64::MAX);
+            let recorder = header_settings(&settings)
+                .and_then(|header| Recorder::begin(SharedBuffer(bytes), header, began));
+            recorder.map(Some).map_err(Stop::Recording)
         };
-        journal.set_growth(self.rates.journal_growth);
-        Ok((journal, durable))
+        let boot = Boot {
+            setup: &self.setup,
+            cluster: &self.cluster,
+            node: id(node),
+            disk: host.disk.clone(),
+            seed: fingerprint(&(self.plan.seed, node, host.boots)),
+            bug: self.plan.bug,
+            is_alone,
+            recorder: &mut recorder,
+            tally: &self.observed,
+        };
+        let (ms, error_ms) = host.clocks(self.now);
+        with_clock_at(ms, error_ms, || self.deployment.start(boot))
     }
 
-    fn boot(
-        &mut self,
-        node: usize,
-        journal: Journal<SimulatedDisk>,
-        durable: M::Durable,
-    ) -> Result<Running<M>, Stop> {
-        let identity = self.factory.identity(&self.cluster, id(node));
-        let disk = self.nodes[node].disk.clone();
-        let members = self.cluster.members.clone();
-        let socket = SimulatedSocket::default();
-        // A disk without any boot counts as new, and gets a fresh incarnation from the clock.
-        let is_new = durable == M::Durable::default();
-        let bug = (self.plan.bug).filter(|it| !is_new || *it != Bug::BootForgotten);
-        let seed = fingerprint(&(self.plan.seed, self.nodes[node].boots));
-        let mut transport = Transport::with_socket(socket, &identity, members, seed);
-        // A quarter of the runs send everything in encrypted sessions, as members of
-        // `quorate serve` do. The others send short messages as plain datagrams, whose checks some
-        // seeded bugs switch off.
-        if self.plan.bug.is_none() && self.plan.seed % 4 == 3 {
-            let key = |node: NodeId| SecretKey::from_seed(&[node.0.to_le_bytes()[0]; 32]);
-            let public = self
-                .cluster
-                .members
-                .keys()
-                .map(|it| (*it, key(*it).public()));
-            transport = transport.with_keys(key(id(node)), public.collect());
-        }
-        let io = Io {
-            transport,
-            flush: SimulatedFlush::new(journal, disk, bug),
-            recorder: self.recorder(node).map_err(Stop::Recording)?,
-        };
-        let seeds = Seeds {
-            timer_delays: self.rng.u64(..),
-            client_ids: match self.plan.bug {
-                Some(Bug::ClientIdsReused) => 1_000 * node as u64,
-                Some(_) | None => self.rng.u64(..),
-            },
-        };
-        let machine = self
-            .factory
-            .machine(&self.cluster, id(node))
-            .with_timeouts(&self.cluster);
-        let mut machine = machine.expect("the simulator configures only valid timeouts");
-        if self.phase == Phase::Apart
-            && let Some(Server { raft, .. }) = (&mut machine as &mut dyn Any).downcast_mut()
+    /// Handles a journal that does not open. This is a violation, unless a fault explains it.
+    fn refuse_journal(&mut self, node: usize, error: JournalError) {
+        if let Problem::Damaged { offset, how } = &error.problem
+            && self.nodes[node].bit_flipped
         {
-            // With PreVote, an isolated member would never raise its term.
-            raft.elections = Elections::Direct;
+            let name = error.path.file_name().and_then(|name| name.to_str());
+            if self.plan.bug == Some(Bug::DamageCut)
+                && let Some(name) = name.and_then(FileName::parse)
+            {
+                self.nodes[node].disk.truncate(name, *offset);
+                self.nodes[node].bit_flipped = false;
+                return self.start(node);
+            }
+            self.log(|| format!("n{node} refuses its journal: {how}"));
+            self.tally.count("damaged journals refused");
+            self.nodes[node].excluded = true;
+        } else if let Problem::Unwritable(_) = error.problem {
+            self.stop(node, Stop::Disk(error));
+        } else {
+            self.violation = Some(Violation::Stopped(error.to_string()));
         }
-        Ok(Running {
-            member: with_clock_at(self.micros(), self.nodes[node].clock_error, || {
-                Member::with_machine(machine, id(node), durable, io, seeds)
-            })?,
-            booted_at: self.now,
-            requests: VecDeque::new(),
-            wakes_at: None,
-            connections: 0,
-        })
-    }
-
-    fn recorder(&mut self, node: usize) -> io::Result<Option<Recorder>> {
-        if !self.plan.log || self.phase == Phase::Apart {
-            return Ok(None);
-        }
-        let bytes = Arc::new(Mutex::new(Vec::new()));
-        self.recordings.push(Arc::clone(&bytes));
-        let settings = Settings {
-            id: Some(node as u64),
-            ..self.settings.clone()
-        };
-        Recorder::begin(
-            SharedBuffer(bytes),
-            header_settings(&settings)?,
-            self.micros(),
-        )
-        .map(Some)
     }
 
     /// Runs a batch of a node, unless it is down or paused.
     pub(super) fn run_batch(&mut self, node: usize) {
-        let clock = self.micros();
-        let state = &mut self.nodes[node];
-        let Some(running) = state.running.as_mut().filter(|_| !state.paused) else {
+        let host = &mut self.nodes[node];
+        let (ms, error_ms) = host.clocks(self.now);
+        let Some(running) = host.running.as_mut().filter(|it| it.pause.is_none()) else {
             return;
         };
         let now = self.now.saturating_sub(running.booted_at);
-        let requests = &mut running.requests;
-        let ran = with_clock_at(clock, state.clock_error, || {
-            (running.member).run_batch(now, iter::from_fn(|| requests.pop_front()), || now)
+        let ran = with_clock_at(ms, error_ms, || {
+            running.process.run_batch(now, &mut running.requests)
         });
         match ran {
-            Ok(_) => self.perform_io(node),
+            Ok(()) => self.perform_io(node),
             Err(stop) => self.stop(node, stop),
         }
     }
 
     /// Performs the I/O that a batch started: the disk, the timer, datagrams and replies.
     fn perform_io(&mut self, node: usize) {
-        let state = &mut self.nodes[node];
-        let boot = state.boots;
-        let Some(running) = &mut state.running else {
+        let boot = self.nodes[node].boots;
+        let Some(running) = &mut self.nodes[node].running else {
             return;
         };
-        let event_loop = running.member.event_loop_mut();
-        let flush = &mut event_loop.io_mut().flush;
-        let had_snapshot = flush.has_snapshot();
-        let begins_flush = flush.begin();
-        let begins_snapshot = !had_snapshot && flush.has_snapshot();
-        let sends_early = begins_flush && flush.sends_early();
-        let due = event_loop.wakes_at().filter(|_| event_loop.has_room());
-        let sent = event_loop.io_mut().transport.socket_mut().take_sent();
-        let due = due.map(|due| (running.booted_at + due).max(self.now + Duration::from_micros(1)));
+        let activity = running.process.begin_io();
+        let soon = self.now + Duration::from_micros(1);
+        let due = activity.due.map(|due| (running.booted_at + due).max(soon));
         // A new wake-up event is needed only if no earlier one is scheduled.
         let wakes_at = due.filter(|at| running.wakes_at.is_none_or(|earlier| *at < earlier));
         running.wakes_at = wakes_at.or(running.wakes_at);
-        if begins_flush {
-            self.tally.count("flushes");
-            let time = if self.has_faults() {
-                self.rates.flush_time(&mut self.rng)
-            } else {
-                Duration::from_micros(100)
-            };
+        if activity.begins_flush {
+            let time = self.flush_time(node);
             self.schedule(time, Event::Flushed { node, boot });
-            if self.has_faults() && chance(&mut self.rng, self.rates.power_cut_in_flush) {
-                let delay = random_duration(&mut self.rng, time);
-                self.schedule(delay, Event::PowerCut { node, boot });
+            if let Some((nodes, lasts)) = self.nodes[node].power_cut_in_flush.take()
+                && self.phase == Phase::Faults
+            {
+                self.tally.count("power cuts in a flush");
+                let how = Crash::PowerCut;
+                let delay = up_to(&mut self.rng(("power", node, millis(self.now))), time);
+                self.schedule(delay, Event::Step(Action::Crash { nodes, how, lasts }));
             }
         }
-        if begins_snapshot {
-            self.tally.count("snapshots");
-            let time = self.rates.flush_time(&mut self.rng) * 4;
+        if activity.begins_snapshot {
+            self.tally.count("snapshots of journals");
+            let time = self.flush_time(node) * 4;
             self.schedule(time, Event::SnapshotWritten { node, boot });
         }
-        if sends_early {
+        if activity.sends_early {
             // Early outputs leave with the next batch, which must not wait for another event.
             self.schedule(Duration::from_micros(1), Event::Wake { node, boot });
         }
         if let Some(at) = wakes_at {
             self.schedule(at.saturating_sub(self.now), Event::Wake { node, boot });
         }
-        for (datagram, to) in sent {
+        for (datagram, to) in activity.sent {
             if let Some(to) = (0..self.nodes.len()).find(|other| address(*other) == to) {
                 self.send(node, to, datagram);
             }
@@ -282,58 +263,84 @@ impl<M: Served> Simulation<M> {
         self.take_replies(node);
     }
 
+    fn flush_time(&self, node: usize) -> Duration {
+        if self.phase != Phase::Faults {
+            return Duration::from_micros(100);
+        }
+        let mut rng = self.rng(("flush", node, millis(self.now)));
+        with_tail(&mut rng, self.setup.flush_time, 16, 20)
+    }
+
     fn send(&mut self, from: usize, to: usize, datagram: Vec<u8>) {
         self.tally.count("datagrams");
-        let at = u64::try_from(self.now.as_nanos()).unwrap_or(u64::MAX);
         // The secrets of a session are not drawn from the seed, so only a packet's length repeats.
         let content = is_plain(&datagram).then_some(&datagram);
-        let sent = (at, from as u64, to as u64, datagram.len() as u64, content);
+        let sent = (self.now, from, to, datagram.len(), content);
         self.digest = fingerprint(&(self.digest, sent));
-        if self.cut.contains(&(from, to)) {
-            self.tally.count("datagrams lost");
-            return;
-        }
-        if !self.has_faults() {
-            let delay = self.latency + random_duration(&mut self.rng, Duration::from_millis(1));
+        let delay = match self.links.state(from, to, self.now) {
+            Some(Link::Cut) => return self.tally.count("datagrams cut off"),
+            Some(Link::Slow(delay)) => {
+                self.tally.count("datagrams on slow links");
+                delay
+            }
+            None => Duration::ZERO,
+        };
+        let turn = self.links.turn(from, to, self.now);
+        let mut rng = self.rng((from, to, turn));
+        if self.phase != Phase::Faults {
+            let delay = delay + self.latency + up_to(&mut rng, Duration::from_millis(1));
+            let delay = self.links.in_order(from, to, self.now, delay);
             return self.schedule(delay, Event::Arrival { from, to, datagram });
         }
-        if chance(&mut self.rng, self.rates.loss) {
-            self.tally.count("datagrams lost");
+        let [
+            is_lost,
+            is_delayed,
+            is_duplicated,
+            is_corrupted,
+            is_misrouted,
+        ] = Damage::ALL.map(|fault| {
+            let happens = rng.u32(..1_000) < self.damage_per_thousand[fault as usize];
+            if happens {
+                self.tally.count(fault.name());
+            }
+            happens
+        });
+        if is_lost {
             return;
         }
-        let copies = 1 + usize::from(chance(&mut self.rng, self.rates.duplication));
-        for _ in 0..copies {
-            let mut to = to;
-            let mut datagram = datagram.clone();
-            if chance(&mut self.rng, self.rates.corruption) {
-                self.tally.count("datagrams corrupted");
-                flip_bit(&mut datagram, self.rng.usize(..));
-                if self.plan.bug == Some(Bug::ChecksumUnchecked) {
-                    correct_checksum(&mut datagram);
-                }
-            }
-            if chance(&mut self.rng, self.rates.misrouting) {
-                self.tally.count("datagrams misrouted");
-                to = self.rng.usize(..self.nodes.len());
-                if self.plan.bug == Some(Bug::ReceiverUnchecked) {
-                    readdress(&mut datagram, to as u64);
-                }
-            }
-            let delay = self.rates.delay(&mut self.rng);
+        let mut delay = delay + self.setup.latency;
+        if is_delayed {
+            delay += up_to(&mut rng, Duration::from_secs(1));
+        }
+        let mut datagram = datagram;
+        if is_duplicated {
+            let delay = delay + with_tail(&mut rng, self.setup.jitter, 2, 50);
+            let datagram = datagram.clone();
             self.schedule(delay, Event::Arrival { from, to, datagram });
         }
+        if is_corrupted {
+            flip_bit(&mut datagram, rng.usize(..));
+            if self.plan.bug == Some(Bug::ChecksumUnchecked) {
+                correct_checksum(&mut datagram);
+            }
+        }
+        let mut to = to;
+        if is_misrouted {
+            to = rng.usize(..self.nodes.len());
+            if self.plan.bug == Some(Bug::ReceiverUnchecked) {
+                readdress(&mut datagram, to as u64);
+            }
+        }
+        let delay = delay + with_tail(&mut rng, self.setup.jitter, 16, 10);
+        self.schedule(delay, Event::Arrival { from, to, datagram });
     }
 
     pub(super) fn receive(&mut self, from: usize, to: usize, datagram: Vec<u8>) {
-        let Some(running) = &mut self.nodes[to].running else {
-            self.tally.count("datagrams lost");
-            return;
-        };
-        let io = running.member.event_loop_mut().io_mut();
-        if !(io.transport.socket_mut()).deliver(datagram, address(from)) {
-            self.tally.count("datagrams lost");
+        if let Some(running) = &mut self.nodes[to].running
+            && running.process.deliver(datagram, address(from))
+        {
+            self.run_batch(to);
         }
-        self.run_batch(to);
     }
 
     /// Handles a node that has stopped itself. This is a violation, unless the node's disk failed.
@@ -343,6 +350,7 @@ impl<M: Served> Simulation<M> {
                 self.log(|| format!("n{node} stops: {error}"));
                 self.tally.count("disk failures");
                 self.crash(node, Crash::PowerCut);
+                self.schedule(DOWNTIME, Event::Start { node });
             }
             Stop::Invariant(_) | Stop::Socket(_) | Stop::Recording(_) => {
                 self.violation = Some(Violation::Stopped(format!("n{node}: {stop}")));
@@ -350,103 +358,159 @@ impl<M: Served> Simulation<M> {
         }
     }
 
-    /// Cuts the power while `node` is flushing: at random, either of that node alone or of all
-    /// nodes.
-    pub(super) fn cut_power_in_flush(&mut self, node: usize) {
-        if self.rng.bool() {
-            (0..self.nodes.len()).for_each(|node| self.cut_power(node));
-        } else {
-            self.cut_power(node);
+    /// Stops a node at once.
+    pub(super) fn crash(&mut self, node: usize, crash: Crash) {
+        let mut rng = self.rng(("crash", node, self.nodes[node].boots));
+        let host = &mut self.nodes[node];
+        if let Some(running) = host.running.take() {
+            for (name, count) in running.process.counters().events.iter() {
+                self.tally.count_many(&format!("event {name}"), count);
+            }
         }
-    }
-
-    fn cut_power(&mut self, node: usize) {
-        self.log(|| format!("n{node} loses power"));
-        self.tally.count("power cuts");
-        self.crash(node, Crash::PowerCut);
-    }
-
-    /// Stops a node at once, if it runs, and schedules its restart.
-    fn crash(&mut self, node: usize, crash: Crash) {
-        let state = &mut self.nodes[node];
-        if state.running.take().is_none() {
-            return;
-        }
-        state.paused = false;
         match crash {
-            Crash::PowerCut => state.disk.lose_power(&mut self.rng),
-            Crash::Kill => state.disk.write_back(),
+            Crash::PowerCut => host.disk.lose_power(&mut rng),
+            Crash::Kill => host.disk.write_back(),
         }
         self.take_replies(node);
-        self.schedule_start(node);
     }
 
-    fn schedule_start(&mut self, node: usize) {
-        let delay = random_duration(&mut self.rng, self.rates.downtime);
-        self.schedule(delay, Event::Start { node });
+    /// Carries out a step.
+    pub(super) fn act(&mut self, action: Action) {
+        if !matches!(action, Action::Call(_)) {
+            self.log(|| action.to_string());
+        }
+        match action {
+            Action::Call(call) => self.call_as_scheduled(call),
+            Action::Operator { node, command } => {
+                let reply = self.submit(node, command);
+                self.operator_replies.push(reply);
+                self.run_batch(node);
+            }
+            Action::Links {
+                from,
+                to,
+                state,
+                lasts,
+            } => {
+                for from in self.among(from) {
+                    for to in self.among(to) {
+                        self.links.set(from, to, state, self.now + lasts);
+                    }
+                }
+            }
+            Action::Datagrams {
+                fault,
+                per_thousand,
+            } => self.damage_per_thousand[fault as usize] = per_thousand,
+            Action::Crash { nodes, how, lasts } => {
+                for node in self.among(nodes) {
+                    if self.nodes[node].running.is_some() {
+                        self.tally.count(match how {
+                            Crash::PowerCut => "power cuts",
+                            Crash::Kill => "kills",
+                        });
+                        self.crash(node, how);
+                        self.schedule(lasts, Event::Start { node });
+                    }
+                }
+            }
+            Action::PowerCutInFlush { node, nodes, lasts } => {
+                self.nodes[node].power_cut_in_flush = Some((nodes, lasts));
+            }
+            Action::Pause {
+                node,
+                stops_clocks,
+                lasts,
+            } => self.pause(node, stops_clocks, lasts),
+            Action::Clock { node, error_ms } => {
+                self.tally.count("clocks set");
+                self.set_clock(node, error_ms);
+            }
+            Action::DiskFailure { node } => self.nodes[node].disk.fail_next_write(),
+            Action::BitFlip { node } => {
+                let is_first = !(self.nodes.iter()).any(|host| host.bit_flipped || host.excluded);
+                let mut rng = self.rng(("flip", node));
+                self.nodes[node].bit_flipped |=
+                    is_first && self.nodes[node].disk.flip_bit(&mut rng);
+            }
+        }
     }
 
-    pub(super) fn schedule_fault(&mut self) {
-        let delay = random_duration(&mut self.rng, self.rates.interval * 2);
-        self.schedule(delay, Event::Fault);
+    fn among(&self, nodes: NodeSet) -> Vec<usize> {
+        let all = 0..self.nodes.len();
+        all.filter(|node| nodes.contains(id(*node))).collect()
     }
 
-    pub(super) fn inject_fault(&mut self) {
-        let fault = self.rates.fault(&mut self.rng);
-        let node = self.rng.usize(..self.nodes.len());
-        match fault {
-            Fault::PowerCut => self.cut_power(node),
-            Fault::PowerCutOfAll => (0..self.nodes.len()).for_each(|node| self.cut_power(node)),
-            Fault::Kill => {
-                self.log(|| format!("n{node} is killed"));
-                self.tally.count("kills");
-                self.crash(node, Crash::Kill);
-            }
-            Fault::Pause => {
-                self.log(|| format!("n{node} is paused"));
-                self.tally.count("pauses");
-                self.nodes[node].paused = true;
-                let time = random_duration(&mut self.rng, Duration::from_millis(600));
-                self.schedule(time, Event::Resume { node });
-            }
-            Fault::Partition => self.cut_links(node),
-            Fault::Heal => {
-                self.log(|| "all links work again".into());
-                self.cut.clear();
-            }
-            Fault::DiskFailure => self.nodes[node].disk.fail_next_write(),
-            Fault::BitFlip => {
-                let is_first = !(self.nodes.iter()).any(|node| node.bit_flipped || node.excluded);
-                if is_first && self.nodes[node].disk.flip_bit(&mut self.rng) {
-                    self.log(|| format!("a bit flips in the journal of n{node}"));
-                    self.nodes[node].bit_flipped = true;
+    pub(super) fn set_clock(&mut self, node: usize, error_ms: i64) {
+        self.nodes[node].clock_error_ms = error_ms;
+        let (least, most) = self.clock_errors_ms;
+        self.clock_errors_ms = (least.min(error_ms), most.max(error_ms));
+    }
+
+    fn pause(&mut self, node: usize, stops_clocks: bool, lasts: Duration) {
+        let boot = self.nodes[node].boots;
+        let running = self.nodes[node].running.as_mut();
+        let Some(running) = running.filter(|it| it.pause.is_none()) else {
+            return;
+        };
+        running.pause = Some(Pause {
+            since: self.now,
+            stops_clocks,
+        });
+        if stops_clocks {
+            self.tally.count("pauses with clocks");
+        } else {
+            self.tally.count("pauses");
+            self.longest_delay = self.longest_delay.max(lasts);
+        }
+        self.schedule(lasts, Event::Resume { node, boot });
+    }
+
+    /// Lets a node continue, if it is paused.
+    pub(super) fn resume(&mut self, node: usize) {
+        let host = &mut self.nodes[node];
+        let Some(running) = &mut host.running else {
+            return;
+        };
+        let Some(pause) = running.pause.take() else {
+            return;
+        };
+        if pause.stops_clocks {
+            let missed_ms = millis(self.now.saturating_sub(pause.since));
+            running.booted_at += Duration::from_millis(missed_ms);
+            host.stopped += Duration::from_millis(missed_ms);
+            let error_ms = host.clock_error_ms - missed_ms.cast_signed();
+            self.set_clock(node, error_ms);
+        }
+        self.log(|| format!("n{node} continues"));
+        self.run_batch(node);
+    }
+
+    /// Counts the kinds of items that members have freed since the sample at the time `last`, if
+    /// some client has waited all the while.
+    pub(super) fn sample_freed_items(&mut self, last: Duration) {
+        let is_inside_call = self.has_call_since(last);
+        for node in 0..self.nodes.len() {
+            let keys: usize = self.status(node, "keys").parse().unwrap_or(0);
+            let Some(running) = &mut self.nodes[node].running else {
+                continue;
+            };
+            // A tombstone also vanishes when its key is written again.
+            let new_keys = keys.saturating_sub(std::mem::replace(&mut running.sampled.0, keys));
+            let stored = running.process.stored().into_iter();
+            for stored in stored.filter(|it| it.limit == Limit::Freed) {
+                let before = running.sampled.1.insert(stored.name, stored.count);
+                if is_inside_call && before > Some(stored.count + new_keys) {
+                    let name = stored.name.replace('_', " ");
+                    self.tally.count(&format!("{name} freed inside a call"));
                 }
             }
         }
     }
 
-    fn cut_links(&mut self, node: usize) {
-        self.tally.count("partitions");
-        let others = (0..self.nodes.len()).filter(|other| *other != node);
-        match self.rng.u32(..3) {
-            0 => self.isolate(node),
-            1 => {
-                self.log(|| format!("datagrams from n{node} are lost"));
-                self.cut.extend(others.map(|other| (node, other)));
-            }
-            _ => {
-                let other = (node + 1) % self.nodes.len();
-                self.log(|| format!("n{node} and n{other} are cut off from each other"));
-                self.cut.extend([(node, other), (other, node)]);
-            }
-        }
-    }
-
-    pub(super) fn isolate(&mut self, node: usize) {
-        self.log(|| format!("n{node} is cut off"));
-        let others = (0..self.nodes.len()).filter(|other| *other != node);
-        self.cut
-            .extend(others.flat_map(|other| [(node, other), (other, node)]));
+    /// Cuts the link from one node to another until it is healed.
+    pub(super) fn cut(&mut self, from: usize, to: usize) {
+        self.links.set(from, to, Link::Cut, Duration::MAX);
     }
 
     /// Starts every node that is not excluded.
@@ -454,96 +518,76 @@ impl<M: Served> Simulation<M> {
         (0..self.nodes.len()).for_each(|node| self.start(node));
     }
 
-    /// Kills a node, which stays down until [`Self::restart`].
+    /// Kills a node, which stays down for as long as it is excluded.
     pub(super) fn fail(&mut self, node: usize) {
         self.log(|| format!("n{node} fails"));
         self.nodes[node].excluded = true;
         self.crash(node, Crash::Kill);
     }
 
-    pub(super) fn restart(&mut self, node: usize) {
-        self.nodes[node].excluded = false;
-        self.start(node);
-    }
-
     /// The value of a line of a node's `INFO`. The value is empty if the node is down, or has no
     /// such line.
     pub(super) fn status(&self, node: usize, what: &str) -> String {
         let running = self.nodes[node].running.iter();
-        let lines = running.flat_map(|running| M::status(running.member.state()));
+        let lines = running.flat_map(|running| running.process.status());
         lines
             .filter(|line| line.0 == what)
             .map(|line| line.1)
             .collect()
     }
 
+    /// The term or the view of a node, if it runs and its protocol has such a number.
+    pub(super) fn epoch(&self, node: usize) -> Option<u64> {
+        let text = self.status(node, "term") + &self.status(node, "view");
+        text.parse().ok()
+    }
+
     /// Makes the terms or views of the members diverge before the run begins. Each member is
     /// started alone in turn, and about half of them get a write that they try in vain to commit.
     /// Only the contents of their disks carry over into the rest of the run.
     pub(super) fn drift_apart(&mut self) -> Result<(), Violation> {
-        // A member of `store` that is alone gets no pre-votes, and keeps its term.
-        if !matches!(
-            self.plan.protocol.built_in(),
-            Some(BuiltIn::Raft | BuiltIn::Pbft)
-        ) {
-            return Ok(());
-        }
         self.phase = Phase::Apart;
-        let mut numbers = BTreeSet::new();
+        let mut rng = self.rng("apart");
+        let mut epochs = BTreeSet::new();
         for node in 0..self.nodes.len() {
             self.start(node);
-            if self.rng.bool() {
-                let write = self.set(ALONE);
-                self.submit(node, write);
+            if self.epoch(node).is_some() && rng.bool() {
+                let write = self.new_operation(self.repertoire.write(), self.repertoire.key(ALONE));
+                self.submit(node, write.command());
                 self.run_batch(node);
-                let time = random_duration(&mut self.rng, ALONE_MAX);
-                self.wait(time)?;
+                self.wait(up_to(&mut rng, ALONE_MAX))?;
             }
-            numbers.insert(self.status(node, "term") + &self.status(node, "view"));
+            epochs.insert(self.epoch(node));
             self.crash(node, Crash::Kill);
             self.events.clear();
             self.now = Duration::ZERO;
         }
-        self.tally
-            .count_many("starts apart", u64::from(numbers.len() > 1));
+        self.links = Links::new(self.nodes.len());
+        if epochs.len() > 1 {
+            self.tally.count("starts apart");
+        }
         Ok(())
     }
 
     /// Permanently fails a member that the protocol can do without. Returns false if no member can
-    /// be spared, for example because one is already missing.
+    /// be spared.
     pub(super) fn fail_one_more(&mut self) -> bool {
-        if self.nodes.iter().any(|node| node.excluded) {
-            return false;
-        }
         let dispensable = dispensable(self.plan.protocol.built_in(), self.nodes.len());
         // A member with a damaged journal is lost at its next start anyway, and two lost members
         // would be too many.
-        let damaged = self.nodes.iter().position(|node| node.bit_flipped);
-        let node = damaged.unwrap_or_else(|| self.rng.usize(dispensable));
-        if self
-            .workload
-            .as_ref()
-            .is_some_and(|it| !it.dispensable.contains(id(node)))
-        {
+        let node = self.damaged_node();
+        let node = node.unwrap_or_else(|| self.rng("failover").usize(dispensable));
+        let workload = self.plan.protocol.workload();
+        if workload.is_some_and(|it| !it.dispensable.contains(id(node))) {
             return false;
         }
-        self.phase = Phase::Scripted;
-        self.tally.count("second failures");
+        self.tally.count("failovers");
         self.fail(node);
         true
     }
 
-    /// Ends all faults: restores the links, resumes and restarts the nodes, and gives each client a
-    /// list of commands that must now succeed.
-    pub(super) fn recover(&mut self) {
-        self.log(|| "the recovery begins".into());
-        self.phase = Phase::Recovery;
-        self.cut.clear();
-        for node in 0..self.nodes.len() {
-            self.nodes[node].paused = false;
-            self.start(node);
-            self.run_batch(node);
-        }
-        self.write_scripts();
+    /// The node whose journal has a flipped bit, if there is one.
+    pub(super) fn damaged_node(&self) -> Option<usize> {
+        self.nodes.iter().position(|host| host.bit_flipped)
     }
 }

@@ -9,26 +9,18 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use quorate_checker::action::Cut;
-use quorate_protocols::clients::batch::Batch;
-use quorate_protocols::clients::cache::Cache;
-use quorate_protocols::consensus::pbft::Pbft;
-use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Remove};
-use quorate_protocols::consensus::raft::server::Server;
-use quorate_protocols::membership::Membership;
-use quorate_protocols::storage::gossip::Gossip;
-use quorate_protocols::storage::rebalance::Rebalance;
-use quorate_protocols::storage::store::server::Server as Store;
-use quorate_runtime::journal::GROWTH_BYTES_MIN;
 use quorate_server::member::requests::{CALL_TIMEOUT, Reply};
-use quorate_server::served::{Answer, BuiltIn, Command, Factory, FromSettings, Served};
-use quorate_server::settings::Settings;
+use quorate_server::served::MemberChange::{AddLearner, Remove};
+use quorate_server::served::{Answer, BuiltIn, Command};
 
-use super::keys::HashKeys;
-use super::{COUNTER, FAILOVER_MAX, Outcome, Plan, Simulation, Subject, Violation, id, settings};
+use super::schedule::{Setup, id};
+use super::{FAILOVER_MAX, Outcome, Plan, Simulation, Subject, Violation};
 
+/// The key that increments go to.
+const COUNTER: &str = "n";
 const SECOND: Duration = Duration::from_secs(1);
-/// An hour as the error of a member's clock, in microseconds.
-const HOUR: i64 = 3_600_000_000;
+/// An hour as the error of a member's clock, in milliseconds.
+const HOUR: i64 = 3_600_000;
 
 type Verdict = Result<(), Violation>;
 
@@ -88,49 +80,39 @@ impl Scenario {
             bug: None,
             log,
         };
-        let raft = |size| cluster(plan(BuiltIn::Raft), size, &[]);
+        let raft = |size| cluster(plan(BuiltIn::Raft), size, 0);
         let database = |spares| cluster(plan(BuiltIn::Database), 3, spares);
-        let membership = || cluster::<Membership>(plan(BuiltIn::Membership), 5, &[]);
+        let membership = || cluster(plan(BuiltIn::Membership), 5, 0);
         match self {
             Self::RemovedLeader => raft(2).run(removed_leader),
             Self::SnapshotUnderLoad => raft(3).run(snapshot_under_load),
-            Self::ViewsApart => cluster(plan(BuiltIn::Pbft), 4, &[]).run(views_apart),
-            Self::ClockJump => database(&[]).run(clock_jump),
-            Self::ClockAhead => database(&[]).run(clock_ahead),
-            Self::DeadSpare => database(&[3]).run(dead_spare),
-            Self::FirstMemberGone => database(&[3]).run(first_member_gone),
+            Self::ViewsApart => cluster(plan(BuiltIn::Pbft), 4, 0).run(views_apart),
+            Self::ClockJump => database(0).run(clock_jump),
+            Self::ClockAhead => database(0).run(clock_ahead),
+            Self::DeadSpare => database(1).run(dead_spare),
+            Self::FirstMemberGone => database(1).run(first_member_gone),
             Self::ProberLostDisk => membership().run(prober_lost_disk),
             Self::HolderLostDisk => membership().run(|run| lost_disk(run, 0)),
-            Self::CacheLostDisk => {
-                cluster::<Cache>(plan(BuiltIn::Cache), 2, &[]).run(|run| lost_disk(run, 1))
-            }
-            Self::BatcherLostDisk => {
-                cluster::<Batch>(plan(BuiltIn::Log), 2, &[]).run(|run| lost_disk(run, 1))
-            }
-            Self::DeafLeader => cluster::<Store>(plan(BuiltIn::Store), 3, &[]).run(deaf_leader),
+            Self::CacheLostDisk => cluster(plan(BuiltIn::Cache), 2, 0).run(|run| lost_disk(run, 1)),
+            Self::BatcherLostDisk => cluster(plan(BuiltIn::Log), 2, 0).run(|run| lost_disk(run, 1)),
+            Self::DeafLeader => cluster(plan(BuiltIn::Store), 3, 0).run(deaf_leader),
             Self::AuthorityUnreachable => membership().run(authority_unreachable),
             Self::FatalRemoval => raft(3).run(fatal_removal),
-            Self::OrphanedIncrement => database(&[]).run(orphaned_increment),
-            Self::DeletesWhileCut => cluster(plan(BuiltIn::Gossip), 3, &[]).run(deletes_while_cut),
+            Self::OrphanedIncrement => database(0).run(orphaned_increment),
+            Self::DeletesWhileCut => cluster(plan(BuiltIn::Gossip), 3, 0).run(deletes_while_cut),
         }
     }
 }
 
 /// A cluster whose members and spares have just started.
-fn cluster<M: FromSettings>(plan: Plan, members: usize, spares: &[u64]) -> Simulation<M> {
-    let settings = Settings {
-        spares: Some(spares.to_vec()),
-        snapshot_entries: None,
-        ..settings(&plan.protocol, members + spares.len())
-    };
-    let factory = Factory::new(plan.protocol.profile());
-    let mut run = Simulation::new(factory, plan, settings);
-    run.rates.journal_growth = GROWTH_BYTES_MIN;
+fn cluster(plan: Plan, members: usize, spares: usize) -> Simulation {
+    let setup = Setup::plain(plan.protocol.name(), members, spares);
+    let mut run = Simulation::new(plan, setup);
     run.start_all();
     run
 }
 
-fn removed_leader(run: &mut Simulation<Server>) -> Verdict {
+fn removed_leader(run: &mut Simulation) -> Verdict {
     let leader = leader(run)?;
     // The other member must answer the leader's poll, and fail before the change reaches it.
     let _reply = run.submit(leader, Command::Members(Remove(id(leader))));
@@ -143,7 +125,7 @@ fn removed_leader(run: &mut Simulation<Server>) -> Verdict {
     run.serves()
 }
 
-fn snapshot_under_load(run: &mut Simulation<Server>) -> Verdict {
+fn snapshot_under_load(run: &mut Simulation) -> Verdict {
     let leader = leader(run)?;
     let follower = (leader + 1) % 3;
     run.fail(follower);
@@ -151,8 +133,7 @@ fn snapshot_under_load(run: &mut Simulation<Server>) -> Verdict {
     run.latency = Duration::from_millis(25);
     run.restart(follower);
     for _ in 0..150 {
-        let commit =
-            |run: &Simulation<Server>, node| run.status(node, "commit").parse::<u64>().ok();
+        let commit = |run: &Simulation, node| run.status(node, "commit").parse::<u64>().ok();
         let before = commit(run, leader);
         for _ in 0..10 {
             (0..40).for_each(|key| drop(run.submit(leader, set(key, 1))));
@@ -167,18 +148,18 @@ fn snapshot_under_load(run: &mut Simulation<Server>) -> Verdict {
     require(false, format!("n{follower} has not caught up after 150s"))
 }
 
-fn leader<M: Served>(run: &mut Simulation<M>) -> Result<usize, Violation> {
+fn leader(run: &mut Simulation) -> Result<usize, Violation> {
     run.serves()?;
     let leader = (0..run.nodes.len()).find(|node| run.status(*node, "role") == "leader");
     leader.ok_or_else(|| Violation::Unavailable("no member leads".into()))
 }
 
-fn views_apart(run: &mut Simulation<Pbft<HashKeys>>) -> Verdict {
+fn views_apart(run: &mut Simulation) -> Verdict {
     run.serves()?;
     run.isolate(3);
     run.expect(3, set(0, 1), Answer::Unknown)?;
     run.wait(15 * SECOND)?;
-    run.cut.clear();
+    run.links.clear();
     run.wait(120 * SECOND)?;
     run.fail(2);
     run.serves()
@@ -186,12 +167,12 @@ fn views_apart(run: &mut Simulation<Pbft<HashKeys>>) -> Verdict {
 
 /// A member accepts a write while its clock is an hour ahead. The write must not carry that time
 /// into the cluster, where it would win over later writes.
-fn clock_jump(run: &mut Simulation<Rebalance>) -> Verdict {
+fn clock_jump(run: &mut Simulation) -> Verdict {
     run.isolate(2);
-    run.nodes[0].clock_error = HOUR;
+    run.set_clock(0, HOUR);
     run.ask(0, set(0, 1))?;
-    run.nodes[0].clock_error = 0;
-    run.cut.clear();
+    run.set_clock(0, 0);
+    run.links.clear();
     run.expect(2, set(0, 2), Answer::Done)?;
     run.expect(
         1,
@@ -200,18 +181,18 @@ fn clock_jump(run: &mut Simulation<Rebalance>) -> Verdict {
     )?;
     run.expect(0, set(0, 3), Answer::Done)?;
     // A clock jump that persists is accepted as a correction.
-    run.nodes[0].clock_error = HOUR;
+    run.set_clock(0, HOUR);
     run.ask(0, set(0, 4))?;
     run.wait(60 * SECOND)?;
     run.expect(0, set(0, 4), Answer::Done)
 }
 
-fn clock_ahead(run: &mut Simulation<Rebalance>) -> Verdict {
+fn clock_ahead(run: &mut Simulation) -> Verdict {
     run.fail(0);
-    run.nodes[0].clock_error = HOUR;
+    run.set_clock(0, HOUR);
     run.restart(0);
     run.expect(0, set(0, 1), Answer::Done)?;
-    run.nodes[0].clock_error = 0;
+    run.set_clock(0, 0);
     run.write_many(1, (0..66_000).map(|_| set(0, 1)))?;
     (0..3).zip(1..).try_for_each(|(node, count)| {
         let key = COUNTER.into();
@@ -219,7 +200,7 @@ fn clock_ahead(run: &mut Simulation<Rebalance>) -> Verdict {
     })
 }
 
-fn dead_spare(run: &mut Simulation<Rebalance>) -> Verdict {
+fn dead_spare(run: &mut Simulation) -> Verdict {
     run.fail(3);
     run.expect(1, Command::Members(AddLearner(id(3))), Answer::Done)?;
     run.wait(SECOND)?;
@@ -236,7 +217,7 @@ fn dead_spare(run: &mut Simulation<Rebalance>) -> Verdict {
     run.serves()
 }
 
-fn first_member_gone(run: &mut Simulation<Rebalance>) -> Verdict {
+fn first_member_gone(run: &mut Simulation) -> Verdict {
     run.write_many(0, (0..100).map(|key| set(key, 1)))?;
     run.fail(0);
     run.expect(1, Command::Members(AddLearner(id(3))), Answer::Done)?;
@@ -257,8 +238,8 @@ fn first_member_gone(run: &mut Simulation<Rebalance>) -> Verdict {
 /// Gives a worker an empty disk twice, so that it forgets its incarnation number, which counts its
 /// starts. The first time, the worker had started once, so its new number equals the lost one. The
 /// second time, it had started three times, so its new number is lower.
-fn prober_lost_disk(run: &mut Simulation<Membership>) -> Verdict {
-    run.cut.insert((0, 1));
+fn prober_lost_disk(run: &mut Simulation) -> Verdict {
+    run.cut(0, 1);
     for restarts in [0, 2] {
         for _ in 0..restarts {
             run.fail(0);
@@ -274,7 +255,7 @@ fn prober_lost_disk(run: &mut Simulation<Membership>) -> Verdict {
     Ok(())
 }
 
-fn lost_disk<M: Served>(run: &mut Simulation<M>, node: usize) -> Verdict {
+fn lost_disk(run: &mut Simulation, node: usize) -> Verdict {
     for _ in 0..2 {
         run.fail(node);
         run.restart(node);
@@ -284,20 +265,20 @@ fn lost_disk<M: Served>(run: &mut Simulation<M>, node: usize) -> Verdict {
     run.serves()
 }
 
-fn deaf_leader(run: &mut Simulation<Store>) -> Verdict {
+fn deaf_leader(run: &mut Simulation) -> Verdict {
     let leader = leader(run)?;
     run.endure(&Cut::Deaf(id(leader)))
 }
 
 /// Cuts the link between n0, the worker that runs the service, and n3, the lease authority.
-fn authority_unreachable(run: &mut Simulation<Membership>) -> Verdict {
+fn authority_unreachable(run: &mut Simulation) -> Verdict {
     run.serves()?;
     run.endure(&Cut::Link(id(0), id(3)))
 }
 
 /// With one of three voters dead, the removal of a living voter must be refused. The two voters
 /// that would remain could never elect a leader.
-fn fatal_removal(run: &mut Simulation<Server>) -> Verdict {
+fn fatal_removal(run: &mut Simulation) -> Verdict {
     let leader = leader(run)?;
     run.fail((leader + 1) % 3);
     run.wait(2 * SECOND)?;
@@ -312,7 +293,7 @@ fn fatal_removal(run: &mut Simulation<Server>) -> Verdict {
 /// Kills the coordinator of an increment after 0, 1, 2, ... ms, and requires that nothing of the
 /// unfinished increments stays in storage. Each increment has a key of its own, so that no later
 /// command finishes an earlier one.
-fn orphaned_increment(run: &mut Simulation<Rebalance>) -> Verdict {
+fn orphaned_increment(run: &mut Simulation) -> Verdict {
     run.latency = Duration::from_millis(2);
     run.serves()?;
     let keys = (0..40).map(|number: u32| format!("n{number}"));
@@ -328,7 +309,7 @@ fn orphaned_increment(run: &mut Simulation<Rebalance>) -> Verdict {
     run.await_cleanup(false)
 }
 
-fn deletes_while_cut(run: &mut Simulation<Gossip>) -> Verdict {
+fn deletes_while_cut(run: &mut Simulation) -> Verdict {
     run.serves()?;
     run.endure(&Cut::Link(id(0), id(1)))?;
     run.clean_up()
@@ -345,7 +326,20 @@ fn require(holds: bool, otherwise: String) -> Verdict {
     holds.then_some(()).ok_or(Violation::Unavailable(otherwise))
 }
 
-impl<M: Served> Simulation<M> {
+impl Simulation {
+    fn isolate(&mut self, node: usize) {
+        self.log(|| format!("n{node} is cut off"));
+        for other in 0..self.nodes.len() {
+            self.cut(node, other);
+            self.cut(other, node);
+        }
+    }
+
+    fn restart(&mut self, node: usize) {
+        self.nodes[node].excluded = false;
+        self.start(node);
+    }
+
     fn replace_disk(&mut self, node: usize) {
         self.fail(node);
         self.nodes[node].disk.erase();

@@ -4,10 +4,13 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use quorate_server::served::{BuiltIn, Factory, Served};
+use quorate_server::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
+use quorate_server::settings::Cluster;
 use quorate_server::settings::profile::Profile;
 
-use super::{Outcome, Plan, simulate};
+use super::commands::Repertoire;
+use super::process::Deployment;
+use super::promises::Promises;
 use crate::workload::Workload;
 
 /// The protocol that a simulation or the nemesis tests.
@@ -23,7 +26,7 @@ pub enum Subject {
 pub struct Own {
     profile: Profile,
     workload: Arc<Workload>,
-    pub(super) simulate: Box<dyn Fn(Plan) -> Outcome + Send + Sync>,
+    deployment: Arc<dyn Deployment>,
 }
 
 impl Subject {
@@ -32,7 +35,7 @@ impl Subject {
         Self::Own(Arc::new(Own {
             profile: factory.profile(),
             workload: Arc::new(workload),
-            simulate: Box::new(move |plan| simulate(factory.clone(), plan)),
+            deployment: Arc::new(factory),
         }))
     }
 
@@ -56,12 +59,64 @@ impl Subject {
         }
     }
 
+    /// The protocol as simulated members run it.
+    ///
+    /// # Panics
+    ///
+    /// If the protocol is built in, and this crate lacks its feature `built-in`.
+    pub(super) fn deployment(&self) -> Arc<dyn Deployment> {
+        match self {
+            #[cfg(feature = "built-in")]
+            Self::BuiltIn(protocol) => super::visit_simulated(*protocol, Deploy),
+            #[cfg(not(feature = "built-in"))]
+            Self::BuiltIn(protocol) => panic!("this program cannot simulate {}", protocol.name()),
+            Self::Own(own) => Arc::clone(&own.deployment),
+        }
+    }
+
+    /// The commands that members of this cluster accept.
+    pub(super) fn repertoire(&self, cluster: &Cluster) -> Repertoire {
+        match self {
+            Self::BuiltIn(_) => self.deployment().repertoire(cluster),
+            Self::Own(_) => Repertoire::own(),
+        }
+    }
+
+    pub(crate) fn promises(&self) -> Promises {
+        Promises::of(self.built_in())
+    }
+
+    /// The number of members of a small cluster that can lose one.
+    pub(crate) fn usual_members(&self) -> usize {
+        // Three candidates for the service, beside the lease authority and the resource.
+        self.profile().usual_size + 2 * usize::from(*self == BuiltIn::Membership)
+    }
+
+    /// The most calls of a fault phase. The history of a protocol of your own cannot be cut into
+    /// keys, so it must be short.
+    pub(super) fn calls_max(&self) -> u32 {
+        match self {
+            Self::BuiltIn(_) => u32::MAX,
+            Self::Own(_) => 200,
+        }
+    }
+
     /// The clients of a protocol of your own.
     pub(crate) fn workload(&self) -> Option<&Arc<Workload>> {
         match self {
             Self::BuiltIn(_) => None,
             Self::Own(own) => Some(&own.workload),
         }
+    }
+}
+
+struct Deploy;
+
+impl Visitor for Deploy {
+    type Output = Arc<dyn Deployment>;
+
+    fn visit<M: FromSettings>(self, factory: Factory<M>) -> Self::Output {
+        Arc::new(factory)
     }
 }
 
