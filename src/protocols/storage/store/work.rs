@@ -180,7 +180,9 @@ impl Request {
             }
             Action::Apply(operation) => {
                 let (new, reply) = operation.apply(next.value.as_ref());
-                let writes = new != next.value;
+                // A delete writes even if the key is absent, so that repeating it removes the value
+                // from a member that missed the first one.
+                let writes = reply == Reply::Done || new != next.value;
                 next.value = new;
                 (replied(reply), writes)
             }
