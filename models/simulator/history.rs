@@ -1,4 +1,5 @@
-//! The history of a cluster's clients in its recordings, and the consistency checks on that history.
+//! The history of a cluster's clients in its recordings, and the consistency checks on that
+//! history.
 //!
 //! A *registered* protocol is a user's own rather than a built-in one. Its calls are opaque text,
 //! which its `Workload` checks.

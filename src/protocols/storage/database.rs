@@ -33,9 +33,9 @@
 //!   any replicas that suffice for a read include one with the write or a newer one. *a write is
 //!   one version*: a write has the same stamp at all replicas. *only replicas have a key*. *calls
 //!   return*, at most once. Once faults end: *replicas converge*, by anti-entropy alone; *begun
-//!   writes arrive* at all replicas, unless their hint expired; *batches are whole in the end*: all
-//!   of a batch is at its replicas, or nothing. *concurrent writes are kept*, as siblings. *deleted
-//!   keys stay deleted*; *no resurrection at a replica*.
+//!   writes arrive* at all replicas, unless their hint expired or a collection rejected it;
+//!   *batches are whole in the end*: all of a batch is at its replicas, or nothing. *concurrent
+//!   writes are kept*, as siblings. *deleted keys stay deleted*; *no resurrection at a replica*.
 //! - **Of progress.** *calls return on every fair run*, unless coordinators compete for a key. Once
 //!   faults end *new calls are served*, even if a minority of the replicas stays down, and however
 //!   far a clock was ahead.
@@ -179,8 +179,9 @@ pub struct Database {
     pub promises: Promises,
     /// Whether replicas make the coordinators of one key take turns.
     pub turns: Turns,
-    /// The number of retries after which a call fails. With `None`, a call is retried forever. A
-    /// transaction has at least half of them left when it first proposes its change.
+    /// The number of retries after which a call fails. With `None`, a call is retried forever. When
+    /// a transaction first proposes its change, it gets back the retries that it has used beyond
+    /// half of this number.
     pub retries_max: Option<u32>,
     /// The maximum number of clients whose last command each key remembers, to recognize retries.
     /// With 0, commands that write are refused.
@@ -196,11 +197,11 @@ quorate_values::timeouts! {
     /// grace period: they are removed once all replicas have them, however long that takes.
     pub struct Timeouts {
         /// The time that a coordinator waits before it resends unanswered requests, or begins a new
-        /// ballot after it was preempted by another coordinator. Each wait is drawn at random
-        /// between this value and twice this value. A call has a fixed number of retries, so this
-        /// value also determines when a call fails. A coordinator's turn on a key may last five
-        /// such waits, and takes two round trips. Too small a value fails calls on a slow network.
-        /// A larger value makes each lost message cause a longer delay.
+        /// ballot after its proposal was preempted. Each wait is drawn at random between this value
+        /// and twice this value. A call has a limited number of retries, so this value also
+        /// determines when a call fails. A coordinator's turn on a key may last five such waits,
+        /// and takes two round trips. Too small a value fails calls on a slow network. A larger
+        /// value makes each lost message cause a longer delay.
         retry_ms = 100,
         /// The interval at which a coordinator resends its hints. Each interval is drawn at random
         /// between this value and twice this value. A shorter interval sends more traffic to a
@@ -241,9 +242,11 @@ pub struct Limits {
     /// The maximum number of keys that one step examines when it looks for cells to hand over after
     /// a ring change, at least 1.
     pub handover_keys_max: usize,
-    /// The maximum number of keys that the node examines for one chunk of a stream, or for one
-    /// collection of tombstones, at least 1.
+    /// The maximum number of keys that the node examines for one chunk of a stream, at least 1.
     pub chunk_keys_max: usize,
+    /// The maximum number of keys in one collection of tombstones, at least 1. A replica set frees
+    /// at most this many keys in one round trip to its slowest replica.
+    pub collected_keys_max: usize,
 }
 
 /// The limits of a deployment.
@@ -254,6 +257,7 @@ impl Default for Limits {
             delivered_max: 256,
             handover_keys_max: 256,
             chunk_keys_max: 1024,
+            collected_keys_max: 256,
         }
     }
 }
@@ -639,6 +643,8 @@ pub enum Task {
         cell: Cell,
         /// The stamp of the latest collection that the result is known to have outlasted.
         as_of: Option<Stamp>,
+        /// True once a replica has refused the result, because of a later collection.
+        is_rejected: bool,
     },
     /// A transaction on one key.
     Transact(Box<Transaction>),
@@ -695,6 +701,8 @@ impl Machine for Database {
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let timeouts = &self.timeouts;
         match timer {
+            // A single replica waits for no answer, and only lets other steps in between.
+            Timer::Resume(group) if group.len() == 1 => spread(1, 100),
             Timer::Retry(_) | Timer::Resume(_) => spread(timeouts.retry_ms, 100),
             Timer::Turn(_) => spread(timeouts.retry_ms.saturating_mul(TURN_RETRIES), 100),
             Timer::Pardon => spread(timeouts.retry_ms.saturating_mul(PARDON_RETRIES), 100),
@@ -906,7 +914,7 @@ impl Database {
                 key,
                 ballot,
             } => self.on_reserve(state, &key, bid(operation, ballot), out),
-            Message::Release { key, ballot } => self.end_turn(state, &key, from, ballot, out),
+            Message::Release { key, ballot } => self.on_release(state, &key, from, ballot, out),
             Message::Compare { place, digest } => {
                 self.on_compare(state, from, place, digest, out);
             }

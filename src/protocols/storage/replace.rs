@@ -222,8 +222,8 @@ impl Rebuild for Database {
                 }
             }
         }
-        // A collection ends only after all replicas have its tombstones, and none could end since
-        // the disk was lost. So no copy has a value that a removed tombstone deleted.
+        // A collection ends only after all replicas have its tombstones, and none can end once all
+        // nodes are fenced. So no copy has a value that a removed tombstone deleted.
         let fences = disks.iter().flat_map(|durable| &durable.fences);
         for (group, fence) in fences.filter(|(group, _)| group.contains(self.me)) {
             let own = new.durable.fences.entry_or_insert_with(*group, || *fence);

@@ -400,6 +400,13 @@ pub(super) fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
+            correct("same-millisecond", TWO, &[&[Write("5")], &[FreshIncrement]])
+                // Only keys that no plain write touches are linearizable.
+                .except(LINEARIZABLE)
+                .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
+                .describe("a plain write and an increment by a fresh id have the same time")
+        }),
+        Check::holds(|| {
             fast_clock("clock-ahead", &Variant::correct).describe(
                 "a client writes plainly by a fast clock, and then increments twice by a slow one",
             )

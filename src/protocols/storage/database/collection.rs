@@ -8,7 +8,7 @@
 //!
 //! # A collection
 //!
-//! A collection concerns a few keys of one *group*, which is the set of their replicas. It has a
+//! A collection concerns some keys of one *group*, which is the set of their replicas. It has a
 //! stamp, which is later than the tombstones of those keys and than the collector's own *fence*.
 //!
 //! 1. The collector sends its cells of the keys to the whole group ([`Message::Fence`]).
@@ -21,7 +21,7 @@
 //!    stamp for each group thus replaces a tombstone for each deleted key.
 //!
 //! Only the listed keys are compared, so writes of other keys cannot hold a collection up. The next
-//! few keys follow as soon as a collection ends, and no step looks at the whole table.
+//! keys follow as soon as a collection ends, and no step looks at the whole table.
 //!
 //! # The rule
 //!
@@ -30,7 +30,7 @@
 //! | the cell comes from | it is as of |
 //! |---|---|
 //! | a client's write, or a hint | its own stamp |
-//! | a replica: in an answer, in a read repair, in anti-entropy | that replica's fence |
+//! | a replica: in an answer, in a read repair, in anti-entropy, in step 1 | that replica's fence |
 //! | a transaction | its ballot |
 //!
 //! A cell that is as of a collection's stamp, or of a later one, is no older than any tombstone
@@ -40,18 +40,25 @@
 //!
 //! Every other cell [`may_be_deleted`], and nobody can tell whether it is. It is never taken for
 //! present and never taken for deleted. A replica that lacks the key refuses to store it, and a
-//! coordinator asks again. That costs a round trip, and always helps: a stamp is swept anywhere
-//! only after every replica has raised its fence that far.
+//! coordinator asks again. That costs a round trip. It helps, unless yet another collection ends
+//! meanwhile: a stamp is swept anywhere only after every replica has raised its fence that far.
+//!
+//! The argument needs a fixed group for each key. A ring that can change has no collections.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::repair::batches;
 use super::table::tick;
 use super::{Cell, Database, Key, Message, Promises, Stamp, Timer};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
+
+/// The size of the keys and tombstones, in bytes, beyond which a collection takes no further key.
+const COLLECTION_BYTES: usize = 16 * 1024;
+/// The number of times that [`Timer::Resume`] repeats one request. A replica that is still silent
+/// then is asked again only when [`Timer::Collect`] fires.
+const RESENDS_MAX: u32 = 5;
 
 /// The state of one replica after the collections of one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -96,7 +103,9 @@ pub struct Collection {
     pub missing: NodeSet,
     /// A later fence, because of which a replica has refused this collection.
     pub preempted_by: Option<Stamp>,
-    /// Where the next collection continues, if more garbage is old enough.
+    /// The number of times that [`Timer::Resume`] has been set for this collection.
+    pub resends: u32,
+    /// The garbage that is left for the next collection, if any.
     pub rest: Option<Backlog>,
 }
 
@@ -114,7 +123,7 @@ impl Database {
     /// Begins or repeats a collection in each group that has garbage.
     ///
     /// Only the garbage that was there when the timer last fired is collected. Fences thus stay one
-    /// interval behind the clocks, and refuse no write or ballot that is merely under way.
+    /// interval behind the fastest clock, and rarely refuse a write or ballot that is under way.
     pub(super) fn collect(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         out.set_timer(Timer::Collect);
         let newest = state.volatile.leftovers.newest_garbage();
@@ -135,7 +144,7 @@ impl Database {
         }
     }
 
-    /// Begins a collection of the first few keys of `backlog`, with a stamp later than `after`.
+    /// Begins a collection of the first keys of `backlog`, with a stamp later than `after`.
     fn begin_collection(
         &self,
         state: &mut State<Self>,
@@ -147,17 +156,21 @@ impl Database {
         state.volatile.collections.remove(&group);
         let start = backlog.after.map_or(Bound::Unbounded, Bound::Excluded);
         let garbage = state.volatile.leftovers.garbage_from(group, start);
-        let due = garbage.take_while(|(stamp, _)| *stamp <= backlog.until);
-        let due: Vec<(Stamp, Key)> = due.take(self.limits.chunk_keys_max + 1).cloned().collect();
-        let keys = due.iter().take(self.limits.chunk_keys_max);
-        let keys = keys.map(|(_, key)| key);
-        // The cells must fit into one message, unless there is nobody to send them to.
-        let cells = if group.len() > 1 {
-            batches(state, keys).next().unwrap_or_default()
-        } else {
-            batches(state, keys).flatten().collect()
-        };
-        let Some(last) = due.iter().take(cells.len()).next_back() else {
+        let mut due = garbage.take_while(|(stamp, _)| *stamp <= backlog.until);
+        let mut cells = Vec::new();
+        let mut bytes = 0;
+        let mut last = None;
+        while cells.len() < self.limits.collected_keys_max
+            && bytes < COLLECTION_BYTES
+            && let Some(garbage @ (_, key)) = due.next()
+        {
+            let cell = state.durable.table.cell(key);
+            bytes += key.len() + cell.size();
+            cells.push((key.clone(), cell));
+            last = Some(garbage.clone());
+        }
+        let has_more = due.take(1).count() > 0;
+        let Some(last) = last else {
             return; // No garbage is old enough.
         };
         let fence = state.durable.fences.get(&group).map(|fence| fence.upto);
@@ -169,18 +182,16 @@ impl Database {
             time,
             writer: self.me,
         };
-        let rest = (cells.len() < due.len()).then(|| Backlog {
-            after: Some(last.clone()),
+        let rest = has_more.then_some(Backlog {
+            after: Some(last),
             until: backlog.until,
         });
-        if rest.is_some() {
-            out.set_timer(Timer::Resume(group));
-        }
         let collection = Collection {
             upto,
             cells,
             missing: group,
             preempted_by: None,
+            resends: 0,
             rest,
         };
         state.volatile.collections.insert(group, collection);
@@ -194,9 +205,18 @@ impl Database {
         group: NodeSet,
         out: &mut Outbox<Self>,
     ) {
-        let Some(collection) = state.volatile.collections.get(&group).cloned() else {
+        let Some(collection) = state.volatile.collections.get_mut(&group) else {
             return;
         };
+        // With a backlog, a lost message must not stop the work for a whole interval.
+        if collection.rest.is_some()
+            && collection.preempted_by.is_none()
+            && collection.resends < RESENDS_MAX
+        {
+            collection.resends += 1;
+            out.set_timer(Timer::Resume(group));
+        }
+        let collection = collection.clone();
         if !collection.missing.is_empty() {
             let request = Message::Fence {
                 group,

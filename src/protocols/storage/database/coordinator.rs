@@ -238,7 +238,7 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         Self::remove_hint_for(state, operation, from, out);
-        let pending = state.volatile.pending.get(&operation.number);
+        let pending = state.volatile.pending.get_mut(&operation.number);
         let Some(pending) = pending.filter(|_| operation.incarnation == state.durable.incarnation)
         else {
             return; // The operation returned long ago.
@@ -259,12 +259,12 @@ impl Database {
         }
         // Advance the clock, so that the next stamp is later than the fence.
         state.durable.time = state.durable.time.max(fence.time);
-        match pending.task {
+        match &mut pending.task {
             Task::Write { .. } => self.fail(state, operation.number, Failure::TooOld, out),
             Task::Transact(_) => Self::on_commit_rejected(state, operation.number),
-            Task::Read { .. } | Task::Repair { .. } => {
-                self.read_again(state, operation.number, out)
-            }
+            // The other replicas may still suffice. If they do not, the next retry reads again.
+            Task::Repair { is_rejected, .. } => *is_rejected = true,
+            Task::Read { .. } => {}
         }
     }
 
@@ -398,6 +398,7 @@ impl Database {
             cell: cell.clone(),
             // An empty result stands for any tombstone that has been collected.
             as_of: (*as_of).max(*swept),
+            is_rejected: false,
         };
         if !self.end_repair(state, number, out) {
             self.repair(state, number, out);
@@ -532,6 +533,12 @@ impl Database {
         let Some(pending) = state.volatile.pending.get_mut(&number) else {
             return;
         };
+        if let Task::Repair {
+            is_rejected: true, ..
+        } = pending.task
+        {
+            return self.read_again(state, number, out);
+        }
         if !self.count_retry(pending) {
             return self.fail(state, number, Failure::TimedOut, out);
         }

@@ -7,7 +7,8 @@
 //! the write. The write therefore reaches every replica even if the call failed, provided that its
 //! coordinator returns and the hint has not expired. Hints alone do not make replicas converge: a
 //! coordinator that is lost takes its hints along, and hints expire after three hours, as in
-//! Cassandra. Anti-entropy covers both cases.
+//! Cassandra. A replica that has since collected later tombstones rejects the hint of a key that it
+//! lacks. Anti-entropy covers all three cases.
 //!
 //! Two kinds of hint never expire. A batch must reach all its replicas or none. And a node that has
 //! lost a key in a ring change may hold the only copy of a write at ONE, so it keeps the cell as a

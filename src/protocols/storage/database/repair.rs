@@ -316,7 +316,7 @@ impl Database {
 }
 
 /// Cells of these keys, in batches that fit one datagram each.
-pub(super) fn batches<'a>(
+fn batches<'a>(
     state: &'a State<Database>,
     keys: impl Iterator<Item = &'a Key> + 'a,
 ) -> impl Iterator<Item = Vec<(Key, Cell)>> + 'a {

@@ -61,7 +61,8 @@ impl Database {
     }
 
     /// Stores those of `writes` for which this coordinator is itself a replica. No fence is
-    /// checked, because this node's new stamps are later than its fences.
+    /// checked, because this node's new stamps are later than its fences. Older writes come here
+    /// only after a ring change, and a ring that can change has no collections.
     pub(super) fn store_own(&self, state: &mut State<Self>, writes: &[(Key, Cell)]) {
         for (key, cell) in writes.iter().filter(|(key, _)| self.is_replica(key)) {
             Self::store(state, key, cell);

@@ -46,8 +46,8 @@ impl Seen {
     /// True if a read of the session may return `cell`, the newest cell of the replicas `answered`.
     ///
     /// An empty cell is either older than the version seen, or is what remains of a later
-    /// tombstone. Only a replica that had the version can show the latter. Among quorums there
-    /// always is one.
+    /// tombstone. Only a replica that had the version can show the latter. If the version was seen
+    /// at a quorum, every quorum includes one.
     pub fn allows(&self, cell: &Cell, answered: NodeSet) -> bool {
         self.is_in(cell) || (*cell == Cell::Empty && !self.holders.is_disjoint(answered))
     }

@@ -332,13 +332,10 @@ impl Database {
             transaction.phase = propose(Some(version));
             return self.begin_phase(state, number, out);
         }
-        if let Some(settled) = settled
-            && transaction.ballot < settled
-            && !matches!(transaction.request, Request::Read | Request::Finish)
+        if let Some(latest) = settled.max(found.swept)
+            && transaction.is_too_early(latest)
         {
-            // A plain write from a node with a fast clock has a later stamp than this ballot, and
-            // would win over the proposal. So start again with a ballot later than that write.
-            state.durable.time = state.durable.time.max(settled.time);
+            state.durable.time = state.durable.time.max(latest.time);
             return self.begin_ballot(state, number, out);
         }
         let version = found.version;
@@ -444,6 +441,9 @@ impl Database {
             return Self::decide(state, number, decision, out);
         }
         // Another transaction's proposal is finished. The client's request is next.
+        if transaction.is_too_early(version.stamp) {
+            return self.begin_ballot(state, number, out);
+        }
         match transaction.next(self.clients_max, Some(&version), None) {
             Next::Propose(..) => self.begin_ballot(state, number, out),
             Next::Keep(decision) => Self::decide(state, number, decision, out),
@@ -485,8 +485,8 @@ impl Database {
         }
     }
 
-    /// Retries: starts a new ballot if the current one was preempted, and sends its requests again
-    /// otherwise.
+    /// Retries: starts a new ballot if the current one is still preempted, and sends its requests
+    /// again otherwise.
     pub(super) fn retry_transaction(
         &self,
         state: &mut State<Self>,
@@ -537,7 +537,7 @@ impl Database {
         failed: Transaction,
         out: &mut Outbox<Self>,
     ) {
-        if self.turns == Turns::Taken && failed.phase != Phase::Wait {
+        if self.turns == Turns::Taken {
             let Transaction { key, ballot, .. } = failed;
             let replicas = self.placement.replicas(&key);
             self.send(state, replicas, Message::Release { key, ballot }, out);
@@ -604,6 +604,18 @@ impl Transaction {
                 };
                 Some((request, stored))
             }
+        }
+    }
+
+    /// True if the request needs a later ballot, because the key may have changed at `latest`.
+    fn is_too_early(&self, latest: Stamp) -> bool {
+        match self.request {
+            Request::Read | Request::Finish => false,
+            // A plain write from a node with a fast clock would win over the proposal.
+            Request::CompareAndSet(_) => self.ballot < latest,
+            // Completion records are dated without the writer. A command with the same time as a
+            // change that lost records would count as forgotten.
+            Request::Command { .. } => self.ballot.time <= latest.time,
         }
     }
 

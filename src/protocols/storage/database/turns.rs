@@ -4,8 +4,8 @@
 //! one of them may starve, and a compare-and-set that is preempted after its proposal often cannot
 //! learn its outcome. So a replica that has promised a ballot *delays* every later
 //! [`Message::Prepare`] of that key until the ballot has ended, and then answers the earliest one.
-//! This is the wait-die scheme of Rosenkrantz, Stearns and Lewis (*System Level Concurrency Control
-//! for Distributed Database Systems*, 1978), with the later ballot as the one that waits.
+//! This resembles conservative timestamp ordering (Bernstein and Goodman, *Concurrency Control in
+//! Distributed Database Systems*, 1981), except that a latecomer is rejected and not waited for.
 //!
 //! - A ballot waits only for earlier ones, so there is no deadlock.
 //! - A ballot that arrives too late is rejected, as always. The replica keeps a place for its
@@ -20,7 +20,8 @@
 //!
 //! A node runs one transaction of a key at a time, and *reserves* a place for the next one. Each
 //! transaction got its ballot when its call began, so clients are served in the order of their
-//! calls, however many of them share a node.
+//! calls, however many of them share a node. Only if a ballot is rejected do the transactions of
+//! its node go to the end of the queue.
 
 use alloc::vec::Vec;
 
@@ -136,6 +137,20 @@ impl Database {
     ) {
         let mut queue = queue_of(state, key);
         queue.retain(|ticket| !ticket.is_of(coordinator, ballot));
+        self.serve_queue(state, key, queue, out);
+    }
+
+    /// Removes the ticket of a transaction that has failed.
+    pub(super) fn on_release(
+        &self,
+        state: &mut State<Self>,
+        key: &str,
+        coordinator: NodeId,
+        ballot: Stamp,
+        out: &mut Outbox<Self>,
+    ) {
+        let mut queue = queue_of(state, key);
+        queue.retain(|it| it.bid.coordinator != coordinator || it.bid.ballot != ballot);
         self.serve_queue(state, key, queue, out);
     }
 

@@ -150,7 +150,7 @@ fn backlog() -> Model<Ledger> {
     let deployment = Deployment {
         sizes: |database| Database {
             limits: Limits {
-                chunk_keys_max: 1,
+                collected_keys_max: 1,
                 ..database.limits
             },
             ..database
@@ -159,7 +159,15 @@ fn backlog() -> Model<Ledger> {
         fires: |timer| {
             *timer == COLLECT || matches!(timer, Timer::Database(database::Timer::Resume(_)))
         },
-        fires_at: |_, state, timer| *timer != COLLECT || state.durable.database.fences.is_empty(),
+        fires_at: |_, state, timer| {
+            let mut collections = state.volatile.database.collections.values();
+            if *timer == COLLECT {
+                state.durable.database.fences.is_empty()
+            } else {
+                // The request is in the network already, so one resend shows all there is to see.
+                collections.all(|collection| collection.resends < 2)
+            }
+        },
         ..Deployment::new(2, 0)
     };
     let world = ledgered("served-backlog", &deployment, Vec::new(), &Variant::correct);

@@ -238,7 +238,7 @@ fn is_tidy(durable: &database::Durable) -> bool {
 
 /// True if a message with several cells stays within the limits that let it fit into one datagram.
 fn fits(machine: &Rebalance, message: &Message) -> bool {
-    use database::Message::{Entries, Fence, Write};
+    use database::Message::{Entries, Write};
     let bytes = |key: &Key, cell: &Cell| key.len() + cell.values().concat().len();
     if let Message::Chunk { items, .. } = message {
         let accepted = |item: &Item| {
@@ -252,8 +252,7 @@ fn fits(machine: &Rebalance, message: &Message) -> bool {
     let Message::Database { message, .. } = message else {
         return true;
     };
-    let (Entries { cells, .. } | Fence { cells, .. } | Write { writes: cells, .. }) = message
-    else {
+    let (Entries { cells, .. } | Write { writes: cells, .. }) = message else {
         return true;
     };
     let sum: usize = cells.iter().map(|(key, cell)| bytes(key, cell)).sum();
