@@ -21,7 +21,8 @@ use crate::prelude::*;
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// When the counter of the hybrid logical clock reaches its maximum, the clock stops advancing.
+    /// When the counter of the hybrid logical clock reaches its maximum, all later stamps have the
+    /// same moment.
     CounterSaturates,
     /// A retry has another request id.
     NoRequestIds,
@@ -60,12 +61,6 @@ impl Modification<Database> for Bug {
         input: Input<Database>,
         out: &mut Outbox<Database>,
     ) -> Option<Input<Database>> {
-        if *self == Self::CounterSaturates && matches!(input, Input::Call(_)) {
-            state.durable.time = state.durable.time.min(ALMOST_FULL);
-            if let Some(promise) = state.durable.promises.get_mut(&KEY.to_owned()) {
-                promise.promised.time = promise.promised.time.min(ALMOST_FULL);
-            }
-        }
         match input {
             Input::Call(call) => self.modify_call(state, call, out).map(Input::Call),
             Input::Message { from, message } => self.modify_message(state, from, message, out),
@@ -247,6 +242,12 @@ impl Bug {
     fn modify_version(self, version: &Version) -> Option<Version> {
         let records = match (self, version.completions.as_deref()) {
             (Self::PlainWriteHidesExpiry, None) => Records::default(),
+            // A plain write makes the records forget its own moment, and so every later command.
+            (Self::CounterSaturates, None) if version.stamp.time > ALMOST_FULL => {
+                let mut records = Records::default();
+                records.forget(u64::MAX);
+                records
+            }
             (Self::ExpiredSessionAccepted, Some(records)) if records.forgotten() > 0 => {
                 crate::kv::without_expiry(records)
             }
