@@ -217,7 +217,7 @@ fn assert_none(races: &[Race], what: &str, is_wrong: impl Fn(&Race) -> bool) {
 
 #[test]
 fn three_members_race_for_a_lock_without_errors() {
-    let members = start(3, &format!("{LONG_DEADLINE} {PATIENT}"));
+    let members = start(3, "");
     let races = race(&members, (0..100).map(|round| format!("lock{round}")));
     assert_none(&races, "have a wrong reply", |it| !it.is_truthful());
     assert_none(&races, "have an error", Race::has_error);
@@ -226,7 +226,7 @@ fn three_members_race_for_a_lock_without_errors() {
 #[test]
 fn a_client_at_a_member_that_is_no_replica_gets_its_share_of_a_key() {
     const TOTAL: usize = 1000;
-    let members = start(5, &format!("{LONG_DEADLINE} {PATIENT}"));
+    let members = start(5, "");
     let ([replica, ..], [other, _]) = placement(&members, "n");
     let sent = &AtomicUsize::new(0);
     let start = &Barrier::new(2);

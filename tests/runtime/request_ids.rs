@@ -13,7 +13,7 @@ use quorate_server::member::Value;
 use quorate_server::served::pbft::KeyRing;
 use quorate_server::served::{Calls as _, Command, FromSettings as _, RequestIds as _};
 
-use crate::members::{LONG_DEADLINE, Members, ask};
+use crate::members::{Members, ask};
 use crate::observed::ObservedCaller;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -104,10 +104,7 @@ fn each_increment_takes_effect_once_while_members_restart() {
 fn many_clients_increment_one_key_of_the_database() {
     const CLIENTS: usize = 24;
     const INCREMENTS: usize = 8;
-    // A command that runs out of time has an unknown outcome too, so the retries are made to last
-    // about twelve seconds. The laws of the database test the default timeouts in simulated time.
-    let options = format!("{LONG_DEADLINE} --timeout=retry_ms=400 --timeout=finish_ms=20000");
-    let members = Members::start("database", 3, &options);
+    let members = Members::start("database", 3, "");
     let increment = |client| {
         let mut remote = members.connect_patiently(usize::from(client == 0));
         let mut sums = Vec::new();

@@ -680,7 +680,7 @@ impl Machine for Database {
         out: &mut Outbox<Self>,
     ) {
         self.step(state, out, |state, out| {
-            self.receive(state, from, message, out)
+            self.receive(state, from, message, out);
         });
     }
 
@@ -928,7 +928,7 @@ impl Database {
                 reply,
             } => self.on_entries(state, from, place, &cells, &as_of, reply, out),
             Message::Fence { group, upto, cells } => {
-                self.on_fence(state, from, group, upto, &cells, out)
+                self.on_fence(state, from, group, upto, &cells, out);
             }
             Message::Fenced {
                 group,

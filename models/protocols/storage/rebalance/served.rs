@@ -1134,6 +1134,7 @@ fn regression<G: Ghost<Variant<Database>>>(
     })
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         regression(

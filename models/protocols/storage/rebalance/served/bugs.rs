@@ -190,6 +190,7 @@ fn count_rejected_commit(state: &State<Rebalance>, message: &mut Message) {
 }
 
 impl Modification<Rebalance> for Bug {
+    #[expect(clippy::too_many_lines, reason = "one table of short cases")]
     fn modify_input(
         &self,
         correct: &Rebalance,
