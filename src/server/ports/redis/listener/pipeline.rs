@@ -174,6 +174,7 @@ impl Connection {
                     }
                     return done();
                 }
+                Ok([Err(Abort::NoTime)]) => refusal = error(commands::NO_TIME),
                 Ok(_) => {}
                 Err(failure) => refusal = self.failure(failure, false),
             }
