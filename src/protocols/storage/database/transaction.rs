@@ -641,7 +641,7 @@ impl Transaction {
                 let changed = Version {
                     stamp: self.ballot,
                     value: new.clone(),
-                    completions: version.and_then(|it| it.completions.clone()),
+                    completions: Some(Box::new(known_completions(version, swept))),
                 };
                 Next::Propose(changed, Decision::Outcome(Outcome::Applied))
             }
@@ -670,11 +670,7 @@ impl Transaction {
         version: Option<&Version>,
         swept: Option<Stamp>,
     ) -> Next {
-        let mut completions = match (version, swept) {
-            (Some(version), _) => version.known_completions(),
-            (None, Some(swept)) => forgotten_until(swept),
-            (None, None) => Records::default(),
-        };
+        let mut completions = known_completions(version, swept);
         let is_kept = |own: &Stamp| completions.forgotten() < own.moment();
         if attempt == Attempt::First && self.proposed.iter().all(is_kept) {
             // No other call carries the request id, so its command is not among the forgotten ones.
@@ -724,6 +720,16 @@ impl Request {
             },
             Self::Read | Self::Finish => None,
         }
+    }
+}
+
+/// The completion records of a key. Those of an absent key may have gone with its tombstone, in a
+/// collection up to `swept`.
+fn known_completions(version: Option<&Version>, swept: Option<Stamp>) -> Records<u64> {
+    match (version, swept) {
+        (Some(version), _) => version.known_completions(),
+        (None, Some(swept)) => forgotten_until(swept),
+        (None, None) => Records::default(),
     }
 }
 
