@@ -238,36 +238,7 @@ fn run(
     protocols: &Protocols,
 ) -> Result<ExitCode, String> {
     match command {
-        Command::SimulateCluster(arguments) => {
-            let names = arguments.protocols.iter();
-            let chosen = names.map(|name| subject(protocols, Some(name)));
-            let chosen: Vec<Subject> = chosen.collect::<Result<_, _>>()?;
-            #[cfg(not(feature = "built-in"))]
-            if let Some(protocol) = chosen.iter().find_map(Subject::built_in) {
-                return Err(format!(
-                    "only `cargo simulator` simulates {}",
-                    protocol.name()
-                ));
-            }
-            #[cfg(feature = "built-in")]
-            if let Some(members) = arguments.many.members {
-                let seeds =
-                    arguments.from..arguments.from.saturating_add(arguments.seeds.unwrap_or(3));
-                let has_reached_all = arguments.many.run(&chosen, members, seeds)?;
-                return Ok(ExitCode::from(u8::from(!has_reached_all)));
-            }
-            let buggy = arguments.bug.and_then(Bug::protocol);
-            let chosen = match buggy {
-                Some(buggy) if chosen.iter().all(|it| *it == buggy) => vec![buggy.into()],
-                Some(buggy) => {
-                    let name = buggy.name();
-                    return Err(format!("that bug is in {name}: name no other protocol"));
-                }
-                None if chosen.is_empty() => all(protocols),
-                None => chosen,
-            };
-            return Ok(simulate(&chosen, arguments));
-        }
+        Command::SimulateCluster(arguments) => return run_simulation(arguments, protocols),
         #[cfg(feature = "built-in")]
         Command::Scenario {
             scenarios,
@@ -312,6 +283,36 @@ fn run(
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn run_simulation(arguments: SimulateArguments, protocols: &Protocols) -> Result<ExitCode, String> {
+    let names = arguments.protocols.iter();
+    let chosen = names.map(|name| subject(protocols, Some(name)));
+    let chosen: Vec<Subject> = chosen.collect::<Result<_, _>>()?;
+    #[cfg(not(feature = "built-in"))]
+    if let Some(protocol) = chosen.iter().find_map(Subject::built_in) {
+        return Err(format!(
+            "only `cargo simulator` simulates {}",
+            protocol.name()
+        ));
+    }
+    #[cfg(feature = "built-in")]
+    if let Some(members) = arguments.many.members {
+        let seeds = arguments.from..arguments.from.saturating_add(arguments.seeds.unwrap_or(3));
+        let has_reached_all = arguments.many.run(&chosen, members, seeds)?;
+        return Ok(ExitCode::from(u8::from(!has_reached_all)));
+    }
+    let buggy = arguments.bug.and_then(Bug::protocol);
+    let chosen = match buggy {
+        Some(buggy) if chosen.iter().all(|it| *it == buggy) => vec![buggy.into()],
+        Some(buggy) => {
+            let name = buggy.name();
+            return Err(format!("that bug is in {name}: name no other protocol"));
+        }
+        None if chosen.is_empty() => all(protocols),
+        None => chosen,
+    };
+    Ok(simulate(&chosen, arguments))
 }
 
 fn subject(protocols: &Protocols, name: Option<&str>) -> Result<Subject, String> {

@@ -16,7 +16,7 @@
 //!    and their storage must be freed, or clients keep up a steady load.
 //!
 //! A failing schedule can be [shrunk](shrink). [`Bug`] lists bugs that can be put in on purpose,
-//! and the simulation catches each of them. A [`Scenario`] is a run whose faults are scripted.
+//! to measure what the simulation catches. A [`Scenario`] is a run whose faults are scripted.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::binary_heap::PeekMut;

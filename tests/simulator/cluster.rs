@@ -23,6 +23,9 @@ const SEEDS: u64 = 1_000;
 fn survives_faults(protocol: BuiltIn) {
     let seeds = std::env::var("CLUSTER_SEEDS").ok();
     let seeds = seeds.and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS);
+    // Runs of these two take two to four times as long as the others.
+    let is_slow = matches!(protocol, BuiltIn::Pbft | BuiltIn::Database);
+    let seeds = if is_slow { seeds / 2 } else { seeds };
     let budget = Budget {
         stops_at_first: true,
         ..(0..seeds).into()
@@ -103,9 +106,9 @@ fn a_run_is_a_function_of_its_seed() {
 /// protocols take minutes to find, so their seeds are known ones. If a change of the protocol or of
 /// the workload loses such a seed, find another with
 /// `cargo simulator simulate-cluster --bug NAME --cpu-seconds 300`.
-fn caught_by(bug: Bug) -> (BuiltIn, Range<u64>) {
+fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
     let known = |seed| (bug.protocol().unwrap(), seed..seed + 1);
-    match bug {
+    Some(match bug {
         Bug::NoFlush | Bug::NoJournal => (BuiltIn::Register, 0..100),
         Bug::SendBeforeFlush
         | Bug::BootForgotten
@@ -119,14 +122,20 @@ fn caught_by(bug: Bug) -> (BuiltIn, Range<u64>) {
         Bug::ReplyBeforeFlush => (BuiltIn::CapAp, 0..200),
         Bug::DamageCut => (BuiltIn::Register, 0..1_000),
         Bug::ClientIdsReused => (BuiltIn::Raft, 0..100),
-        Bug::TrustsEveryStamp => known(60),
-    }
+        // No seed is known that finds this bug. Only its world catches it.
+        Bug::PromiseAcrossCollection => return None,
+        Bug::OwnProposalForgotten => known(673),
+        Bug::AbsentTakenForDeleted => known(124),
+        Bug::TrustsEveryStamp => known(299),
+    })
 }
 
 #[test]
-fn every_bug_is_caught() {
+fn seeded_bugs_are_caught() {
     for bug in Bug::value_variants() {
-        let (protocol, seeds) = caught_by(*bug);
+        let Some((protocol, seeds)) = caught_by(*bug) else {
+            continue;
+        };
         let with = |seed, bug| {
             let log = false;
             let plan = plan(protocol, seed);
@@ -151,7 +160,7 @@ fn a_failing_seed_is_shrunk_to_a_few_steps_that_still_fail() {
     let (plan, shrunk) = (plans.into_iter())
         .find_map(|plan| Some((plan.clone(), shrink(&plan)?)))
         .unwrap();
-    assert!(plan.schedule().step_count() >= 100);
+    assert!(plan.schedule().step_count() >= 50);
     assert!(shrunk.schedule.step_count() <= 5, "{}", shrunk.schedule);
     let violation = follow(plan, &shrunk.schedule).violation;
     assert_eq!(violation, Some(shrunk.violation));

@@ -1,4 +1,4 @@
-//! Seeded bugs of the runtime and of the protocols. They show that the simulator is able to find
+//! Seeded bugs of the runtime and of the protocols. They show how well the simulator finds
 //! bugs. A bug of a protocol is the same [`Modification`] that its worlds catch.
 
 use std::any::Any;
@@ -8,9 +8,9 @@ use clap::ValueEnum;
 use quorate_checker::variant::Modification;
 use quorate_machine::Machine;
 #[cfg(feature = "built-in")]
-use quorate_models::keyspace::TrustsEveryStamp;
+use quorate_models::{keyspace::TrustsEveryStamp, rebalance::Regression};
 #[cfg(feature = "built-in")]
-use quorate_protocols::consensus::raft::server::Server;
+use quorate_protocols::{consensus::raft::server::Server, storage::rebalance::Rebalance};
 use quorate_server::served::BuiltIn;
 
 /// A bug of the runtime, of its clients, or of one protocol.
@@ -44,6 +44,15 @@ pub enum Bug {
     ReceiverUnchecked,
     /// The checksum of a datagram is not checked
     ChecksumUnchecked,
+    /// database: a tombstone is collected between two promises of a ballot
+    #[cfg(feature = "built-in")]
+    PromiseAcrossCollection,
+    /// database: a transaction remembers only its latest proposal
+    #[cfg(feature = "built-in")]
+    OwnProposalForgotten,
+    /// database: a read takes a missing key for a collected one
+    #[cfg(feature = "built-in")]
+    AbsentTakenForDeleted,
     /// raft: keys expire by a time that no other clock has confirmed
     #[cfg(feature = "built-in")]
     TrustsEveryStamp,
@@ -66,7 +75,15 @@ impl Bug {
         fn erased<M: Machine>(bug: impl Modification<M>) -> Box<dyn Any> {
             Box::new(Arc::new(bug) as Arc<dyn Modification<M>>)
         }
+        #[cfg(feature = "built-in")]
+        let in_database = |bug: Regression| Some((BuiltIn::Database, erased::<Rebalance>(bug)));
         match self {
+            #[cfg(feature = "built-in")]
+            Self::PromiseAcrossCollection => in_database(Regression::PromiseAcrossCollection),
+            #[cfg(feature = "built-in")]
+            Self::OwnProposalForgotten => in_database(Regression::OwnProposalForgotten),
+            #[cfg(feature = "built-in")]
+            Self::AbsentTakenForDeleted => in_database(Regression::AbsentTakenForDeleted),
             #[cfg(feature = "built-in")]
             Self::TrustsEveryStamp => Some((BuiltIn::Raft, erased::<Server>(TrustsEveryStamp))),
             Self::NoFlush

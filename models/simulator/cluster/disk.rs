@@ -166,6 +166,14 @@ impl SimulatedDisk {
         content.next_write_fails = false;
     }
 
+    /// True if a write in progress has more than one sector, so that a power cut can tear it.
+    pub(super) fn can_tear(&self) -> bool {
+        self.0.borrow().pending.iter().any(|change| {
+            matches!(change, Change::Write { offset, bytes, .. }
+                if offset % SECTOR + bytes.len() > SECTOR)
+        })
+    }
+
     /// Makes the next write fail.
     pub(super) fn fail_next_write(&self) {
         self.0.borrow_mut().next_write_fails = true;

@@ -19,7 +19,7 @@ use quorate_server::member::requests::Request;
 use quorate_server::served::Limit;
 use quorate_server::settings::Settings;
 
-use super::chance::{up_to, with_tail};
+use super::chance::{one_in, up_to, with_tail};
 use super::disk::SimulatedDisk;
 use super::network::{Links, correct_checksum, flip_bit, readdress};
 use super::process::{Boot, Process, StartError};
@@ -47,7 +47,7 @@ pub(super) struct Host {
     clock_error_ms: i64,
     /// The time for which the monotonic clock has stood still, in all.
     stopped: Duration,
-    /// The nodes that lose power during this node's next flush, and for how long.
+    /// The nodes that lose power during one of this node's next flushes, and for how long.
     power_cut_in_flush: Option<(NodeSet, Duration)>,
 }
 
@@ -234,14 +234,7 @@ impl Simulation {
         if activity.begins_flush {
             let time = self.flush_time(node);
             self.schedule(time, Event::Flushed { node, boot });
-            if let Some((nodes, lasts)) = self.nodes[node].power_cut_in_flush.take()
-                && self.phase == Phase::Faults
-            {
-                self.tally.count("power cuts in a flush");
-                let how = Crash::PowerCut;
-                let delay = up_to(&mut self.rng(("power", node, millis(self.now))), time);
-                self.schedule(delay, Event::Step(Action::Crash { nodes, how, lasts }));
-            }
+            self.cut_power_in_flush(node, time);
         }
         if activity.begins_snapshot {
             self.tally.count("snapshots of journals");
@@ -261,6 +254,23 @@ impl Simulation {
             }
         }
         self.take_replies(node);
+    }
+
+    /// Cuts the power during a flush that has just begun and takes `time`, if a step has asked for
+    /// that. The cut prefers a flush that it can tear, because few flushes are so long.
+    fn cut_power_in_flush(&mut self, node: usize, time: Duration) {
+        let Some((nodes, lasts)) = self.nodes[node].power_cut_in_flush else {
+            return;
+        };
+        let mut rng = self.rng(("power", node, millis(self.now)));
+        if self.phase == Phase::Faults && (self.nodes[node].disk.can_tear() || one_in(&mut rng, 8))
+        {
+            self.nodes[node].power_cut_in_flush = None;
+            self.tally.count("power cuts in a flush");
+            let how = Crash::PowerCut;
+            let crash = Event::Step(Action::Crash { nodes, how, lasts });
+            self.schedule(up_to(&mut rng, time), crash);
+        }
     }
 
     fn flush_time(&self, node: usize) -> Duration {

@@ -132,7 +132,7 @@ pub(super) enum Action {
         how: Crash,
         lasts: Duration,
     },
-    /// The power of `nodes` fails during the next flush of `node`.
+    /// The power of `nodes` fails during one of the next flushes of `node`.
     PowerCutInFlush {
         node: usize,
         nodes: NodeSet,
@@ -346,7 +346,7 @@ impl fmt::Display for Action {
             },
             Self::PowerCutInFlush { node, nodes, lasts } => write!(
                 f,
-                "in the next flush of n{node}, the power of {nodes} fails for {lasts:.0?}"
+                "in a coming flush of n{node}, the power of {nodes} fails for {lasts:.0?}"
             ),
             Self::Pause {
                 node,

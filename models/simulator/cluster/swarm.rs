@@ -36,8 +36,7 @@ const REQUEST_IDS_MAX: usize = 16;
 const NODES_MAX: usize = 7;
 /// A timeout that is longer than this outlasts every command, and so paces background work.
 const COMMAND_MS: u32 = 3_000;
-/// A timeout from this one on is slow. In half of the runs, the timeouts are *inverted*: all slow
-/// ones are shortened, and most others are lengthened.
+/// A timeout from this one on is slow.
 const SLOW_MS: u32 = 500;
 /// The least value to which a timeout is scaled. A healthy cluster still works with it.
 const TIMEOUT_MS_MIN: u32 = 20;
@@ -130,7 +129,7 @@ impl Swarm<'_> {
         let Self { rng, setup, .. } = self;
         setup.clients = pick(rng, &[4, 16, 50, 50]);
         setup.patience = pick_ms(rng, &[800, 3_000, 3_000]);
-        setup.length = pick_ms(rng, &[1_000, 1_500, 2_500, 2_500, 4_000, 8_000]);
+        setup.length = pick_ms(rng, &[1_000, 1_000, 2_000, 2_000, 3_000, 6_000]);
         setup.latency = pick_ms(rng, &[0, 0, 0, 2, 10, 30]);
         setup.jitter = pick_ms(rng, &[1, 1, 1, 5, 30, 90]);
         setup.flush_time = pick_ms(rng, &[1, 1, 4, 15]);
@@ -176,8 +175,12 @@ impl Swarm<'_> {
         }
     }
 
-    /// Scales each timeout on its own, so that any two timers may change their order. In particular
-    /// background work gets so fast, and retries so slow, that the work falls inside calls.
+    /// Scales the timeouts, so that any two timers may change their order.
+    ///
+    /// - In half of the runs they are *inverted*: background work gets so fast, and retries so
+    ///   slow, that the work falls inside calls.
+    /// - In a quarter they are *hasty*: all are so short that members give up on each other.
+    /// - In the rest, each one is shortened, lengthened or kept on its own.
     ///
     /// A steady load must meet no error, so it keeps the timeouts for which a call may wait.
     fn draw_timeouts(&mut self) {
@@ -187,6 +190,7 @@ impl Swarm<'_> {
         let has_load = self.ending.is_none();
         let may_lengthen = self.is_unconstrained();
         let is_inverted = !has_load && self.rng.bool();
+        let is_hasty = !has_load && !is_inverted && self.rng.bool();
         let mut cluster = self.cluster();
         let deployment = self.protocol.deployment();
         let defaults = deployment.timeouts(&cluster);
@@ -194,6 +198,7 @@ impl Swarm<'_> {
             let (min, max) = match self.rng.u32(..3) {
                 _ if default > COMMAND_MS && has_load => (100, 200),
                 _ if default > COMMAND_MS => (TIMEOUT_MS_MIN, 80),
+                _ if is_hasty => (default.min(TIMEOUT_MS_MIN).max(default / 16), default / 4),
                 _ if default >= SLOW_MS && is_inverted => (default / 16, default / 8),
                 0 | 1 if is_inverted && may_lengthen && default < SLOW_MS => {
                     (4 * default, TIMEOUT_FACTOR_MAX * default)
@@ -235,11 +240,11 @@ impl Swarm<'_> {
         let classes = classes.map(|(class, forms)| (*class, some_forms(rng, forms)));
         let classes: Vec<(Class, Vec<Form>)> = classes.collect();
         let classes = subset(rng, &classes.iter().collect::<Vec<_>>());
+        let calls = pick(rng, &[50, 100, 100, 200, 300]).min(self.protocol.calls_max());
         let window = Window {
-            width: pick(rng, &[1, 2, 3, 8, 20, 20]),
+            width: pick(rng, &[1, 2, 3, 5, 8, 20]).min(u64::from(calls) / 10),
             stride: pick(rng, &[3, 4, 6, 10, 40]),
         };
-        let calls = pick(rng, &[100, 200, 300, 400]).min(self.protocol.calls_max());
         let moves = pick(rng, &[0, 10, 100]);
         let may_carry = self.profile.deduplication != Deduplication::PerMember;
         let padding = pick(rng, &[0, self.protocol.promises().long_value]);
@@ -428,9 +433,9 @@ impl Swarm<'_> {
         let is_guarded = self.setup.has_keys && !self.has_spares;
         let tolerates_wrong_clock =
             settings.lease_drift_ms.is_none() && (is_guarded || !self.profile.has_keyspace());
-        if one_in(&mut self.rng, 4) {
+        if one_in(&mut self.rng, 3) {
             let tolerance_ms = settings.clock_tolerance_ms.unwrap_or(1_000);
-            let skew_ms = any_magnitude(&mut self.rng, 2, tolerance_ms.into()).cast_signed() / 2;
+            let skew_ms = any_magnitude(&mut self.rng, 10, tolerance_ms.into()).cast_signed() / 2;
             for node in 0..nodes {
                 let error_ms = self.rng.i64(-skew_ms..=skew_ms);
                 self.at_start(Action::Clock { node, error_ms });
@@ -440,18 +445,16 @@ impl Swarm<'_> {
             return;
         }
         let node = self.rng.usize(..nodes);
-        if one_in(&mut self.rng, 8) {
+        // Clocks matter most where keys expire.
+        let rarity = if self.profile.has_keyspace() { 2 } else { 8 };
+        if one_in(&mut self.rng, rarity) {
             self.repeat(&[500, 3_000], |rng| {
                 let size_ms = any_magnitude(rng, 10, 20_000).cast_signed();
                 let error_ms = size_ms * rng.i64(-1..=1);
                 Action::Clock { node, error_ms }
             });
         }
-        // Clocks matter most where keys expire.
-        if one_in(
-            &mut self.rng,
-            if self.profile.has_keyspace() { 2 } else { 8 },
-        ) {
+        if one_in(&mut self.rng, rarity) {
             let length = self.setup.length;
             self.repeat(&[500, 2_000], |rng| Action::Pause {
                 node,
@@ -510,16 +513,22 @@ impl Swarm<'_> {
 
 /// The times of the calls, in order. Each comes with true if it follows the call before it in a
 /// burst.
+///
+/// Most runs have lulls, in which nobody calls. Calls that are still under way then meet background
+/// work and healing links, and no later call overtakes them.
 fn draw_times(rng: &mut Rng, calls: u32, length: Duration) -> Vec<(Duration, bool)> {
     let percent_following = pick(rng, &[0, 0, 50, 80]);
     let spread = pick_ms(rng, &[0, 3, 30]);
+    let period = pick_ms(rng, &[300, 600, 1_000]);
+    let busy = period * pick(rng, &[1, 1, 2, 4]) / 4;
+    let periods = u32::try_from(length.as_millis() / period.as_millis()).unwrap_or(1);
     let mut times: Vec<(Duration, bool)> = Vec::new();
     while times.len() < calls as usize {
         times.push(match times.last() {
             Some((last, _)) if rng.u32(..100) < percent_following => {
                 (length.min(*last + up_to(rng, spread)), true)
             }
-            Some(_) | None => (up_to(rng, length), false),
+            Some(_) | None => (period * rng.u32(..periods) + up_to(rng, busy), false),
         });
     }
     times.sort_unstable();
