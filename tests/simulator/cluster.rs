@@ -124,7 +124,7 @@ fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
         Bug::ClientIdsReused => (BuiltIn::Raft, 0..100),
         // No seed is known that finds this bug. Only its world catches it.
         Bug::PromiseAcrossCollection => return None,
-        Bug::OwnProposalForgotten => known(673),
+        Bug::OwnProposalForgotten => known(104_214),
         Bug::AbsentTakenForDeleted => known(124),
         Bug::TrustsEveryStamp => known(299),
     })
