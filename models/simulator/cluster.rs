@@ -15,7 +15,7 @@
 //! 3. The *ending* is one of these: a member fails permanently, a cut lasts, all keys are deleted
 //!    and their storage must be freed, or clients keep up a steady load.
 //!
-//! A failing schedule can be [shrunk](shrink). [`Bug`] lists bugs that can be put in on purpose,
+//! A failing schedule can be [shrunk](shrink()). [`Bug`] lists bugs that can be put in on purpose,
 //! to measure what the simulation catches. A [`Scenario`] is a run whose faults are scripted.
 
 use std::cmp::{Ordering, Reverse};
