@@ -259,9 +259,9 @@ pub(super) struct Window {
 /// A lasting trouble of one member, which must not take the service from the others.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Nuisance {
-    /// Its links are slower by this much.
+    /// The links of the member are slower by this much.
     Slow(Duration),
-    /// It is killed and started again at this interval.
+    /// The member is killed and started again at this interval.
     Restarts(Duration),
 }
 
