@@ -2,7 +2,7 @@
 //! leads and whatever is written between its attempts.
 
 use quorate_checker::prefix::{N0, client_calls};
-use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Setting};
+use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Setting, Timer};
 use quorate_values::kv::{self, Reply, RequestId};
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
@@ -157,6 +157,8 @@ pub(super) fn worlds() -> Vec<Check> {
             waiting(&Variant::correct)
                 .named("cp-waiting-commands")
                 .describe("CP: two nodes that keep the record of one client; three increments wait")
+                .never(kind!(call Call::Command))
+                .never(kind!(fire Timer::Retry))
         }),
         Check::holds(|| {
             world(3, 2, &[&[Increment, Retry]], &Variant::correct)

@@ -112,10 +112,10 @@ impl<'a> Replica<'a> {
                 operation, ballot, ..
             } => !self.can_be_preempted(*operation, *ballot),
             Message::TooOld { operation, .. } => match self.task(*operation) {
-                Some(Task::Transact(transaction)) => {
-                    let from = envelope.from;
-                    matches!(transaction.phase, Phase::Commit { stored, .. } if stored.contains(from))
-                }
+                Some(Task::Transact(transaction)) => match transaction.phase {
+                    Phase::Commit { stored, .. } => stored.contains(envelope.from),
+                    Phase::Wait | Phase::Prepare { .. } | Phase::Propose { .. } => false,
+                },
                 _ => !self.awaits_written(*operation, envelope.from),
             },
             Message::Entries {

@@ -12,8 +12,8 @@ quorate_values::timeouts! {
         /// The time between the heartbeats of a leader, which also repair the loss of a message.
         heartbeat_ms = 30,
         /// The time within which a majority must answer a leader, or the leader steps down. It is
-        /// also the length of a learner's round: one that lags by less can be promoted, and one that
-        /// lags by twice as much cannot.
+        /// also the length of a learner's round: one that lags by less can be promoted, and one
+        /// that lags by twice as much cannot.
         quorum_check_ms = 300,
         /// The shortest time after which a leader gives up a transfer of its leadership; the
         /// longest is twice that. The leader takes no commands meanwhile.

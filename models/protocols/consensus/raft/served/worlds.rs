@@ -774,9 +774,11 @@ fn fewer_members() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(|| {
             let world = promoting_under_writes("served-promotion-under-writes", CORRECT);
-            without(&[HEARTBEATS, GIVING_UP, POLL_TIMEOUTS], world).describe(
-                "as served: one member promotes a learner, while writes commit without it",
+            without(
+                &[ELECTIONS, HEARTBEATS, RETRIES, GIVING_UP, POLL_TIMEOUTS],
+                world,
             )
+            .describe("as served: one member promotes a learner, while writes commit without it")
         }),
         Check::holds_by_subsumption(|| {
             let world = growing_with_leases("served-growing-with-leases");
