@@ -223,13 +223,16 @@ impl<'a> Fields<'a> {
         }
         let is_long =
             LINE_MAX < length && 1 < children.iter().filter(|(is_quiet, _)| !is_quiet).count();
-        let children = children
-            .into_iter()
-            .map(|(is_quiet, html)| match (is_quiet, is_long) {
+        // Neighbours that are quiet share one element, which keeps the pages small.
+        let runs = children.chunk_by(|left, right| left.0 && right.0);
+        let children = runs.map(|run| {
+            let html: String = run.iter().map(|(_, html)| html.as_str()).collect();
+            match (run[0].0, is_long) {
                 (true, _) => format!("<span class=q>{html}</span>"),
                 (false, true) => format!("<span class=line>{html}</span>"),
                 (false, false) => html,
-            });
+            }
+        });
         (
             escape(new.head) + &gone + &children.collect::<String>() + &escape(new.tail),
             length,
