@@ -42,8 +42,11 @@ fn assert_refuses(members: &Members, id: usize, side: &str) {
 }
 
 fn assert_nothing_expired(members: &Members, id: usize) {
-    // A member may have to wait for an election, or for a new reading of a corrected clock.
-    eventually("a reply", || members.ask(id, "SET other 1") == "OK");
+    // A member may have to wait for an election, or for a new reading of a corrected clock. Only a
+    // command that depends on time waits for both.
+    eventually("a reply", || {
+        members.ask(id, "SET other 1 EX 86400") == "OK"
+    });
     assert_eq!(members.ask(id, "GET session"), "alice");
     assert_eq!(members.ask(id, "GET lock"), "first");
 }

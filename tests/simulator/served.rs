@@ -25,7 +25,7 @@ use quorate_server::settings::{Cluster, Member, Settings};
 /// The fields that name nodes or hold their keys. They are not compared, except for the sizes of
 /// their quorums: see [`has_served_quorums`].
 const NODES: &str = "me members spares nodes nearby first placement quorums sizes keys authority \
-                     resource holders store caches server batchers";
+                     racks resource holders store caches server batchers";
 
 /// The fields that hold sizes. Their numbers may differ, and nothing else about them. Zero does not
 /// count as a size: it turns a mechanism off.
@@ -36,7 +36,7 @@ const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept
                      batch_max block_size radix retries_max bypassed_max \
                      neighbours_max helpers updates_max update_pings suspicion_periods \
                      max fan_bits bucket_max delivered_max handover_keys_max chunk_keys_max \
-                     missed_polls_max flight_bytes_max short_bytes_max \
+                     collected_keys_max missed_polls_max flight_bytes_max short_bytes_max \
                      lifetime_ticks kept_ticks \
                      items_max bytes_max item_bytes_max room queue_max page_items_max";
 
