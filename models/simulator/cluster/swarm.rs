@@ -310,7 +310,8 @@ impl Swarm<'_> {
                 });
             }
         }
-        if one_in(&mut self.rng, 4) {
+        // The few calls of a protocol of your own leave crashes nothing to suppress.
+        if self.is_own() || one_in(&mut self.rng, 4) {
             self.draw_crashes();
         }
         let nodes = self.setup.nodes();
