@@ -15,7 +15,7 @@ use crate::outline::{Definition, Lines, Name, Outline, Qualifier};
 
 /// The names of enums whose variants are seeded bugs. In a file called `bugs.rs`, every enum counts
 /// as such, whatever its name.
-const ENUMS: [&str; 4] = ["Bug", "Rule", "Early", "Encoding"];
+const ENUMS: [&str; 5] = ["Regression", "Bug", "Rule", "Early", "Encoding"];
 
 /// The file with the bugs that can be seeded into any machine.
 const SHARED_BUGS: &str = "models/protocols/common/trials.rs";

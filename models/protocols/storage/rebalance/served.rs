@@ -61,6 +61,7 @@ use ledger::Ledger;
 use placement::{PLACED, is_placed};
 use probes::{IGNORED, LIMITED, Probed, REFUSED};
 use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS, TIMED};
+use regressions::Described;
 pub use regressions::Regression;
 
 /// The time limit of a recovery: enough for three collections of tombstones, and for the repair
@@ -1110,20 +1111,7 @@ pub(super) fn worlds() -> Vec<Check> {
 /// A check that `bug` violates `property`. The world checks no other property, since most of
 /// these bugs violate several.
 fn seeded<G: Ghost<Variant<Database>>>(
-    bug: Bug,
-    property: &'static str,
-    world: fn(&str, Make<'_, Rebalance>) -> Model<G>,
-) -> Check {
-    Check::violates(property, move || {
-        world(&name_of(bug), &with(bug))
-            .only(&[property])
-            .describe(bug.description())
-    })
-}
-
-/// As [`seeded`], for a wrong answer that the database once gave.
-fn regression<G: Ghost<Variant<Database>>>(
-    bug: Regression,
+    bug: impl Described,
     property: &'static str,
     world: fn(&str, Make<'_, Rebalance>) -> Model<G>,
 ) -> Check {
@@ -1137,17 +1125,17 @@ fn regression<G: Ghost<Variant<Database>>>(
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn bugs() -> Vec<Check> {
     vec![
-        regression(
+        seeded(
             Regression::PromiseAcrossCollection,
             AS_ONE_MAP,
             collection::increment,
         ),
-        regression(
+        seeded(
             Regression::OwnProposalForgotten,
             LINEARIZABLE,
             contention::proposed_twice,
         ),
-        regression(
+        seeded(
             Regression::AbsentTakenForDeleted,
             AS_ONE_MAP,
             collection::other_key,

@@ -5,13 +5,13 @@ use quorate_storage::rebalance::{Call, Message, Proposal, Rebalance, Timer};
 
 use super::deployment::stamp;
 use super::properties::has_open_proposal;
-use super::regressions::{fence_ignoring, retain_proposals};
+use super::regressions::{Described, fence_ignoring, retain_proposals};
 use crate::prelude::*;
 
 /// A stamp that is later than any collection in a world.
 const LATER: Stamp = stamp(900);
 
-/// A seeded bug. [`Bug::description`] describes each bug.
+/// A seeded bug. [`Described::description`] describes each bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     ConditionIgnored,
@@ -42,8 +42,8 @@ pub(super) enum Bug {
     FirstMemberAnswersPolls,
 }
 
-impl Bug {
-    pub(super) fn description(self) -> &'static str {
+impl Described for Bug {
+    fn description(self) -> &'static str {
         match self {
             Self::ConditionIgnored => "a compare-and-set expects whatever its coordinator has",
             Self::DroppedUnfenced => "a replica drops its tombstones without asking the others",
@@ -79,7 +79,9 @@ impl Bug {
             Self::FirstMemberAnswersPolls => "only the first member tells others of missed steps",
         }
     }
+}
 
+impl Bug {
     /// True if a node with this bug does nothing with the input.
     fn ignores(self, me: NodeId, state: &State<Rebalance>, input: &Input<Rebalance>) -> bool {
         let is_first = me == NodeId(0);

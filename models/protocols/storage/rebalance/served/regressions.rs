@@ -20,9 +20,14 @@ pub enum Regression {
     AbsentTakenForDeleted,
 }
 
-impl Regression {
+/// A seeded bug of the served database that can describe itself.
+pub(super) trait Described: Modification<Rebalance> + Copy {
     /// The bug in a sentence.
-    pub fn description(self) -> &'static str {
+    fn description(self) -> &'static str;
+}
+
+impl Described for Regression {
+    fn description(self) -> &'static str {
         match self {
             Self::PromiseAcrossCollection => {
                 "a tombstone is collected between two promises of a ballot"
