@@ -131,8 +131,8 @@ fn replayed_traces_fit_the_schema_and_equal_searched_ones() {
         let is_other = path.ends_with("schema.json") || path.ends_with("resolvers.json");
         assert!(is_other || fits(&text.parse().unwrap(), &ALL), "{path:?}");
     }
-    // A stored trace stays when the search finds another one of the same length. So these traces are
-    // short, and have few such alternatives.
+    // A stored trace stays when the search finds another one of the same length. So these traces
+    // are short, and have few such alternatives.
     for name in [
         "raft/answer-from-before-removal",
         "register/no-retries",
