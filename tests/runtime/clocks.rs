@@ -7,7 +7,8 @@ use quorate_server::ports::redis::remote::display;
 
 use crate::members::{Members, eventually};
 
-const THIRTY_DAYS_MS: i64 = 30 * 86_400_000;
+const DAY_MS: i64 = 86_400_000;
+const THIRTY_DAYS_MS: i64 = 30 * DAY_MS;
 
 /// A cluster whose members have compared their clocks, with a key and a lock that live for 14 days.
 fn with_expiring_keys(protocol: &str, count: usize, options: &str) -> Members {
@@ -53,8 +54,10 @@ fn assert_nothing_expired(members: &Members, id: usize) {
 
 fn each_member_in_turn_has_a_wrong_clock(protocol: &str, count: usize) {
     let members = with_expiring_keys(protocol, count, "");
-    for id in 0..count {
-        for (error_ms, side) in [(THIRTY_DAYS_MS, "ahead of"), (-THIRTY_DAYS_MS, "behind")] {
+    // Each member errs by another amount. Otherwise its clock could agree with its last reading of
+    // the previous member's wrong clock, and those would be two wrong clocks.
+    for (id, days) in (0..count).zip(30..) {
+        for (error_ms, side) in [(days * DAY_MS, "ahead of"), (-days * DAY_MS, "behind")] {
             set_clock(&members, id, error_ms);
             assert_refuses(&members, id, side);
             assert_nothing_expired(&members, (id + 1) % count);
