@@ -346,6 +346,15 @@ impl Check {
         }
     }
 
+    /// Builds the world with this property alone, whatever the check expects. Returns `None` if the
+    /// world has no such property. For example, this shows at which step a seeded bug first leaves
+    /// the [specification](crate::refinement).
+    pub fn world_with_only(&self, property: &str) -> Option<AnyWorld> {
+        let world = (self.make)();
+        let has_it = world.properties().iter().any(|it| it.name == property);
+        has_it.then(|| world.only(&[property]))
+    }
+
     /// The name, unique within a protocol.
     pub fn name(&self) -> String {
         self.world().name

@@ -18,5 +18,6 @@ pub use crate::world::action::Cut;
 pub use crate::world::calls::{LINEARIZABLE, RETURNS, WorldOf};
 pub use crate::world::ghost::{Ghost, NoGhost};
 pub use crate::world::network::Network;
+pub use crate::world::refinement::REFINES;
 pub use crate::world::scope::{observed, of_clients, of_nodes};
 pub use crate::world::{TransitionKind, World, kind};

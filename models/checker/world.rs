@@ -31,6 +31,7 @@ pub mod causality;
 pub mod ghost;
 pub mod prefix;
 pub mod property;
+pub mod refinement;
 pub mod scope;
 pub(crate) mod transition_kind;
 
@@ -77,8 +78,8 @@ pub use crate::world::transition_kind::TransitionKind;
 /// properties to check.
 ///
 /// The methods that build a world are grouped by subject: [clients](#clients), [faults](#faults),
-/// [safety](#safety), [progress](#progress), [bounds](#bounds), [reductions](#reductions) and
-/// [seeded bugs](#seeded-bugs).
+/// [safety](#safety), [refinement](#refinement), [progress](#progress), [bounds](#bounds),
+/// [reductions](#reductions) and [seeded bugs](#seeded-bugs).
 ///
 /// No method of the builder panics. A mistake, such as two properties with one name, is reported
 /// when the world is checked: see [`AnyWorld::validate`].

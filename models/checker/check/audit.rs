@@ -90,6 +90,9 @@ pub(super) fn premises(
     if let Some(assumption) = &world.assumption {
         premises.push(format!("the assumption that {}", assumption.words));
     }
+    if let Some(reason) = world.broken_assumption() {
+        premises.push(format!("no proved specification, since {reason}"));
+    }
     premises.extend(world.premises.iter().cloned());
     Ok(premises)
 }

@@ -53,7 +53,9 @@ pub(crate) fn consequences(
             lines.push(format!("lost from {from} to {to}: {:?}", lost.message));
         }
     }
-    lines.extend(next.environment.failure.as_deref().map(failure));
+    if let Some(failed) = &next.environment.failure {
+        lines.extend(failure(failed).lines().map(String::from));
+    }
     lines
 }
 
@@ -61,6 +63,7 @@ pub(crate) fn failure(Failure { node, kind, .. }: &Failure) -> String {
     match kind {
         FailureKind::Panic(words) => format!("{node} panics: {words}"),
         FailureKind::Invariant => format!("{node} violates its local invariant"),
+        FailureKind::Refinement(words) => format!("{node} leaves the specification: {words}"),
     }
 }
 

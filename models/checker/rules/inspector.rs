@@ -253,8 +253,7 @@ impl<'w> Inspector<'w> {
     }
 
     fn compute(&self, at: At<'_>, detail: Detail) -> Option<Effect> {
-        let machine = self.world.machine(at.id)?;
-        machine.step(self.world.faults.disk, at.id, at.before, at.input, detail)
+        self.world.step(at.id, at.before, at.input, detail)
     }
 
     /// Detects a field that `Hash` or `Eq` wrongly ignores. If the node `after` a step has the same

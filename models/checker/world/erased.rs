@@ -21,6 +21,7 @@ use crate::world::memo::Memo;
 use crate::world::node::AnyMachine;
 use crate::world::prefix::AnyStep;
 use crate::world::property::{Condition, Kind, Property, Scope};
+use crate::world::refinement::Tie;
 use crate::world::state::{FailureKind, Parts};
 use crate::world::transition_kind::TransitionKind;
 use crate::world::value::AnyValue;
@@ -65,6 +66,8 @@ pub struct AnyWorld {
     pub(crate) is_recovering: bool,
     /// The [`Specification`](crate::world::calls::Specification), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
+    /// The judge of [`World::refines`], or the reason of [`World::outside_specification`].
+    pub(super) tie: Option<Tie>,
     /// True for the world of a seeded bug, whose steps and reductions are not tested against the
     /// [rules](crate::error::Rule). A bug may break those rules on purpose, say by erasing the
     /// disk. Skipping the tests is safe, because such a world passes only with a counterexample,
@@ -104,6 +107,7 @@ impl Clone for AnyWorld {
             recovery_machines: self.recovery_machines.clone(),
             is_recovering: self.is_recovering,
             specification: self.specification.clone(),
+            tie: self.tie.clone(),
             expects_violation: self.expects_violation,
             bounds_timers: self.bounds_timers,
             premises: self.premises.clone(),
@@ -139,6 +143,7 @@ impl AnyWorld {
             recovery_machines: None,
             is_recovering: false,
             specification: None,
+            tie: None,
             expects_violation: false,
             bounds_timers: false,
             premises: Vec::new(),
@@ -146,18 +151,19 @@ impl AnyWorld {
             recovering: OnceLock::new(),
             memo: Memo::default(),
         };
-        let without = |is_it: fn(&FailureKind) -> bool| {
-            let condition = move |parts: &Parts<'_>| {
-                let failure = parts.environment.failure.as_ref();
-                failure.is_none_or(|failure| !is_it(&failure.kind))
-            };
-            Condition::Of(Scope::Observed, Arc::new(condition))
-        };
-        let panics = without(|kind| matches!(kind, FailureKind::Panic(_)));
-        world.add_property(NO_PANIC, Kind::Always, panics);
-        let breaks = without(|kind| *kind == FailureKind::Invariant);
-        world.add_property(INVARIANTS, Kind::Always, breaks);
+        world.forbid_failure(NO_PANIC, |kind| matches!(kind, FailureKind::Panic(_)));
+        world.forbid_failure(INVARIANTS, |kind| *kind == FailureKind::Invariant);
         world
+    }
+
+    /// Adds the safety property that no node ever fails in the way that `is_it` selects.
+    pub(super) fn forbid_failure(&mut self, name: &'static str, is_it: fn(&FailureKind) -> bool) {
+        let condition = move |parts: &Parts<'_>| {
+            let failure = parts.environment.failure.as_ref();
+            failure.is_none_or(|failure| !is_it(&failure.kind))
+        };
+        let condition = Condition::Of(Scope::Observed, Arc::new(condition));
+        self.add_property(name, Kind::Always, condition);
     }
 
     /// Clears the caches that were derived from this world, before the world is changed.

@@ -10,9 +10,10 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use quorate_machine::NodeId;
 
+use crate::world::AnyWorld;
 use crate::world::ghost::AnyGhost;
 use crate::world::input::NodeInput;
-use crate::world::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
+use crate::world::node::{AnyNode, Detail, Effect};
 use crate::world::state::AnyEnvelope;
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
@@ -83,11 +84,10 @@ impl Default for Memo {
     }
 }
 
-/// The node that takes an input: its machine, its kind of disk, its id and its state.
+/// The node that takes an input: its world, its id and its state.
 #[derive(Clone, Copy)]
 pub(crate) struct At<'a> {
-    pub(crate) machine: &'a dyn AnyMachine,
-    pub(crate) disk: DiskModel,
+    pub(crate) world: &'a AnyWorld,
     pub(crate) id: NodeId,
     pub(crate) node: &'a AnyNode,
 }
@@ -118,13 +118,8 @@ impl Memo {
     }
 
     fn look_up<T>(&self, at: At<'_>, input: &NodeInput<'_>, take: impl FnOnce(&Known) -> T) -> T {
-        let At {
-            machine,
-            disk,
-            id,
-            node,
-        } = at;
-        let compute = || Known::new(node, machine.step(disk, id, node, input, Detail::Quick));
+        let At { world, id, node } = at;
+        let compute = || Known::new(node, world.step(id, node, input, Detail::Quick));
         if !self.enabled {
             return take(&compute());
         }

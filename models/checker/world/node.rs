@@ -390,13 +390,13 @@ impl Debug for AnyNode {
     }
 }
 
-/// A panic or a violated local invariant at one node. It ends the run: no action is possible
-/// afterwards.
+/// A panic, a violated local invariant, or a step that the specification does not allow, at one
+/// node. A failure ends the run: no action is possible afterwards.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// The node that failed.
     pub node: NodeId,
-    /// Whether the node panicked or violated its invariant.
+    /// The way in which the node failed.
     pub kind: FailureKind,
     /// The file, line and column of a panic. Comparisons and traces leave the location out, so that
     /// moving a line of code changes neither a number of states nor a stored trace.
@@ -418,13 +418,15 @@ impl Hash for Failure {
     }
 }
 
-/// A kind of failure that every world detects, whatever properties its author has added.
+/// A kind of failure. Every world detects the first two, whatever properties its author has added.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FailureKind {
     /// A handler panicked, with this message.
     Panic(String),
     /// [`Machine::holds`] is false.
     Invariant,
+    /// The step does not [refine](crate::refinement) the specification, for this reason.
+    Refinement(String),
 }
 
 /// The fault model of disks.
@@ -456,7 +458,7 @@ pub(crate) struct Effect {
     pub(crate) timers: Vec<AnyValue>,
     /// The events that the node emitted, in order.
     pub(crate) events: Vec<AnyValue>,
-    /// A panic or a violated invariant.
+    /// The failure of the node in this step.
     pub(crate) failure: Option<Shared<Failure>>,
 }
 

@@ -44,6 +44,10 @@ impl AnyWorld {
             refuse("the condition of `.assuming(..)` is false from the start: correct it".into());
         }
         for (number, step) in (1..).zip(&self.prefix) {
+            // Nothing happens after a failure, so the world begins with it.
+            if state.environment.failure.is_some() {
+                break;
+            }
             let refuse_step = |mistake: &str| -> ! {
                 refuse(format!(
                     "step {number} of `.begins_after(..)`, `{step}`, {mistake}"
@@ -295,8 +299,7 @@ impl AnyWorld {
 
     fn at<'a>(&'a self, state: &'a WorldState, id: NodeId) -> Option<At<'a>> {
         Some(At {
-            machine: self.machine(id)?,
-            disk: self.faults.disk,
+            world: self,
             id,
             node: state.node(id)?,
         })
@@ -392,8 +395,7 @@ impl AnyWorld {
         node: NodeId,
         input: &NodeInput<'_>,
     ) -> Option<Effect> {
-        let at = self.at(last, node)?;
-        (at.machine).step(at.disk, at.id, at.node, input, Detail::Quick)
+        self.step(node, last.node(node)?, input, Detail::Quick)
     }
 
     /// Calls `visit` with every action that is possible in `last`, in a fixed order. Some actions

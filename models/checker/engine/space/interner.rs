@@ -409,8 +409,7 @@ impl<'w> Interner<'w> {
         let effect = if let Some(inspector) = &mut self.inspector {
             inspector.step(me, content, &input)?
         } else {
-            let disk = self.world.faults.disk;
-            self.world.machines[place].step(disk, me, content, &input, Detail::Quick)?
+            self.world.step(me, content, &input, Detail::Quick)?
         };
         let after = self.number_node(place, &effect.after);
         let sent = effect.sent.into_iter();

@@ -1,0 +1,26 @@
+//! From the text of a specification to its [meaning](crate::logic).
+//!
+//! `syntax.rs` has the grammar. `declarations.rs`, `statements.rs` and `formulas.rs` resolve names
+//! and infer sorts in `context.rs`. `rules.rs` says what each kind of formula may read.
+
+mod context;
+mod declarations;
+mod formulas;
+mod rules;
+mod statements;
+mod syntax;
+
+use crate::logic::System;
+use crate::source::{File, Mistake, Source};
+use context::Context;
+
+/// Reads a specification and its proof. Stops at the first mistake.
+pub(crate) fn read(source: &Source) -> Result<System, Mistake> {
+    let mut context = Context::new(source);
+    for file in [File::Specification, File::Proof] {
+        for declaration in syntax::parse(source.text(file), file)? {
+            context.declare(&declaration)?;
+        }
+    }
+    context.finish()
+}

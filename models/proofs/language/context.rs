@@ -1,0 +1,213 @@
+//! The names that are known while a specification is read, and the inference of sorts.
+
+use super::syntax::Name;
+use crate::logic::{Formula, SortId, SymbolId, System, Term, VariableId};
+use crate::source::{File, Mistake, Source, Span};
+
+/// The sort of a variable until its uses have shown it.
+const UNKNOWN: SortId = SortId::MAX;
+
+pub(super) struct Context<'a> {
+    pub(super) source: &'a Source,
+    pub(super) system: System,
+    pub(super) definitions: Vec<Definition>,
+    /// Every relation, function, quorum and definition, with the place of its declaration.
+    meanings: Vec<(String, Meaning, Span)>,
+    /// The parameters and the variables that are in scope, the innermost last.
+    pub(super) scope: Vec<VariableId>,
+    /// The variables of the current statement that no quantifier binds. `None` where the statement
+    /// can have no further ones.
+    pub(super) implicit: Option<Vec<VariableId>>,
+    /// The variables of the current statement whose sorts were not written.
+    untyped: Vec<(VariableId, Span)>,
+    /// Comparisons of the current statement, whose sorts are checked at its end.
+    compared: Vec<Compared>,
+    /// The names after `using`. They may name invariants that are declared later.
+    pub(super) used: Vec<(String, Span)>,
+}
+
+pub(super) struct Definition {
+    pub(super) parameters: Vec<VariableId>,
+    pub(super) body: Formula,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Meaning {
+    Symbol(SymbolId),
+    /// An index into [`System::quorums`].
+    Quorum(usize),
+    /// An index into [`Context::definitions`].
+    Definition(usize),
+}
+
+struct Compared {
+    terms: [Term; 2],
+    needs_order: bool,
+    span: Span,
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn new(source: &'a Source) -> Self {
+        Self {
+            source,
+            system: System::default(),
+            definitions: Vec::new(),
+            meanings: Vec::new(),
+            scope: Vec::new(),
+            implicit: None,
+            untyped: Vec::new(),
+            compared: Vec::new(),
+            used: Vec::new(),
+        }
+    }
+
+    pub(super) fn define(&mut self, name: &Name<'_>, meaning: Meaning) -> Result<(), Mistake> {
+        if let Some((_, _, span)) = self.meanings.iter().find(|known| known.0 == name.it) {
+            let place = self.source.place(*span);
+            let message = format!("`{}` is declared at {place} too: rename one", name.it);
+            return Err(name.span.mistake(message));
+        }
+        self.meanings.push((name.it.into(), meaning, name.span));
+        Ok(())
+    }
+
+    pub(super) fn is_defined(&self, name: &str) -> bool {
+        self.meanings.iter().any(|known| known.0 == name)
+    }
+
+    pub(super) fn meaning(&self, name: &Name<'_>) -> Result<Meaning, Mistake> {
+        let found = self.meanings.iter().find(|known| known.0 == name.it);
+        found.map(|known| known.1).ok_or_else(|| {
+            let variables = &self.system.vocabulary.variables;
+            let parameters = self.scope.iter().map(|it| variables[*it].name.as_str());
+            let known = self.meanings.iter().map(|known| known.0.as_str());
+            let remedy = "declare it above this line, make it a parameter, or write it in upper \
+                          case to mean \"for all\"";
+            unknown(name, known.chain(parameters), remedy)
+        })
+    }
+
+    /// The file that declares a symbol.
+    pub(super) fn file_of(&self, symbol: SymbolId) -> Option<File> {
+        let name = &self.system.vocabulary.symbols[symbol].name;
+        let found = self.meanings.iter().find(|known| known.0 == *name);
+        found.map(|known| known.2.file)
+    }
+
+    pub(super) fn sort(&self, name: &Name<'_>) -> Result<SortId, Mistake> {
+        let names = || self.system.vocabulary.sorts.iter().map(|it| &*it.name);
+        let remedy = format!("declare it above this line, by `sort {}`", name.it);
+        let found = names().position(|known| known == name.it);
+        found.ok_or_else(|| unknown(name, names(), &remedy))
+    }
+
+    /// Creates a variable. Without a sort, its uses in the current statement must show one.
+    pub(super) fn new_variable(&mut self, name: &Name<'_>, sort: Option<SortId>) -> VariableId {
+        let vocabulary = &mut self.system.vocabulary;
+        let variable = vocabulary.new_variable(name.it, sort.unwrap_or(UNKNOWN));
+        if sort.is_none() {
+            self.untyped.push((variable, name.span));
+        }
+        variable
+    }
+
+    /// The parameter or variable of this name that is in scope.
+    pub(super) fn variable(&self, name: &str) -> Option<VariableId> {
+        let variables = &self.system.vocabulary.variables;
+        let known = self.scope.iter().chain(self.implicit.iter().flatten());
+        known.copied().find(|it| variables[*it].name == name)
+    }
+
+    fn sort_of(&self, term: &Term) -> Option<SortId> {
+        let vocabulary = &self.system.vocabulary;
+        match term {
+            Term::Variable(it) => Some(vocabulary.sort_of(*it)).filter(|sort| *sort != UNKNOWN),
+            Term::Zero => None,
+            Term::Apply(symbol, _) => Some(vocabulary.symbols[*symbol].columns.last()?.sort),
+        }
+    }
+
+    /// Requires a term to have a sort. A variable whose sort is still unknown takes it.
+    pub(super) fn expect(&mut self, term: &Term, sort: SortId, span: Span) -> Result<(), Mistake> {
+        let sorts = &self.system.vocabulary.sorts;
+        match (self.sort_of(term), term) {
+            (Some(found), _) if found != sort => Err(span.mistake(format!(
+                "this has the sort `{}`, but `{}` is needed here: check the order of the \
+                 arguments, or use another variable",
+                sorts[found].name, sorts[sort].name
+            ))),
+            (None, Term::Zero) => self.expect_order(sort, span),
+            (None, Term::Variable(variable)) => {
+                self.system.vocabulary.variables[*variable].sort = sort;
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn expect_order(&self, sort: SortId, span: Span) -> Result<(), Mistake> {
+        let sort = &self.system.vocabulary.sorts[sort];
+        if sort.is_ordered {
+            return Ok(());
+        }
+        Err(span.mistake(format!(
+            "the sort `{0}` has no order and no 0: declare it as `ordered sort {0}`",
+            sort.name
+        )))
+    }
+
+    /// Requires two terms to have the same sort, once the current statement has shown it.
+    pub(super) fn expect_same(&mut self, terms: [Term; 2], needs_order: bool, span: Span) {
+        self.compared.push(Compared {
+            terms,
+            needs_order,
+            span,
+        });
+    }
+
+    /// Ends a statement. Fails unless each of its variables now has a sort.
+    pub(super) fn settle_sorts(&mut self) -> Result<(), Mistake> {
+        let known_sort = |context: &Self, compared: &Compared| {
+            compared.terms.iter().find_map(|it| context.sort_of(it))
+        };
+        while let Some((place, sort)) = (self.compared.iter().enumerate())
+            .find_map(|(place, compared)| Some((place, known_sort(self, compared)?)))
+        {
+            let compared = self.compared.swap_remove(place);
+            for term in &compared.terms {
+                self.expect(term, sort, compared.span)?;
+            }
+            if compared.needs_order {
+                self.expect_order(sort, compared.span)?;
+            }
+        }
+        for (variable, span) in std::mem::take(&mut self.untyped) {
+            let variable = &self.system.vocabulary.variables[variable];
+            if variable.sort == UNKNOWN {
+                return Err(span.mistake(format!(
+                    "nothing shows the sort of `{0}`: bind it with one, as in `forall {0}: node.`",
+                    variable.name
+                )));
+            }
+        }
+        self.compared.pop().map_or(Ok(()), |compared| {
+            Err(compared
+                .span
+                .mistake("this compares 0 with 0: write `true` or `false`"))
+        })
+    }
+}
+
+/// The mistake of a name that is not among the `known` ones.
+pub(super) fn unknown<'a>(
+    name: &Name<'_>,
+    known: impl Iterator<Item = &'a str>,
+    remedy: &str,
+) -> Mistake {
+    let distances = known.map(|known| (strsim::damerau_levenshtein(name.it, known), known));
+    let nearest = distances.min().filter(|it| 3 * it.0 <= name.it.len());
+    name.span.mistake(match nearest {
+        Some((_, nearest)) => format!("`{}` is unknown: did you mean `{nearest}`?", name.it),
+        None => format!("`{}` is unknown: {remedy}", name.it),
+    })
+}

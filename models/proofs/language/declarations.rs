@@ -1,0 +1,309 @@
+//! The meaning of declarations.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+
+use super::context::{Context, Definition, Meaning, unknown};
+use super::rules::{Reader, check_meets, check_reads};
+use super::statements::{Block, Place};
+use super::syntax::{self, At, Declaration, Name, Parameter, Statement};
+use crate::logic::{
+    Action, COLUMNS_MAX, Column, Extent, Invariant, Kind, NODE, QuorumKind, Sort, Symbol, System,
+    VariableId,
+};
+use crate::source::{File, Mistake, Span};
+
+impl Context<'_> {
+    pub(super) fn declare(&mut self, declaration: &At<Declaration<'_>>) -> Result<(), Mistake> {
+        self.check_place(declaration)?;
+        self.scope.clear();
+        match &declaration.it {
+            Declaration::Sort { name, is_ordered } => self.declare_sort(name, *is_ordered),
+            Declaration::Symbol {
+                kind,
+                name,
+                columns,
+                result,
+            } => self.declare_symbol(*kind, name, columns, result.as_ref()),
+            Declaration::Quorum { name, parameters } => self.declare_quorum(name, parameters),
+            Declaration::Definition {
+                name,
+                parameters,
+                body,
+            } => {
+                let parameters = self.parameters(parameters)?;
+                let body = self.closed_formula(body)?;
+                self.definitions.push(Definition { parameters, body });
+                self.define(name, Meaning::Definition(self.definitions.len() - 1))
+            }
+            Declaration::Axiom(claim) => self.declare_axiom(claim),
+            Declaration::Safety(claim, uses) => {
+                let invariant = Invariant {
+                    is_safety: true,
+                    ..self.invariant(claim, uses)?
+                };
+                self.system.invariants.push(invariant);
+                Ok(())
+            }
+            Declaration::Invariant {
+                claim,
+                is_hidden,
+                uses,
+            } => {
+                let invariant = Invariant {
+                    is_hidden: *is_hidden,
+                    ..self.invariant(claim, uses)?
+                };
+                self.system.invariants.push(invariant);
+                Ok(())
+            }
+            Declaration::Init(body) => {
+                let updates = take(&mut self.system.init);
+                let mut block = Block::new(self, Place::Init, Vec::new(), updates);
+                self.statements(body, &mut block)?;
+                self.system.init = block.updates;
+                Ok(())
+            }
+            Declaration::Action {
+                name,
+                parameters,
+                body,
+            } => self.declare_action(name, parameters, body),
+            Declaration::Before { action, body } => self.extend_action(action, body),
+        }
+    }
+
+    /// Checks that `sort node` comes first, and that a proof adds nothing which has to be trusted.
+    fn check_place(&self, At { span, it }: &At<Declaration<'_>>) -> Result<(), Mistake> {
+        let is_node = matches!(it, Declaration::Sort { name, .. } if name.it == "node");
+        if self.system.vocabulary.sorts.is_empty() && !is_node {
+            return Err(span.mistake("begin the specification with `sort node`"));
+        }
+        let is_trusted = match it {
+            Declaration::Symbol { kind, .. } => *kind != Kind::Ghost,
+            Declaration::Sort { .. }
+            | Declaration::Quorum { .. }
+            | Declaration::Axiom(_)
+            | Declaration::Safety(..)
+            | Declaration::Action { .. } => true,
+            Declaration::Definition { .. }
+            | Declaration::Invariant { .. }
+            | Declaration::Init(_)
+            | Declaration::Before { .. } => false,
+        };
+        if is_trusted && span.file == File::Proof {
+            return Err(span.mistake(
+                "a proof adds only ghosts, definitions, lemmas and invariants: move this to the \
+                 specification",
+            ));
+        }
+        Ok(())
+    }
+
+    fn declare_sort(&mut self, name: &Name<'_>, is_ordered: bool) -> Result<(), Mistake> {
+        let sorts = &mut self.system.vocabulary.sorts;
+        require_new(name, "a sort", sorts.iter().map(|sort| &sort.name))?;
+        let name = name.it.into();
+        sorts.push(Sort { name, is_ordered });
+        Ok(())
+    }
+
+    fn declare_symbol(
+        &mut self,
+        kind: Kind,
+        name: &Name<'_>,
+        arguments: &[(Name<'_>, Extent)],
+        result: Option<&Name<'_>>,
+    ) -> Result<(), Mistake> {
+        let mut columns = Vec::new();
+        for (written, extent) in arguments {
+            let (sort, extent) = (self.sort(written)?, *extent);
+            if extent != Extent::Exact {
+                self.expect_order(sort, written.span)?;
+                if kind != Kind::Fact {
+                    return Err(written.span.mistake("only a fact can have `..`: remove it"));
+                }
+            }
+            columns.push(Column { sort, extent });
+        }
+        if kind == Kind::Local && columns.first().is_none_or(|first| first.sort != NODE) {
+            let message = "local state belongs to one node: make `node` its first argument";
+            return Err(name.span.mistake(message));
+        }
+        if let Some(result) = result {
+            let sort = self.sort(result)?;
+            if kind != Kind::Immutable && !self.system.vocabulary.sorts[sort].is_ordered {
+                return Err(result.span.mistake(
+                    "a function that changes begins as 0, which this sort lacks: use a relation, \
+                     or an `ordered sort`",
+                ));
+            }
+            let extent = Extent::Exact;
+            columns.push(Column { sort, extent });
+        }
+        require_few(name, columns.len())?;
+        self.define(name, Meaning::Symbol(self.system.vocabulary.symbols.len()))?;
+        self.system.vocabulary.symbols.push(Symbol {
+            name: name.it.into(),
+            kind,
+            columns,
+            is_function: result.is_some(),
+        });
+        Ok(())
+    }
+
+    fn declare_quorum(&mut self, name: &Name<'_>, parameters: &[Name<'_>]) -> Result<(), Mistake> {
+        // The prover adds the quorum itself as an argument.
+        require_few(name, parameters.len() + 1)?;
+        let parameters = parameters.iter().map(|sort| self.sort(sort));
+        let parameters = parameters.collect::<Result<_, _>>()?;
+        self.define(name, Meaning::Quorum(self.system.quorums.len()))?;
+        let name = name.it.into();
+        self.system.quorums.push(QuorumKind { name, parameters });
+        Ok(())
+    }
+
+    fn declare_axiom(&mut self, claim: &syntax::Claim<'_>) -> Result<(), Mistake> {
+        let known = self.system.axioms.iter().map(|axiom| &axiom.name);
+        require_new(&claim.name, "an axiom", known)?;
+        let axiom = self.claim(claim)?;
+        check_meets(&axiom.body, true, axiom.span)?;
+        let vocabulary = &self.system.vocabulary;
+        check_reads(
+            vocabulary,
+            Reader::Timeless,
+            &BTreeSet::new(),
+            axiom.span,
+            |visit| {
+                axiom.body.mentions(visit);
+            },
+        )?;
+        self.system.axioms.push(axiom);
+        Ok(())
+    }
+
+    fn invariant(
+        &mut self,
+        claim: &syntax::Claim<'_>,
+        uses: &syntax::Uses<'_>,
+    ) -> Result<Invariant, Mistake> {
+        let known = self.system.invariants.iter().map(|it| &it.claim.name);
+        require_new(&claim.name, "an invariant", known)?;
+        let claim = self.claim(claim)?;
+        check_meets(&claim.body, false, claim.span)?;
+        Ok(Invariant {
+            claim,
+            is_safety: false,
+            is_hidden: false,
+            uses: self.uses(uses),
+        })
+    }
+
+    /// Brings parameters into scope.
+    fn parameters(&mut self, parameters: &[Parameter<'_>]) -> Result<Vec<VariableId>, Mistake> {
+        for Parameter { name, sort } in parameters {
+            if self.variable(name.it).is_some() || self.is_defined(name.it) {
+                let message = format!("`{}` means something else already: rename it", name.it);
+                return Err(name.span.mistake(message));
+            }
+            let variable = self.new_variable(name, Some(self.sort(sort)?));
+            self.scope.push(variable);
+        }
+        Ok(self.scope.clone())
+    }
+
+    fn declare_action(
+        &mut self,
+        name: &Name<'_>,
+        parameters: &[Parameter<'_>],
+        body: &[At<Statement<'_>>],
+    ) -> Result<(), Mistake> {
+        let known = self.system.actions.iter().map(|action| &action.name);
+        require_new(name, "an action", known)?;
+        let parameters = self.parameters(parameters)?;
+        let actor = parameters.first().copied();
+        let Some(actor) = actor.filter(|it| self.system.vocabulary.sort_of(*it) == NODE) else {
+            let message = "some node takes this action: make `n: node` its first parameter";
+            return Err(name.span.mistake(message));
+        };
+        let mut block = Block::new(self, Place::Action(actor), Vec::new(), Vec::new());
+        self.statements(body, &mut block)?;
+        self.system.actions.push(Action {
+            name: name.it.into(),
+            parameters,
+            guards: block.guards,
+            updates: block.updates,
+            lemmas: Vec::new(),
+        });
+        Ok(())
+    }
+
+    fn extend_action(
+        &mut self,
+        name: &Name<'_>,
+        body: &[At<Statement<'_>>],
+    ) -> Result<(), Mistake> {
+        let names = || self.system.actions.iter().map(|it| it.name.as_str());
+        let index = names().position(|known| known == name.it);
+        let index =
+            index.ok_or_else(|| unknown(name, names(), "name an action above this line"))?;
+        let action = &mut self.system.actions[index];
+        self.scope.clone_from(&action.parameters);
+        let (guards, updates) = (take(&mut action.guards), take(&mut action.updates));
+        let mut block = Block::new(self, Place::Before, guards, updates);
+        self.statements(body, &mut block)?;
+        let action = &mut self.system.actions[index];
+        action.guards = block.guards;
+        action.updates = block.updates;
+        action.lemmas.extend(block.lemmas);
+        Ok(())
+    }
+
+    /// Checks what can be checked only once both files are read.
+    pub(super) fn finish(self) -> Result<System, Mistake> {
+        let invariants = &self.system.invariants;
+        let names = || invariants.iter().map(|it| it.claim.name.as_str());
+        for (name, span) in &self.used {
+            if !names().any(|known| known == name) {
+                let name = At {
+                    span: *span,
+                    it: name.as_str(),
+                };
+                return Err(unknown(&name, names(), "name an invariant"));
+            }
+        }
+        if !invariants.iter().any(|invariant| invariant.is_safety) {
+            let file = File::Specification;
+            let end = self.source.text(file).trim_end().len();
+            let message = "there is nothing to prove: add `safety [NAME] FORMULA`";
+            return Err(Span {
+                file,
+                start: end,
+                end,
+            }
+            .mistake(message));
+        }
+        Ok(self.system)
+    }
+}
+
+fn require_new<'a>(
+    name: &Name<'_>,
+    what: &str,
+    mut known: impl Iterator<Item = &'a String>,
+) -> Result<(), Mistake> {
+    if known.any(|known| known == name.it) {
+        let message = format!("{what} called `{}` exists already: rename one", name.it);
+        return Err(name.span.mistake(message));
+    }
+    Ok(())
+}
+
+fn require_few(name: &Name<'_>, columns: usize) -> Result<(), Mistake> {
+    if columns > COLUMNS_MAX {
+        let excess = columns - COLUMNS_MAX;
+        let message = format!("`{}` has too many arguments: remove {excess}", name.it);
+        return Err(name.span.mistake(message));
+    }
+    Ok(())
+}

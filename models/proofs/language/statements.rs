@@ -1,0 +1,369 @@
+//! The meaning of the statements in `init`, `action` and `before`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::context::{Context, Meaning};
+use super::rules::{Reader, check_meets, check_reads};
+use super::syntax::{self, Application, At, Bound, Connective, Name, Statement};
+use crate::logic::{
+    Assigned, Binder, Claim, Comparison, Formula, Guard, Kind, Lemma, SymbolId, Term, Update, Uses,
+    VariableId,
+};
+use crate::source::{Mistake, Span};
+
+/// The most statements that change something in one block.
+const UPDATES_MAX: usize = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    Init,
+    /// The action whose first parameter is this variable.
+    Action(VariableId),
+    /// The statements of a proof that run before an action, once its guards are known to hold.
+    Before,
+}
+
+/// The statements of a block, as far as they have been read.
+pub(super) struct Block {
+    place: Place,
+    pub(super) guards: Vec<Guard>,
+    pub(super) updates: Vec<Update>,
+    pub(super) lemmas: Vec<Lemma>,
+    /// The conditions of the enclosing `if`s.
+    conditions: Vec<Formula>,
+    /// The symbols that may have changed before the current statement.
+    written: BTreeSet<SymbolId>,
+}
+
+impl Block {
+    /// A block that continues one with these guards and updates.
+    pub(super) fn new(
+        context: &Context<'_>,
+        place: Place,
+        guards: Vec<Guard>,
+        updates: Vec<Update>,
+    ) -> Self {
+        // The ghosts of `before` are updated first, so they see none of the action's own updates.
+        let symbols = &context.system.vocabulary.symbols;
+        let written = updates.iter().map(|update| update.symbol);
+        let written = written.filter(|it| place == Place::Init || symbols[*it].kind == Kind::Ghost);
+        Self {
+            place,
+            guards,
+            written: written.collect(),
+            updates,
+            lemmas: Vec::new(),
+            conditions: Vec::new(),
+        }
+    }
+
+    fn reader_of_effects(&self) -> Reader {
+        match self.place {
+            Place::Init => Reader::Timeless,
+            Place::Action(actor) => Reader::Effect(actor),
+            Place::Before => Reader::Observer,
+        }
+    }
+}
+
+impl Context<'_> {
+    pub(super) fn statements(
+        &mut self,
+        statements: &[At<Statement<'_>>],
+        block: &mut Block,
+    ) -> Result<(), Mistake> {
+        for At { span, it } in statements {
+            let is_outermost = block.conditions.is_empty();
+            match (it, block.place) {
+                (Statement::Assign(target, value), _) => {
+                    self.update(target, Some(value), *span, block)?;
+                }
+                (Statement::Emit(fact), _) => self.update(fact, None, *span, block)?,
+                (
+                    Statement::If {
+                        condition,
+                        then,
+                        otherwise,
+                    },
+                    _,
+                ) => {
+                    self.branches(condition, [then, otherwise], block)?;
+                }
+                (Statement::Require(formula), Place::Action(actor)) if is_outermost => {
+                    self.require(formula, actor, block)?;
+                }
+                (Statement::Require(_), _) => {
+                    return Err(span.mistake("put `require` into an action, outside of any `if`"));
+                }
+                (Statement::Lemma { claim, least, uses }, Place::Before) if is_outermost => {
+                    let lemma = self.lemma(claim, least.as_ref(), uses, block)?;
+                    block.lemmas.push(lemma);
+                }
+                (Statement::Unneeded { guard, reason }, Place::Before) if is_outermost => {
+                    self.excuse(guard, reason, block)?;
+                }
+                (Statement::Lemma { .. } | Statement::Unneeded { .. }, _) => {
+                    return Err(span.mistake("put this into `before ACTION`, outside of any `if`"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks what a formula reads.
+    pub(super) fn check(
+        &self,
+        formula: &Formula,
+        reader: Reader,
+        written: &BTreeSet<SymbolId>,
+        span: Span,
+    ) -> Result<(), Mistake> {
+        check_meets(formula, false, span)?;
+        let vocabulary = &self.system.vocabulary;
+        check_reads(vocabulary, reader, written, span, |it| formula.mentions(it))
+    }
+
+    /// Adds each conjunct as a guard of its own, so that a report can name the one that matters.
+    fn require(
+        &mut self,
+        formula: &syntax::Formula<'_>,
+        actor: VariableId,
+        block: &mut Block,
+    ) -> Result<(), Mistake> {
+        if let Connective::And(parts) = &*formula.it {
+            return parts
+                .iter()
+                .try_for_each(|it| self.require(it, actor, block));
+        }
+        let span = formula.span;
+        let (variables, body) = self.open_formula(formula)?;
+        let formula = body.quantified(Binder::Forall, variables);
+        self.check(&formula, Reader::Guard(actor), &block.written, span)?;
+        block.guards.push(Guard {
+            span,
+            formula,
+            excuse: None,
+        });
+        Ok(())
+    }
+
+    fn branches(
+        &mut self,
+        condition: &syntax::Formula<'_>,
+        branches: [&Vec<At<Statement<'_>>>; 2],
+        block: &mut Block,
+    ) -> Result<(), Mistake> {
+        let span = condition.span;
+        let condition = self.closed_formula(condition)?;
+        self.check(&condition, block.reader_of_effects(), &block.written, span)?;
+        let before = block.written.clone();
+        let mut after = BTreeSet::new();
+        let conditions = [condition.clone(), condition.negated()];
+        for (statements, condition) in branches.into_iter().zip(conditions) {
+            block.written.clone_from(&before);
+            block.conditions.push(condition);
+            self.statements(statements, block)?;
+            block.conditions.pop();
+            after.append(&mut block.written);
+        }
+        block.written = after;
+        Ok(())
+    }
+
+    /// Reads an assignment or, without a value, an `emit`.
+    fn update(
+        &mut self,
+        target: &Application<'_>,
+        value: Option<&syntax::Formula<'_>>,
+        span: Span,
+        block: &mut Block,
+    ) -> Result<(), Mistake> {
+        let symbol = self.target(&target.name, value.is_none(), block)?;
+        self.implicit = value.map(|_| Vec::new());
+        let arguments = self.arguments_of(symbol, target)?;
+        let patterns = self.implicit.take().unwrap_or_default();
+        for pattern in &patterns {
+            let mut places = arguments
+                .iter()
+                .filter(|it| it.variables().contains(pattern));
+            if places.next() != Some(&Term::Variable(*pattern)) || places.next().is_some() {
+                return Err(span.mistake(
+                    "on the left of `:=`, a variable must be a whole argument, and only one: use \
+                     another variable, and compare the two on the right",
+                ));
+            }
+        }
+        let outer = self.scope.len();
+        self.scope.extend(&patterns);
+        let value = match value {
+            Some(value) => self.assigned(symbol, value)?,
+            None => Assigned::Formula(Formula::TRUE),
+        };
+        self.scope.truncate(outer);
+        self.settle_sorts()?;
+
+        let vocabulary = &self.system.vocabulary;
+        if let (Place::Action(actor), Kind::Local) = (block.place, vocabulary.symbols[symbol].kind)
+            && arguments[0] != Term::Variable(actor)
+        {
+            return Err(span.mistake(format!(
+                "an action can change only its own node: make `{}` the first argument",
+                vocabulary.variables[actor].name
+            )));
+        }
+        let mut update = Update {
+            span,
+            symbol,
+            arguments,
+            patterns,
+            value,
+            // The conditions were checked where they stand, and are added below.
+            condition: Formula::TRUE,
+        };
+        let reader = block.reader_of_effects();
+        check_reads(vocabulary, reader, &block.written, span, |it| {
+            update.mentions(it)
+        })?;
+        if block.updates.len() == UPDATES_MAX {
+            return Err(span.mistake("this block has too many statements: split the action"));
+        }
+        update.condition = Formula::And(block.conditions.clone());
+        block.updates.push(update);
+        block.written.insert(symbol);
+        Ok(())
+    }
+
+    /// The symbol that an assignment or an `emit` changes, if the block may change it.
+    fn target(&self, name: &Name<'_>, is_emit: bool, block: &Block) -> Result<SymbolId, Mistake> {
+        let refuse = |reason: &str| Err(name.span.mistake(format!("`{}` {reason}", name.it)));
+        let Meaning::Symbol(symbol) = self.meaning(name)? else {
+            return refuse("is no part of the state: name a relation, a function or a fact");
+        };
+        match (self.system.vocabulary.symbols[symbol].kind, block.place) {
+            (Kind::Immutable, _) => refuse("is immutable: state what is true of it as an `axiom`"),
+            (Kind::Local | Kind::Fact, Place::Before) => {
+                refuse("is no ghost: change it in the action itself")
+            }
+            (Kind::Ghost, Place::Action(_)) => refuse("is a ghost: change it in `before ACTION`"),
+            // Otherwise a proof could change what its specification means.
+            _ if self.file_of(symbol) != Some(name.span.file) => {
+                refuse("belongs to the specification: change it there, and not in the proof")
+            }
+            (Kind::Fact, _) if is_emit => Ok(symbol),
+            (Kind::Fact, _) => refuse("is a fact, which never becomes false: use `emit`"),
+            _ if is_emit => refuse("is no fact: assign it with `:=`"),
+            _ if block.written.contains(&symbol) => {
+                refuse("has been assigned already: join both assignments into one")
+            }
+            _ => Ok(symbol),
+        }
+    }
+
+    fn assigned(
+        &mut self,
+        symbol: SymbolId,
+        value: &syntax::Formula<'_>,
+    ) -> Result<Assigned, Mistake> {
+        let symbol = &self.system.vocabulary.symbols[symbol];
+        let result = symbol.columns.last().filter(|_| symbol.is_function);
+        let Some(sort) = result.map(|column| column.sort) else {
+            let formula = self.formula(value)?;
+            check_meets(&formula, false, value.span)?;
+            return Ok(Assigned::Formula(formula));
+        };
+        let Connective::Atom(application) = &*value.it else {
+            return Err(value
+                .span
+                .mistake("a function needs a value here, not a formula"));
+        };
+        let term = self.term(application)?;
+        self.expect(&term, sort, value.span)?;
+        Ok(Assigned::Term(term))
+    }
+
+    pub(super) fn claim(&mut self, claim: &syntax::Claim<'_>) -> Result<Claim, Mistake> {
+        let (mut variables, mut body) = self.open_formula(&claim.formula)?;
+        while let Formula::Quantified(Binder::Forall, bound, inner) = body {
+            variables.extend(bound);
+            body = *inner;
+        }
+        Ok(Claim {
+            name: claim.name.it.into(),
+            span: claim.formula.span,
+            variables,
+            body,
+        })
+    }
+
+    pub(super) fn uses(&mut self, uses: &syntax::Uses<'_>) -> Uses {
+        let names = || uses.names.iter();
+        self.used.extend(names().map(|it| (it.it.into(), it.span)));
+        Uses {
+            is_exclusive: uses.is_exclusive,
+            names: names().map(|name| name.it.into()).collect(),
+        }
+    }
+
+    fn lemma(
+        &mut self,
+        claim: &syntax::Claim<'_>,
+        least: Option<&(Bound<'_>, syntax::Formula<'_>)>,
+        uses: &syntax::Uses<'_>,
+        block: &Block,
+    ) -> Result<Lemma, Mistake> {
+        let claim = self.claim(claim)?;
+        self.check(&claim.body, Reader::Observer, &block.written, claim.span)?;
+        let mut induction = Formula::TRUE;
+        if let Some((variable, formula)) = least {
+            induction = self.least(variable, formula)?;
+            self.check(&induction, Reader::Observer, &block.written, formula.span)?;
+        }
+        Ok(Lemma {
+            claim,
+            induction,
+            uses: self.uses(uses),
+        })
+    }
+
+    /// The law that, if some value satisfies the formula, a least one does.
+    fn least(
+        &mut self,
+        bound: &Bound<'_>,
+        formula: &syntax::Formula<'_>,
+    ) -> Result<Formula, Mistake> {
+        let (variables, body) = self.binding(std::slice::from_ref(bound), formula)?;
+        self.settle_sorts()?;
+        let some = variables[0];
+        let sort = self.system.vocabulary.sort_of(some);
+        self.expect_order(sort, bound.name.span)?;
+        let [(least, of_least), (other, of_other)] = [(); 2].map(|()| {
+            let copy = self.new_variable(&bound.name, Some(sort));
+            let mut replacements = BTreeMap::from([(some, Term::Variable(copy))]);
+            (copy, self.substitute(&body, &mut replacements))
+        });
+        let [lower, upper] = [least, other].map(Term::Variable);
+        let is_minimal = of_other
+            .implies(Formula::Compare(Comparison::AtMost, lower, upper))
+            .quantified(Binder::Forall, vec![other]);
+        let has_least = Formula::And(vec![of_least, is_minimal]);
+        let has_some = body.quantified(Binder::Exists, variables);
+        Ok(has_some.implies(has_least.quantified(Binder::Exists, vec![least])))
+    }
+
+    fn excuse(
+        &self,
+        guard: &Name<'_>,
+        reason: &Name<'_>,
+        block: &mut Block,
+    ) -> Result<(), Mistake> {
+        let one_line = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
+        let texts = block.guards.iter().map(|it| self.source.quote(it.span));
+        let texts: Vec<String> = texts.collect();
+        let Some(place) = texts.iter().position(|text| *text == one_line(guard.it)) else {
+            let message = format!("the action has no such guard: quote one of {texts:?}");
+            return Err(guard.span.mistake(message));
+        };
+        block.guards[place].excuse = Some(one_line(reason.it));
+        Ok(())
+    }
+}

@@ -1,0 +1,494 @@
+//! The grammar of specifications and proofs, and their syntax trees.
+//!
+//! The words are those of Ivy and mypyvy where these have one. As there, a name that begins with a
+//! capital letter is a logical variable, and means "for all" unless a quantifier binds it.
+
+use std::cell::Cell;
+
+use crate::logic::{Extent, Kind};
+use crate::source::{File, Mistake, Span};
+
+/// The deepest nesting of formulas, terms and blocks. Recursion over deeper ones could overflow the
+/// stack.
+const DEPTH_MAX: usize = 60;
+const TOO_DEEP: &str = "less nesting: move a part into a `definition`";
+
+/// A part of the text, with its place.
+#[derive(Clone, Debug)]
+pub(super) struct At<T> {
+    pub(super) span: Span,
+    pub(super) it: T,
+}
+
+pub(super) type Name<'a> = At<&'a str>;
+
+#[derive(Debug)]
+pub(super) enum Declaration<'a> {
+    Sort {
+        name: Name<'a>,
+        is_ordered: bool,
+    },
+    Symbol {
+        kind: Kind,
+        name: Name<'a>,
+        columns: Vec<(Name<'a>, Extent)>,
+        result: Option<Name<'a>>,
+    },
+    Quorum {
+        name: Name<'a>,
+        parameters: Vec<Name<'a>>,
+    },
+    Definition {
+        name: Name<'a>,
+        parameters: Vec<Parameter<'a>>,
+        body: Formula<'a>,
+    },
+    Axiom(Claim<'a>),
+    Safety(Claim<'a>, Uses<'a>),
+    Invariant {
+        claim: Claim<'a>,
+        is_hidden: bool,
+        uses: Uses<'a>,
+    },
+    Init(Vec<At<Statement<'a>>>),
+    Action {
+        name: Name<'a>,
+        parameters: Vec<Parameter<'a>>,
+        body: Vec<At<Statement<'a>>>,
+    },
+    Before {
+        action: Name<'a>,
+        body: Vec<At<Statement<'a>>>,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Parameter<'a> {
+    pub(super) name: Name<'a>,
+    pub(super) sort: Name<'a>,
+}
+
+#[derive(Debug)]
+pub(super) struct Claim<'a> {
+    pub(super) name: Name<'a>,
+    pub(super) formula: Formula<'a>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Uses<'a> {
+    pub(super) is_exclusive: bool,
+    pub(super) names: Vec<Name<'a>>,
+}
+
+#[derive(Debug)]
+pub(super) enum Statement<'a> {
+    Require(Formula<'a>),
+    /// The value is a term if the target is a function. The grammar cannot tell, so a term is a
+    /// [`Connective::Atom`] here.
+    Assign(Application<'a>, Formula<'a>),
+    Emit(Application<'a>),
+    If {
+        condition: Formula<'a>,
+        then: Vec<At<Statement<'a>>>,
+        otherwise: Vec<At<Statement<'a>>>,
+    },
+    Lemma {
+        claim: Claim<'a>,
+        least: Option<(Bound<'a>, Formula<'a>)>,
+        uses: Uses<'a>,
+    },
+    Unneeded {
+        guard: Name<'a>,
+        reason: Name<'a>,
+    },
+}
+
+/// A name with any arguments: a variable, `0`, a parameter, an atom or a function's result.
+#[derive(Debug)]
+pub(super) struct Application<'a> {
+    pub(super) name: Name<'a>,
+    pub(super) arguments: Vec<Application<'a>>,
+}
+
+/// A variable that a quantifier binds.
+#[derive(Debug)]
+pub(super) struct Bound<'a> {
+    pub(super) name: Name<'a>,
+    pub(super) sort: Option<Name<'a>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operator {
+    Equal,
+    Unequal,
+    Less,
+    AtMost,
+    Greater,
+    AtLeast,
+    Next,
+}
+
+#[derive(Debug)]
+pub(super) enum Quantifier<'a> {
+    Forall,
+    Exists,
+    Members(Application<'a>),
+    Shared([Application<'a>; 2]),
+}
+
+pub(super) type Formula<'a> = At<Box<Connective<'a>>>;
+
+#[derive(Debug)]
+pub(super) enum Connective<'a> {
+    Constant(bool),
+    Atom(Application<'a>),
+    Compare(Operator, Application<'a>, Application<'a>),
+    Not(Formula<'a>),
+    And(Vec<Formula<'a>>),
+    Or(Vec<Formula<'a>>),
+    Implies(Formula<'a>, Formula<'a>),
+    Equivalent(Formula<'a>, Formula<'a>),
+    Quantified(Quantifier<'a>, Vec<Bound<'a>>, Formula<'a>),
+}
+
+/// The state of the parser.
+struct Cursor {
+    file: File,
+    depth: Cell<usize>,
+}
+
+impl Cursor {
+    fn at<T>(&self, start: usize, end: usize, it: T) -> At<T> {
+        let file = self.file;
+        let span = Span { file, start, end };
+        At { span, it }
+    }
+
+    /// Joins one or more formulas by a connective.
+    fn join<'a>(
+        &self,
+        mut parts: Vec<Formula<'a>>,
+        connective: fn(Vec<Formula<'a>>) -> Connective<'a>,
+    ) -> Formula<'a> {
+        match parts.as_slice() {
+            [first, .., last] => {
+                let (start, end) = (first.span.start, last.span.end);
+                self.at(start, end, Box::new(connective(parts)))
+            }
+            _ => parts.remove(0),
+        }
+    }
+
+    fn pair<'a>(
+        &self,
+        left: Formula<'a>,
+        right: Option<Formula<'a>>,
+        connective: fn(Formula<'a>, Formula<'a>) -> Connective<'a>,
+    ) -> Formula<'a> {
+        let Some(right) = right else {
+            return left;
+        };
+        let (start, end) = (left.span.start, right.span.end);
+        self.at(start, end, Box::new(connective(left, right)))
+    }
+}
+
+const KEYWORDS: [&str; 35] = [
+    "action",
+    "any",
+    "axiom",
+    "because",
+    "before",
+    "constant",
+    "definition",
+    "else",
+    "emit",
+    "exists",
+    "fact",
+    "false",
+    "forall",
+    "function",
+    "ghost",
+    "hidden",
+    "if",
+    "immutable",
+    "in",
+    "init",
+    "invariant",
+    "least",
+    "lemma",
+    "local",
+    "meets",
+    "next",
+    "only",
+    "ordered",
+    "quorum",
+    "relation",
+    "require",
+    "safety",
+    "sort",
+    "true",
+    "using",
+];
+
+peg::parser! {
+    // Each token skips the blanks before it, so that a span ends with its last token.
+    grammar grammar(cursor: &Cursor) for str {
+        pub(super) rule file() -> Vec<At<Declaration<'input>>>
+            = all:at(<declaration()>)* _ { all }
+
+        rule declaration() -> Declaration<'input>
+            = is_ordered:word("ordered")? word("sort") name:name()
+                { Declaration::Sort { name, is_ordered: is_ordered.is_some() } }
+            / kind:kind() word("relation") name:name() columns:list(<column()>)
+                { Declaration::Symbol { kind, name, columns, result: None } }
+            / kind:kind() word("function") name:name() columns:list(<column()>) mark(":") to:name()
+                { Declaration::Symbol { kind, name, columns, result: Some(to) } }
+            / kind:kind() word("constant") name:name() mark(":") to:name()
+                { Declaration::Symbol { kind, name, columns: Vec::new(), result: Some(to) } }
+            / word("fact") name:name() columns:list(<column()>)
+                { Declaration::Symbol { kind: Kind::Fact, name, columns, result: None } }
+            / word("quorum") name:name() parameters:list(<name()>)
+                { Declaration::Quorum { name, parameters } }
+            / word("definition") name:name() parameters:parameters() mark("=") body:formula()
+                { Declaration::Definition { name, parameters, body } }
+            / word("axiom") claim:claim() { Declaration::Axiom(claim) }
+            / word("safety") claim:claim() uses:uses() { Declaration::Safety(claim, uses) }
+            / is_hidden:word("hidden")? word("invariant") claim:claim() uses:uses()
+                { Declaration::Invariant { claim, is_hidden: is_hidden.is_some(), uses } }
+            / word("init") body:block() { Declaration::Init(body) }
+            / word("action") name:name() parameters:parameters() body:block()
+                { Declaration::Action { name, parameters, body } }
+            / word("before") action:name() body:block() { Declaration::Before { action, body } }
+
+        rule kind() -> Kind
+            = word("local") { Kind::Local }
+            / word("ghost") { Kind::Ghost }
+            / word("immutable") { Kind::Immutable }
+
+        rule column() -> (Name<'input>, Extent)
+            = mark("..") sort:name() { (sort, Extent::UpTo) }
+            / sort:name() open:mark("..")? { (sort, open.map_or(Extent::Exact, |()| Extent::From)) }
+
+        // In `(n, m: node, t: term)`, both `n` and `m` are nodes.
+        rule parameters() -> Vec<Parameter<'input>>
+            = groups:list(<parameter_group()>) { groups.into_iter().flatten().collect() }
+
+        rule parameter_group() -> Vec<Parameter<'input>>
+            = names:name() ++ mark(",") mark(":") sort:name()
+                { names.into_iter().map(|name| Parameter { name, sort: sort.clone() }).collect() }
+
+        rule claim() -> Claim<'input>
+            = mark("[") name:name() mark("]") formula:formula() { Claim { name, formula } }
+
+        rule uses() -> Uses<'input>
+            = word("using") only:word("only")? names:name() ++ mark(",")
+                { Uses { is_exclusive: only.is_some(), names } }
+            / { Uses::default() }
+
+        rule block() -> Vec<At<Statement<'input>>>
+            = mark("{") all:nested(<(it:at(<statement()>) mark(";")? { it })*>) mark("}") { all }
+
+        rule statement() -> Statement<'input>
+            = word("require") formula:formula() { Statement::Require(formula) }
+            / word("emit") fact:application() { Statement::Emit(fact) }
+            / word("if") condition:formula() then:block() rest:(word("else") it:block() { it })?
+                { Statement::If { condition, then, otherwise: rest.unwrap_or_default() } }
+            / word("lemma") claim:claim() least:least()? uses:uses()
+                { Statement::Lemma { claim, least, uses } }
+            / word("unneeded") guard:string() word("because") reason:string()
+                { Statement::Unneeded { guard, reason } }
+            / target:application() mark(":=") value:formula() { Statement::Assign(target, value) }
+
+        rule least() -> (Bound<'input>, Formula<'input>)
+            = word("least") variable:bound() mark(".") formula:formula() { (variable, formula) }
+
+        // From the loosest connective to the tightest.
+        rule formula() -> Formula<'input>
+            = left:implication() right:(mark("<->") it:implication() { it })?
+                { cursor.pair(left, right, Connective::Equivalent) }
+
+        rule implication() -> Formula<'input>
+            = left:disjunction() right:(mark("->") it:nested(<implication()>) { it })?
+                { cursor.pair(left, right, Connective::Implies) }
+
+        rule disjunction() -> Formula<'input>
+            = parts:conjunction() ++ mark("|") { cursor.join(parts, Connective::Or) }
+
+        rule conjunction() -> Formula<'input>
+            = parts:unary() ++ mark("&") { cursor.join(parts, Connective::And) }
+
+        rule unary() -> Formula<'input>
+            = at(<it:nested(<connective()>) { Box::new(it) }>)
+
+        // The body of a quantifier reaches as far to the right as it can.
+        rule connective() -> Connective<'input>
+            = mark("(") inner:formula() mark(")") { *inner.it }
+            / (mark("!") / quiet!{mark("~")}) body:unary() { Connective::Not(body) }
+            / word("true") { Connective::Constant(true) }
+            / word("false") { Connective::Constant(false) }
+            / word("forall") all:bound() ++ mark(",") mark(".") body:formula()
+                { Connective::Quantified(Quantifier::Forall, all, body) }
+            / word("exists") all:bound() ++ mark(",") mark(".") body:formula()
+                { Connective::Quantified(Quantifier::Exists, all, body) }
+            / word("any") one:application() word("meets") word("any") other:application()
+                place:(word("in") it:members() { it })?
+                {
+                    let span = other.name.span;
+                    let (node, body) = place.unwrap_or_else(|| any_node(span));
+                    Connective::Quantified(Quantifier::Shared([one, other]), vec![node], body)
+                }
+            / word("next") mark("(") left:application() mark(",") right:application() mark(")")
+                { Connective::Compare(Operator::Next, left, right) }
+            / left:application() rest:after_application()
+                {
+                    match rest {
+                        Rest::Nothing => Connective::Atom(left),
+                        Rest::Comparison(it, right) => Connective::Compare(it, left, right),
+                        Rest::Members(node, body) => {
+                            Connective::Quantified(Quantifier::Members(left), vec![node], body)
+                        }
+                    }
+                }
+
+        rule after_application() -> Rest<'input>
+            = operator:operator() right:application() { Rest::Comparison(operator, right) }
+            / it:members() { Rest::Members(it.0, it.1) }
+            / { Rest::Nothing }
+
+        rule members() -> (Bound<'input>, Formula<'input>)
+            = node:bound() mark(".") body:formula() { (node, body) }
+
+        rule operator() -> Operator
+            = _ it:(quiet!{
+                "!=" { Operator::Unequal } / "~=" { Operator::Unequal } / "=" { Operator::Equal }
+                / "<=" { Operator::AtMost } / "<" !"->" { Operator::Less }
+                / ">=" { Operator::AtLeast } / ">" { Operator::Greater }
+            } / expected!("a comparison")) { it }
+
+        rule bound() -> Bound<'input>
+            = name:variable() sort:(mark(":") it:name() { it })? { Bound { name, sort } }
+
+        rule application() -> Application<'input>
+            = name:(variable() / at(<quiet!{$(['0'..='9']+)}>))
+                { Application { name, arguments: Vec::new() } }
+            / name:name() arguments:list(<nested(<application()>)>)
+                { Application { name, arguments } }
+
+        // A list in parentheses. An empty list may be left out.
+        rule list<T>(item: rule<T>) -> Vec<T>
+            = mark("(") items:item() ** mark(",") mark(")") { items }
+            / !mark("(") { Vec::new() }
+
+        rule name() -> Name<'input>
+            = at(<quiet!{!keyword() it:$(['a'..='z'] letter()*) { it }}
+                / expected!("a name in lower case")>)
+
+        rule variable() -> Name<'input>
+            = at(<quiet!{$(['A'..='Z'] letter()*)} / expected!("a variable in upper case")>)
+
+        rule string() -> Name<'input>
+            = at(<"\"" it:$([^'"']*) "\"" { it }>)
+
+        rule keyword()
+            = it:$(letter()+) {? KEYWORDS.contains(&it).then_some(()).ok_or("") }
+
+        rule letter() = ['a'..='z' | 'A'..='Z' | '0'..='9' | '_']
+
+        rule word(word: &'static str) -> ()
+            = _ (quiet!{it:$(letter()+) {? (it == word).then_some(()).ok_or("") }} / fail(word))
+
+        rule mark(mark: &'static str) -> ()
+            = _ (quiet!{it:$([_]*<{mark.len()}>) {? (it == mark).then_some(()).ok_or("") }}
+                / fail(mark))
+
+        rule fail(expected: &'static str) = {? Err(expected) }
+
+        rule at<T>(item: rule<T>) -> At<T>
+            = _ start:position!() it:item() end:position!() { cursor.at(start, end, it) }
+
+        rule nested<T>(item: rule<T>) -> T
+            = enter() it:item()? {? cursor.depth.set(cursor.depth.get() - 1); it.ok_or("") }
+
+        rule enter() = _ {?
+            let depth = cursor.depth.get() + 1;
+            (depth <= DEPTH_MAX).then(|| cursor.depth.set(depth)).ok_or(TOO_DEEP)
+        }
+
+        rule _ = quiet!{([' ' | '\t' | '\r' | '\n'] / "#" [^'\n']*)*}
+    }
+}
+
+/// The text that follows an application in a formula.
+enum Rest<'a> {
+    Nothing,
+    Comparison(Operator, Application<'a>),
+    Members(Bound<'a>, Formula<'a>),
+}
+
+/// The clause `in Node. true`, which `any .. meets any ..` may leave out.
+fn any_node<'a>(span: Span) -> (Bound<'a>, Formula<'a>) {
+    let name = At { span, it: "Node" };
+    let it = Box::new(Connective::Constant(true));
+    (Bound { name, sort: None }, At { span, it })
+}
+
+pub(super) fn parse(text: &str, file: File) -> Result<Vec<At<Declaration<'_>>>, Mistake> {
+    let depth = Cell::new(0);
+    grammar::file(text, &Cursor { file, depth }).map_err(|error| {
+        let start = error.location.offset;
+        let rest = &text[start..];
+        let is_letter = |letter: char| letter.is_alphanumeric() || letter == '_';
+        let word = rest.split(|letter| !is_letter(letter)).next();
+        let length = match word.map_or(0, str::len) {
+            0 => rest.chars().next().map_or(0, char::len_utf8),
+            length => length,
+        };
+        let end = start + length;
+        let message = unexpected(&rest[..length], error.expected.tokens().collect());
+        Span { file, start, end }.mistake(message)
+    })
+}
+
+/// Words the error for the token `found`, in whose place the parser has tried the tokens `tried`.
+fn unexpected(found: &str, mut tried: Vec<&str>) -> String {
+    if tried.contains(&TOO_DEEP) {
+        return format!("expected {TOO_DEEP}");
+    }
+    // Each group is all that can begin its construct. Naming the construct is clearer.
+    let groups = [
+        (
+            "a declaration (such as `sort`, `local`, `fact`, `action` or `invariant`)",
+            "action axiom before definition fact ghost hidden immutable init invariant local \
+             ordered quorum safety sort EOF",
+        ),
+        (
+            "a statement (`require`, `emit`, `if` or an assignment)",
+            "require emit if lemma unneeded",
+        ),
+        ("a formula", "forall exists any next true false ! ("),
+        ("a connective (`&`, `|`, `->` or `<->`)", "& | -> <->"),
+    ];
+    let mut expected = Vec::new();
+    for (construct, tokens) in groups {
+        let tokens: Vec<&str> = tokens.split(' ').collect();
+        if tried.contains(&tokens[0]) {
+            tried.retain(|token| !tokens.contains(token));
+            expected.push(construct.to_owned());
+        }
+    }
+    let is_grouped = !expected.is_empty();
+    expected.extend(tried.iter().filter_map(|token| match *token {
+        "" => None,
+        _ if token.starts_with("a ") => (!is_grouped).then(|| (*token).to_owned()),
+        _ if token.starts_with(['"', '[']) => Some("a text in double quotes".to_owned()),
+        _ => Some(format!("`{token}`")),
+    }));
+    expected.dedup();
+    let found = match found {
+        "" => "the end of the file".to_owned(),
+        _ if KEYWORDS.contains(&found) => format!("the keyword `{found}`"),
+        _ => format!("`{}`", found.escape_debug()),
+    };
+    format!("found {found}: write {} here", expected.join(", or "))
+}

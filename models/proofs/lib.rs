@@ -1,0 +1,67 @@
+//! Proves the specification of a distributed protocol safe for any size, and checks that each step
+//! of the real code follows it.
+//!
+//! One text is used twice:
+//!
+//! - [`Specification::prove`] shows by an inductive invariant that the specification is safe for
+//!   any number of nodes, terms and entries. The specification is then *proved*.
+//! - A `Refinement` shows that a step of a machine is a sequence of the specification's actions.
+//!   The code is then *checked*, in the worlds and simulations whose steps were judged.
+//!
+//! Each node votes once, so two nodes cannot both have the votes of a majority:
+//!
+//! ```
+//! use quorate_proofs::{Specification, Verdict};
+//!
+//! const ELECTION: &str = "
+//!     sort node
+//!     quorum majority
+//!     axiom [majorities_meet] any majority meets any majority
+//!
+//!     local relation voted(node)
+//!     fact vote(node, node)
+//!     fact elected(node)
+//!
+//!     safety [one_leader] elected(N) & elected(M) -> N = M
+//!
+//!     action grant(n, c: node) {
+//!         require !voted(n)
+//!         voted(n) := true
+//!         emit vote(n, c)
+//!     }
+//!     action win(n: node) {
+//!         require majority M. vote(M, n)
+//!         emit elected(n)
+//!     }";
+//! const PROOF: &str = "
+//!     invariant [remembered] vote(N, C) -> voted(N)
+//!     invariant [one_vote] vote(N, C) & vote(N, D) -> C = D
+//!     invariant [counted] elected(N) -> majority M. vote(M, N)";
+//!
+//! let verdict = |proof| Specification::new("election", ELECTION, proof).prove().unwrap().verdict();
+//! assert_eq!(verdict(PROOF), Verdict::Proved);
+//! assert_eq!(verdict(""), Verdict::NotProved);
+//! ```
+//!
+//! The book describes the language, lists what a proof trusts, and has a tutorial. To read this
+//! crate, begin with `logic.rs`, then `prover.rs`, then `refinement.rs`.
+
+// Only refinement reads some parts of a specification.
+#![cfg_attr(not(feature = "refinement"), allow(dead_code))]
+
+pub mod cli;
+mod language;
+mod logic;
+mod prover;
+#[cfg(feature = "refinement")]
+mod refinement;
+mod source;
+mod specification;
+
+pub use prover::{Cause, Counterexample, Failure, GuardReport, Report, Verdict};
+#[cfg(feature = "refinement")]
+pub use refinement::{
+    Abstraction, Argument, Arguments, Quorum, Refinement, Suggestions, Value, View, hashed, pair,
+};
+pub use source::SpecificationError;
+pub use specification::{ReadError, Specification};

@@ -1,0 +1,323 @@
+//! Turns instances of formulas into clauses for the SAT solver.
+//!
+//! Every clause that this file adds is true in every model of the formulas, however large, if its
+//! elements and literals are read in the right way. So a contradiction among the clauses is a proof
+//! that there is no model. No other file adds a clause.
+//!
+//! An *element* is a name for some member of a sort. Two elements may name the same member.
+
+use std::collections::HashMap;
+
+use batsat::{Callbacks, ClauseKind, Lit, Solver, SolverInterface, SolverOpts, lbool};
+use foldhash::fast::FixedState;
+
+use super::normal_form::{Normal, Problem};
+use crate::logic::{COLUMNS_MAX, SortId, SymbolId, VariableId};
+
+pub(super) type Element = u16;
+/// The arguments of an atom. The places after the last argument hold 0.
+pub(super) type Row = [Element; COLUMNS_MAX];
+pub(super) type Table<K, V> = HashMap<K, V, FixedState>;
+
+/// The value of a variable that has none.
+pub(super) const UNBOUND: Element = Element::MAX;
+/// The SAT solver gives up after this many conflicts.
+const CONFLICTS_MAX: u64 = 200_000;
+
+pub(super) fn row(elements: impl Iterator<Item = Element>) -> Row {
+    let mut row = Row::default();
+    row.iter_mut()
+        .zip(elements)
+        .for_each(|(place, it)| *place = it);
+    row
+}
+
+pub(super) struct Atom {
+    pub(super) symbol: SymbolId,
+    pub(super) row: Row,
+    pub(super) literal: Lit,
+}
+
+/// A "for all" with values for its free variables.
+pub(super) struct Universal {
+    /// An index into [`Problem::quantifiers`].
+    pub(super) quantifier: usize,
+    pub(super) outer: Vec<Element>,
+    /// A literal that implies every instance.
+    pub(super) literal: Lit,
+}
+
+/// Stops the SAT solver by a count and not by a clock, so that a verdict is the same everywhere.
+#[derive(Default)]
+struct Conflicts(u64);
+
+impl Callbacks for Conflicts {
+    fn on_new_clause(&mut self, _: &[Lit], kind: ClauseKind) {
+        self.0 += u64::from(matches!(kind, ClauseKind::Learnt));
+    }
+
+    fn stop(&self) -> bool {
+        self.0 > CONFLICTS_MAX
+    }
+}
+
+pub(super) struct Grounding<'a> {
+    pub(super) problem: &'a Problem<'a>,
+    solver: Solver<Conflicts>,
+    truth: Lit,
+    /// The current value of each variable.
+    pub(super) values: Vec<Element>,
+    /// The sort of each element.
+    pub(super) sorts: Vec<SortId>,
+    /// For each element, the length of the chain of "exists" that has created it.
+    pub(super) depths: Vec<usize>,
+    /// The elements of each sort. The first of an ordered sort is its 0.
+    pub(super) elements: Vec<Vec<Element>>,
+    equal: Table<(Element, Element), Lit>,
+    at_most: Table<(Element, Element), Lit>,
+    pub(super) atoms: Vec<Atom>,
+    atom_literals: Table<(SymbolId, Row), Lit>,
+    /// The literal of each quantifier, for the values of its free variables.
+    quantified: Table<(usize, Vec<Element>), Lit>,
+    pub(super) universals: Vec<Universal>,
+}
+
+impl<'a> Grounding<'a> {
+    /// Asserts the formulas of a problem, without any instance of a "for all". In `constants`, the
+    /// 0 of each ordered sort must come before the other constants of that sort.
+    pub(super) fn new(problem: &'a Problem<'a>, constants: &[VariableId]) -> Self {
+        let vocabulary = problem.vocabulary;
+        let mut solver = Solver::new(SolverOpts::default(), Conflicts::default());
+        let mut grounding = Self {
+            problem,
+            truth: Lit::new(solver.new_var_default(), true),
+            solver,
+            values: vec![UNBOUND; vocabulary.variables.len()],
+            sorts: Vec::new(),
+            depths: Vec::new(),
+            elements: vec![Vec::new(); vocabulary.sorts.len()],
+            equal: Table::default(),
+            at_most: Table::default(),
+            atoms: Vec::new(),
+            atom_literals: Table::default(),
+            quantified: Table::default(),
+            universals: Vec::new(),
+        };
+        grounding.add_clause(&[grounding.truth]);
+        for constant in constants {
+            grounding.values[*constant] = grounding.new_element(vocabulary.sort_of(*constant), 0);
+        }
+        for formula in &problem.formulas {
+            grounding.imply(grounding.truth, formula);
+        }
+        for sort in 0..vocabulary.sorts.len() {
+            if grounding.elements[sort].is_empty() {
+                grounding.new_element(sort, 0);
+            }
+        }
+        grounding
+    }
+
+    /// Returns whether the clauses are satisfiable, or `None` if the SAT solver gives up.
+    pub(super) fn solve(&mut self) -> Option<bool> {
+        let answer = self.solver.solve_limited(&[]);
+        (answer != lbool::UNDEF).then(|| answer == lbool::TRUE)
+    }
+
+    pub(super) fn clause_count(&self) -> u64 {
+        self.solver.num_clauses()
+    }
+
+    /// The value of a literal in the solver's last assignment.
+    pub(super) fn is_true(&self, literal: Lit) -> bool {
+        self.solver.value_lit(literal) == lbool::TRUE
+    }
+
+    pub(super) fn are_equal(&self, one: Element, other: Element) -> bool {
+        self.equal
+            .get(&(one, other))
+            .is_some_and(|it| self.is_true(*it))
+    }
+
+    pub(super) fn is_less(&self, one: Element, other: Element) -> bool {
+        self.at_most
+            .get(&(other, one))
+            .is_some_and(|it| !self.is_true(*it))
+    }
+
+    /// Adds one instance of the "for all" at this index.
+    pub(super) fn instantiate(&mut self, universal: usize, inner: &[Element]) {
+        let Universal {
+            quantifier,
+            outer,
+            literal,
+        } = &self.universals[universal];
+        let quantifier = &self.problem.quantifiers[*quantifier];
+        let variables = quantifier.free.iter().chain(&quantifier.bound);
+        for (variable, value) in variables.zip(outer.iter().chain(inner)) {
+            self.values[*variable] = *value;
+        }
+        self.imply(*literal, &quantifier.body);
+    }
+
+    /// Adds that one atom implies another of the same symbol if their arguments are equal.
+    pub(super) fn add_congruence(&mut self, from: usize, to: usize) {
+        let (from, to) = (&self.atoms[from], &self.atoms[to]);
+        assert_eq!(from.symbol, to.symbol);
+        let pairs = from
+            .row
+            .into_iter()
+            .zip(to.row)
+            .filter(|(one, other)| one != other);
+        let mut clause: Vec<Lit> = pairs.map(|pair| !self.equal[&pair]).collect();
+        clause.extend([!from.literal, to.literal]);
+        self.add_clause(&clause);
+    }
+
+    fn new_literal(&mut self) -> Lit {
+        Lit::new(self.solver.new_var_default(), true)
+    }
+
+    fn add_clause(&mut self, literals: &[Lit]) {
+        self.solver.add_clause_reuse(&mut literals.to_vec());
+    }
+
+    /// Adds an element, with the laws of equality and of order that relate it to the others.
+    fn new_element(&mut self, sort: SortId, depth: usize) -> Element {
+        let new = Element::try_from(self.sorts.len()).expect("the search gives up long before");
+        let old = self.elements[sort].clone();
+        self.sorts.push(sort);
+        self.depths.push(depth);
+        self.elements[sort].push(new);
+        self.equal.insert((new, new), self.truth);
+        self.at_most.insert((new, new), self.truth);
+        // Where no formula asks for equality, the elements may as well all differ.
+        if !self.problem.has_equality[sort] {
+            return new;
+        }
+        let is_ordered = self.problem.vocabulary.sorts[sort].is_ordered;
+        for (place, &other) in old.iter().enumerate() {
+            let equal = self.new_literal();
+            self.equal
+                .extend([((new, other), equal), ((other, new), equal)]);
+            if is_ordered {
+                let below = self.new_literal();
+                let above = if place == 0 {
+                    self.truth
+                } else {
+                    self.new_literal()
+                };
+                self.at_most
+                    .extend([((new, other), below), ((other, new), above)]);
+                self.add_clause(&[below, above]);
+                self.add_clause(&[!equal, below]);
+                self.add_clause(&[!equal, above]);
+                self.add_clause(&[!below, !above, equal]);
+            }
+            for &third in &old[..place] {
+                self.add_transitivity([new, other, third], is_ordered);
+            }
+        }
+        new
+    }
+
+    /// Adds that the order, or else equality, is transitive among three elements.
+    fn add_transitivity(&mut self, mut three: [Element; 3], is_ordered: bool) {
+        for _ in 0..3 {
+            three.rotate_left(1);
+            let [first, middle, last] = three;
+            let relation = if is_ordered {
+                &self.at_most
+            } else {
+                &self.equal
+            };
+            let chain = |from, to| {
+                [
+                    !relation[&(from, middle)],
+                    !relation[&(middle, to)],
+                    relation[&(from, to)],
+                ]
+            };
+            let (forward, backward) = (chain(first, last), chain(last, first));
+            self.add_clause(&forward);
+            if is_ordered {
+                self.add_clause(&backward);
+            }
+        }
+    }
+
+    /// Adds that a literal implies a formula.
+    fn imply(&mut self, premise: Lit, formula: &Normal) {
+        let parts = match formula {
+            Normal::And(parts) => return parts.iter().for_each(|it| self.imply(premise, it)),
+            Normal::Or(parts) => parts,
+            Normal::Atom(..) | Normal::Equal(..) | Normal::AtMost(..) | Normal::Quantified(_) => {
+                std::slice::from_ref(formula)
+            }
+        };
+        let mut clause: Vec<Lit> = parts.iter().map(|part| self.literal(part)).collect();
+        clause.push(!premise);
+        self.add_clause(&clause);
+    }
+
+    /// Returns a literal that implies a formula.
+    fn literal(&mut self, formula: &Normal) -> Lit {
+        let pair =
+            |left: &VariableId, right: &VariableId| (self.values[*left], self.values[*right]);
+        match formula {
+            Normal::Atom(sign, symbol, variables) => self.atom(*symbol, variables) ^ !sign,
+            Normal::Equal(sign, left, right) => self.equal[&pair(left, right)] ^ !sign,
+            Normal::AtMost(sign, left, right) => self.at_most[&pair(left, right)] ^ !sign,
+            Normal::And(_) | Normal::Or(_) => {
+                let literal = self.new_literal();
+                self.imply(literal, formula);
+                literal
+            }
+            Normal::Quantified(id) => self.quantifier(*id),
+        }
+    }
+
+    fn atom(&mut self, symbol: SymbolId, variables: &[VariableId]) -> Lit {
+        let row = row(variables.iter().map(|it| self.values[*it]));
+        if let Some(known) = self.atom_literals.get(&(symbol, row)) {
+            return *known;
+        }
+        let literal = self.new_literal();
+        self.atom_literals.insert((symbol, row), literal);
+        self.atoms.push(Atom {
+            symbol,
+            row,
+            literal,
+        });
+        literal
+    }
+
+    /// A "for all" waits for its instances. An "exists" gets new elements as its witnesses, one set
+    /// for each choice of values for its free variables.
+    fn quantifier(&mut self, id: usize) -> Lit {
+        let quantifier = &self.problem.quantifiers[id];
+        let outer: Vec<Element> = quantifier.free.iter().map(|it| self.values[*it]).collect();
+        let key = (id, outer.clone());
+        if let Some(known) = self.quantified.get(&key) {
+            return *known;
+        }
+        let literal = self.new_literal();
+        self.quantified.insert(key, literal);
+        if quantifier.is_universal {
+            self.universals.push(Universal {
+                quantifier: id,
+                outer,
+                literal,
+            });
+            return literal;
+        }
+        let depths = outer.iter().map(|it| self.depths[usize::from(*it)] + 1);
+        let depth = depths.max().unwrap_or(0);
+        for variable in &quantifier.bound {
+            let sort = self.problem.vocabulary.sort_of(*variable);
+            self.values[*variable] = self.new_element(sort, depth);
+        }
+        self.imply(literal, &quantifier.body);
+        literal
+    }
+}

@@ -1,0 +1,334 @@
+//! Translates formulas into [flat](super::flat) ones, which have no functions and no quorums.
+//!
+//! A function becomes a relation with at most one result. That a result exists is at first assumed
+//! only where an action needs it. This loses no soundness, and keeps most obligations decidable
+//! (Padon, Losa, Sagiv and Shoham, *Paxos Made EPR*, OOPSLA 2017, §3). A kind of quorum becomes a
+//! sort, with one relation for its members and one for its arguments. Nothing is counted: a proof
+//! knows about quorums only what the axioms say.
+
+use std::rc::Rc;
+
+use super::flat::Flat;
+use crate::logic::{
+    Assigned, Binder, Column, Comparison, Extent, Formula, Kind, NODE, Quorum, Sort, SortId,
+    Symbol, SymbolId, System, Term, Update, VariableId, Vocabulary,
+};
+
+/// The vocabulary of flat formulas, and the laws that the translation adds.
+#[derive(Clone)]
+pub(super) struct Theory {
+    /// The vocabulary of the specification, with further sorts, symbols and variables at the end.
+    pub(super) vocabulary: Vocabulary,
+    /// For each sort, the constant 0, if the sort is ordered.
+    pub(super) zeros: Vec<Option<VariableId>>,
+    pub(super) quorums: Vec<QuorumSymbols>,
+    /// A function has at most one result, and a fact with `..` holds for its whole range.
+    pub(super) laws: Vec<Rc<Flat>>,
+    /// A function has at least one result.
+    pub(super) totality: Vec<Rc<Flat>>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct QuorumSymbols {
+    pub(super) sort: SortId,
+    /// `member(node, set)`.
+    pub(super) member: SymbolId,
+    /// `of(set, arguments..)`: the set is a quorum for these arguments.
+    pub(super) of: SymbolId,
+}
+
+impl Theory {
+    pub(super) fn new(system: &System) -> Self {
+        let mut theory = Self {
+            vocabulary: system.vocabulary.clone(),
+            zeros: Vec::new(),
+            quorums: Vec::new(),
+            laws: Vec::new(),
+            totality: Vec::new(),
+        };
+        for kind in &system.quorums {
+            theory.add_quorum(&kind.name, &kind.parameters);
+        }
+        for sort in 0..theory.vocabulary.sorts.len() {
+            let is_ordered = theory.vocabulary.sorts[sort].is_ordered;
+            let zero = is_ordered.then(|| theory.vocabulary.new_variable("zero", sort));
+            theory.zeros.push(zero);
+        }
+        for (id, symbol) in system.vocabulary.symbols.iter().enumerate() {
+            theory.add_laws(id, symbol);
+        }
+        theory
+    }
+
+    fn add_quorum(&mut self, name: &str, parameters: &[SortId]) {
+        let Vocabulary { sorts, symbols, .. } = &mut self.vocabulary;
+        let sort = sorts.len();
+        sorts.push(Sort {
+            name: name.into(),
+            is_ordered: false,
+        });
+        let mut relation = |suffix: &str, sorts: &[SortId]| {
+            let extent = Extent::Exact;
+            symbols.push(Symbol {
+                name: format!("{name}.{suffix}"),
+                kind: Kind::Immutable,
+                columns: sorts.iter().map(|&sort| Column { sort, extent }).collect(),
+                is_function: false,
+            });
+            symbols.len() - 1
+        };
+        self.quorums.push(QuorumSymbols {
+            sort,
+            member: relation("member", &[NODE, sort]),
+            of: relation("of", &[&[sort], parameters].concat()),
+        });
+    }
+
+    /// A new variable for each column of a symbol.
+    pub(super) fn new_row(&mut self, symbol: SymbolId) -> Vec<VariableId> {
+        let columns = self.vocabulary.symbols[symbol].columns.clone();
+        let variables = columns
+            .iter()
+            .map(|it| self.vocabulary.new_variable("x", it.sort));
+        variables.collect()
+    }
+
+    fn add_laws(&mut self, id: SymbolId, symbol: &Symbol) {
+        for (place, column) in symbol.columns.iter().enumerate() {
+            let is_result = symbol.is_function && place + 1 == symbol.columns.len();
+            if column.extent == Extent::Exact && !is_result {
+                continue;
+            }
+            // Two rows that differ only in this column.
+            let row = self.new_row(id);
+            let (one, other) = (row[place], self.vocabulary.new_variable("y", column.sort));
+            let atom = Flat::Atom(id, row.clone());
+            let second = atom.renamed(&[(one, other)]);
+            let law = if is_result {
+                let has_result = atom.clone().for_some(vec![one]);
+                self.totality
+                    .push(Rc::new(has_result.for_all(row[..place].to_vec())));
+                atom.and(second).implies(Flat::Equal(one, other))
+            } else {
+                atom.and(covers(column.extent, one, other)).implies(second)
+            };
+            self.laws
+                .push(Rc::new(law.for_all([row, vec![other]].concat())));
+        }
+    }
+}
+
+/// The formula that an argument `given` of an update stands for the value `asked` too.
+pub(super) fn covers(extent: Extent, given: VariableId, asked: VariableId) -> Flat {
+    match extent {
+        Extent::Exact => Flat::Equal(asked, given),
+        Extent::UpTo => Flat::AtMost(asked, given),
+        Extent::From => Flat::AtMost(given, asked),
+    }
+}
+
+/// An update of a relation. The result of a function is a pattern in its last column.
+pub(super) struct FlatUpdate {
+    pub(super) symbol: SymbolId,
+    pub(super) arguments: Vec<VariableId>,
+    pub(super) patterns: Vec<VariableId>,
+    pub(super) condition: Flat,
+    pub(super) value: Flat,
+}
+
+/// The variables of one quantifier, and the results of functions that depend on them.
+#[derive(Default)]
+struct Scope {
+    variables: Vec<VariableId>,
+    /// For each application of a function, its row. The last variable is the result.
+    results: Vec<(SymbolId, Vec<VariableId>)>,
+}
+
+impl Scope {
+    /// All variables of the scope, and the formula that says what the results are.
+    fn close(self) -> (Vec<VariableId>, Flat) {
+        let results = self.results.into_iter();
+        let atoms = results.map(|(symbol, row)| Flat::Atom(symbol, row));
+        (self.variables, Flat::And(atoms.collect()))
+    }
+}
+
+/// The translation of formulas that share their constants.
+pub(super) struct Lowering<'a> {
+    theory: &'a mut Theory,
+    /// The enclosing quantifiers, the innermost last. The first scope is that of the constants.
+    scopes: Vec<Scope>,
+}
+
+impl<'a> Lowering<'a> {
+    pub(super) fn new(theory: &'a mut Theory) -> Self {
+        let scopes = vec![Scope::default()];
+        Self { theory, scopes }
+    }
+
+    /// Returns the variables for the results that depend on constants alone, and their meaning.
+    pub(super) fn finish(mut self) -> (Vec<VariableId>, Flat) {
+        self.scopes.swap_remove(0).close()
+    }
+
+    /// Returns a variable for the result of a function. The innermost quantifier that binds one of
+    /// the arguments binds the result too, so that no quantifiers begin to alternate.
+    pub(super) fn result(&mut self, function: SymbolId, mut row: Vec<VariableId>) -> VariableId {
+        let binds = |scope: &Scope| row.iter().any(|it| scope.variables.contains(it));
+        let depth = self.scopes.iter().rposition(binds).unwrap_or(0);
+        let scope = &mut self.scopes[depth];
+        let mut known = scope.results.iter();
+        if let Some((_, known)) = known.find(|it| it.0 == function && it.1.starts_with(&row)) {
+            return known[row.len()];
+        }
+        let symbol = &self.theory.vocabulary.symbols[function];
+        let (name, sort) = (symbol.name.clone(), symbol.columns[row.len()].sort);
+        let result = self.theory.vocabulary.new_variable(&name, sort);
+        row.push(result);
+        scope.variables.push(result);
+        scope.results.push((function, row));
+        result
+    }
+
+    fn term(&mut self, term: &Term, sort: SortId) -> VariableId {
+        match term {
+            Term::Variable(variable) => *variable,
+            Term::Zero => {
+                self.theory.zeros[sort].expect("the language has 0 only in ordered sorts")
+            }
+            Term::Apply(function, arguments) => {
+                let row = self.terms(*function, 0, arguments);
+                self.result(*function, row)
+            }
+        }
+    }
+
+    /// Translates the arguments of a symbol, which begin at its column `first`.
+    fn terms(&mut self, symbol: SymbolId, first: usize, terms: &[Term]) -> Vec<VariableId> {
+        let columns = self.theory.vocabulary.symbols[symbol].columns.clone();
+        let pairs = terms.iter().zip(&columns[first..]);
+        pairs.map(|(term, it)| self.term(term, it.sort)).collect()
+    }
+
+    /// Translates `body` under a quantifier of `variables`. Returns all variables that the
+    /// quantifier has to bind, the meaning of the results among them, and the body.
+    fn scoped(
+        &mut self,
+        variables: &[VariableId],
+        body: impl FnOnce(&mut Self) -> Flat,
+    ) -> (Vec<VariableId>, Flat, Flat) {
+        self.scopes.push(Scope {
+            variables: variables.to_vec(),
+            results: Vec::new(),
+        });
+        let body = body(self);
+        let (variables, results) = self.scopes.pop().unwrap_or_default().close();
+        (variables, results, body)
+    }
+
+    /// Translates "for all `variables`, `body`". Returns the quantifier's variables and its body.
+    pub(super) fn universal(
+        &mut self,
+        variables: &[VariableId],
+        body: &Formula,
+    ) -> (Vec<VariableId>, Flat) {
+        let (variables, results, body) = self.scoped(variables, |this| this.formula(body));
+        (variables, results.implies(body))
+    }
+
+    pub(super) fn formula(&mut self, formula: &Formula) -> Flat {
+        match formula {
+            Formula::Atom(symbol, terms) => Flat::Atom(*symbol, self.terms(*symbol, 0, terms)),
+            Formula::Compare(comparison, left, right) => self.compare(*comparison, [left, right]),
+            Formula::Not(body) => self.formula(body).negated(),
+            Formula::And(parts) => Flat::And(parts.iter().map(|it| self.formula(it)).collect()),
+            Formula::Or(parts) => Flat::Or(parts.iter().map(|it| self.formula(it)).collect()),
+            Formula::Quantified(binder, variables, body) => {
+                self.quantified(binder, variables, body)
+            }
+        }
+    }
+
+    fn compare(&mut self, comparison: Comparison, terms: [&Term; 2]) -> Flat {
+        let vocabulary = &self.theory.vocabulary;
+        let sort = terms.iter().find_map(|term| match term {
+            Term::Variable(variable) => Some(vocabulary.sort_of(*variable)),
+            Term::Zero => None,
+            Term::Apply(symbol, row) => Some(vocabulary.symbols[*symbol].columns[row.len()].sort),
+        });
+        // The arguments of a definition can make both sides 0.
+        let Some(sort) = sort else {
+            return match comparison {
+                Comparison::Equal | Comparison::AtMost => Flat::TRUE,
+                Comparison::Next => Flat::FALSE,
+            };
+        };
+        let [left, right] = terms.map(|term| self.term(term, sort));
+        match comparison {
+            Comparison::Equal => Flat::Equal(left, right),
+            Comparison::AtMost => Flat::AtMost(left, right),
+            Comparison::Next => {
+                let other = self.theory.vocabulary.new_variable("between", sort);
+                let is_outside = Flat::AtMost(other, left).or(Flat::AtMost(right, other));
+                let is_larger = Flat::AtMost(right, left).negated();
+                is_larger.and(is_outside.for_all(vec![other]))
+            }
+        }
+    }
+
+    fn quantified(&mut self, binder: &Binder, bound: &[VariableId], body: &Formula) -> Flat {
+        let mut sets = Vec::new();
+        let (mut are_quorums, mut is_member) = (Vec::new(), Vec::new());
+        for Quorum { kind, arguments } in binder.quorums() {
+            let QuorumSymbols { sort, member, of } = self.theory.quorums[*kind];
+            let set = self.theory.vocabulary.new_variable("set", sort);
+            sets.push(set);
+            are_quorums.push(Flat::Atom(
+                of,
+                [vec![set], self.terms(of, 1, arguments)].concat(),
+            ));
+            is_member.push(Flat::Atom(member, vec![bound[0], set]));
+        }
+        let (variables, results, body) = self.scoped(bound, |this| this.formula(body));
+        let are_quorums = Flat::And(are_quorums);
+        let range = Flat::And(is_member).and(results);
+        match binder {
+            Binder::Forall | Binder::Members(_) => {
+                let all_satisfy = range.implies(body).for_all(variables);
+                are_quorums.and(all_satisfy).for_some(sets)
+            }
+            Binder::Exists | Binder::Shared(_) => {
+                let one_satisfies = range.and(body).for_some(variables);
+                are_quorums.implies(one_satisfies).for_all(sets)
+            }
+        }
+    }
+
+    pub(super) fn update(&mut self, update: &Update) -> FlatUpdate {
+        let mut arguments = self.terms(update.symbol, 0, &update.arguments);
+        let mut patterns = update.patterns.clone();
+        let (mut inner, results, value) = match &update.value {
+            Assigned::Formula(formula) => self.scoped(&patterns, |this| this.formula(formula)),
+            Assigned::Term(term) => {
+                let sort =
+                    self.theory.vocabulary.symbols[update.symbol].columns[arguments.len()].sort;
+                let result = self.theory.vocabulary.new_variable("result", sort);
+                arguments.push(result);
+                patterns.push(result);
+                self.scoped(&patterns, |this| Flat::Equal(result, this.term(term, sort)))
+            }
+        };
+        inner.retain(|variable| !patterns.contains(variable));
+        FlatUpdate {
+            symbol: update.symbol,
+            arguments,
+            patterns,
+            condition: self.formula(&update.condition),
+            value: if inner.is_empty() {
+                value
+            } else {
+                results.and(value).for_some(inner)
+            },
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! The proof obligations: each invariant holds at first, and each action keeps it.
+//!
+//! An obligation is a set of formulas that must have no model: the invariants, the guards of an
+//! action, and the negation of one invariant after that action. The last is written in terms of the
+//! state before the action, as a weakest precondition, so there is only one copy of the state.
+
+use std::rc::Rc;
+
+use super::flat::Flat;
+use super::lowering::{FlatUpdate, Lowering, Theory, covers};
+use crate::logic::{Action, Claim, Invariant, Kind, SymbolId, System, Uses, VariableId};
+
+pub(super) struct Obligation<'a> {
+    /// `None` stands for the initial state.
+    pub(super) action: Option<&'a Action>,
+    pub(super) claim: &'a Claim,
+    /// The constants for which the claim is false, one for each of its variables.
+    pub(super) witnesses: Vec<VariableId>,
+    /// The step after which the claim must hold. A lemma has none.
+    pub(super) step: Option<Rc<Step>>,
+    pub(super) formulas: Vec<Rc<Flat>>,
+}
+
+impl Obligation<'_> {
+    pub(super) fn step_name(&self) -> &str {
+        self.action.map_or("init", |action| &action.name)
+    }
+}
+
+/// The effect of an action, or of `init`.
+pub(super) struct Step {
+    updates: Vec<FlatUpdate>,
+    /// True if the updates apply to the state in which relations are false and functions are 0.
+    is_first: bool,
+}
+
+impl Step {
+    /// Returns a formula that is true before the step if and only if `formula` is true after it.
+    pub(super) fn precondition(&self, theory: &Theory, formula: &Flat) -> Flat {
+        formula.map_leaves(&mut |leaf| {
+            let Flat::Atom(symbol, row) = leaf else {
+                return leaf.clone();
+            };
+            let is_mutable = theory.vocabulary.symbols[*symbol].kind != Kind::Immutable;
+            let before = if self.is_first && is_mutable {
+                blank(theory, *symbol, row)
+            } else {
+                leaf.clone()
+            };
+            let updates = self.updates.iter().filter(|it| it.symbol == *symbol);
+            updates.fold(before, |before, it| updated(theory, it, row, before))
+        })
+    }
+}
+
+/// The truth of an atom in the state before `init`.
+fn blank(theory: &Theory, symbol: SymbolId, row: &[VariableId]) -> Flat {
+    let is_function = theory.vocabulary.symbols[symbol].is_function;
+    let Some(&result) = row.last().filter(|_| is_function) else {
+        return Flat::FALSE;
+    };
+    let zero = theory.zeros[theory.vocabulary.sort_of(result)];
+    Flat::Equal(
+        result,
+        zero.expect("a function that changes has an ordered result"),
+    )
+}
+
+/// The truth of an atom after an update of its symbol, given its truth `before`.
+fn updated(theory: &Theory, update: &FlatUpdate, row: &[VariableId], before: Flat) -> Flat {
+    let columns = &theory.vocabulary.symbols[update.symbol].columns;
+    let mut conditions = vec![update.condition.clone()];
+    let mut matched = Vec::new();
+    for ((given, asked), column) in update.arguments.iter().zip(row).zip(columns) {
+        if update.patterns.contains(given) {
+            matched.push((*given, *asked));
+        } else {
+            conditions.push(covers(column.extent, *given, *asked));
+        }
+    }
+    let applies = Flat::And(conditions);
+    if update.value == Flat::TRUE {
+        return applies.or(before);
+    }
+    let changed = applies.clone().and(update.value.renamed(&matched));
+    changed.or(applies.negated().and(before))
+}
+
+/// A flat formula that holds for all values of some variables.
+struct Universal {
+    variables: Vec<VariableId>,
+    body: Flat,
+    whole: Rc<Flat>,
+}
+
+impl Universal {
+    fn new((variables, body): (Vec<VariableId>, Flat)) -> Self {
+        Self {
+            whole: Rc::new(body.clone().for_all(variables.clone())),
+            variables,
+            body,
+        }
+    }
+
+    /// Translates an axiom or an invariant, which shares no constants with any action.
+    fn of_claim(theory: &mut Theory, claim: &Claim) -> Self {
+        let mut lowering = Lowering::new(theory);
+        let (mut variables, body) = lowering.universal(&claim.variables, &claim.body);
+        let (constants, results) = lowering.finish();
+        variables.extend(constants);
+        Self::new((variables, results.implies(body)))
+    }
+
+    /// New constants for the variables, and the body for these constants.
+    fn instance(&self, theory: &mut Theory) -> (Vec<VariableId>, Flat) {
+        let variables = &mut theory.vocabulary.variables;
+        let constants = Vec::from_iter(variables.len()..variables.len() + self.variables.len());
+        for variable in &self.variables {
+            variables.push(variables[*variable].clone());
+        }
+        let pairs = self.variables.iter().copied().zip(constants.clone());
+        (constants, self.body.renamed(&Vec::from_iter(pairs)))
+    }
+}
+
+/// The formulas that all obligations of a specification share.
+struct Builder<'a, 't> {
+    system: &'a System,
+    theory: &'t mut Theory,
+    axioms: Vec<Rc<Flat>>,
+    invariants: Vec<(&'a Invariant, Universal)>,
+}
+
+pub(super) fn all<'a>(system: &'a System, theory: &mut Theory) -> Vec<Obligation<'a>> {
+    let mut builder = Builder::new(system, theory);
+    let mut obligations = builder.of_init();
+    for action in &system.actions {
+        obligations.extend(builder.of_action(action, None));
+    }
+    obligations
+}
+
+/// The obligations of an action that lacks the guard at this index.
+pub(super) fn without<'a>(
+    system: &'a System,
+    theory: &mut Theory,
+    action: &'a Action,
+    guard: usize,
+) -> Vec<Obligation<'a>> {
+    Builder::new(system, theory).of_action(action, Some(guard))
+}
+
+/// The axioms, and that there is a quorum of each kind. These formulas must have a model.
+pub(super) fn assumptions(system: &System, theory: &mut Theory) -> Vec<Rc<Flat>> {
+    let mut formulas = Builder::new(system, theory).axioms;
+    for quorum in theory.quorums.clone() {
+        formulas.push(Rc::new(Flat::Atom(quorum.of, theory.new_row(quorum.of))));
+    }
+    formulas
+}
+
+/// Gives a result to each constant and to each function of the node that acts. Without one, an
+/// invariant that mentions the function would say nothing.
+fn add_results(lowering: &mut Lowering<'_>, system: &System, actor: Option<VariableId>) {
+    let symbols = system.vocabulary.symbols.iter().enumerate();
+    for (id, symbol) in symbols.filter(|(_, symbol)| symbol.is_function) {
+        match (symbol.columns.len() - 1, symbol.kind, actor) {
+            (0, ..) => _ = lowering.result(id, Vec::new()),
+            (1, Kind::Local, Some(actor)) => _ = lowering.result(id, vec![actor]),
+            _ => {}
+        }
+    }
+}
+
+impl<'a, 't> Builder<'a, 't> {
+    fn new(system: &'a System, theory: &'t mut Theory) -> Self {
+        let mut axioms = theory.laws.clone();
+        axioms.extend(
+            system
+                .axioms
+                .iter()
+                .map(|it| Universal::of_claim(theory, it).whole),
+        );
+        let invariants = system.invariants.iter();
+        let invariants = invariants.map(|it| (it, Universal::of_claim(theory, &it.claim)));
+        Self {
+            system,
+            invariants: invariants.collect(),
+            theory,
+            axioms,
+        }
+    }
+
+    fn of_init(&mut self) -> Vec<Obligation<'a>> {
+        let mut lowering = Lowering::new(self.theory);
+        add_results(&mut lowering, self.system, None);
+        let updates = self.system.init.iter().map(|it| lowering.update(it));
+        let step = Step {
+            updates: updates.collect(),
+            is_first: true,
+        };
+        let premises = [vec![Rc::new(lowering.finish().1)], self.axioms.clone()].concat();
+        self.of_step(None, step, &premises)
+    }
+
+    fn of_action(&mut self, action: &'a Action, removed: Option<usize>) -> Vec<Obligation<'a>> {
+        let mut lowering = Lowering::new(self.theory);
+        add_results(&mut lowering, self.system, Some(action.parameters[0]));
+        let mut premises = Vec::new();
+        for (place, guard) in action.guards.iter().enumerate() {
+            if Some(place) != removed {
+                premises.push(Rc::new(lowering.formula(&guard.formula)));
+            }
+        }
+        let step = Step {
+            updates: action
+                .updates
+                .iter()
+                .map(|it| lowering.update(it))
+                .collect(),
+            is_first: false,
+        };
+        let mut lemmas = Vec::new();
+        for lemma in &action.lemmas {
+            let claim = lowering.universal(&lemma.claim.variables, &lemma.claim.body);
+            lemmas.push((
+                lemma,
+                Universal::new(claim),
+                lowering.formula(&lemma.induction),
+            ));
+        }
+        premises.push(Rc::new(lowering.finish().1));
+        premises.extend(self.axioms.iter().cloned());
+
+        let mut obligations = Vec::new();
+        for (lemma, claim, induction) in lemmas {
+            let (witnesses, goal) = claim.instance(self.theory);
+            let mut formulas = [premises.clone(), self.assumed(&lemma.uses, None)].concat();
+            formulas.extend([induction, goal.negated()].map(Rc::new));
+            obligations.push(Obligation {
+                action: Some(action),
+                claim: &lemma.claim,
+                witnesses,
+                step: None,
+                formulas,
+            });
+            premises.push(claim.whole);
+        }
+        obligations.extend(self.of_step(Some(action), step, &premises));
+        obligations
+    }
+
+    /// One obligation for each invariant whose truth the step could change.
+    fn of_step(
+        &mut self,
+        action: Option<&'a Action>,
+        step: Step,
+        premises: &[Rc<Flat>],
+    ) -> Vec<Obligation<'a>> {
+        let step = Rc::new(step);
+        let mut obligations = Vec::new();
+        for (invariant, universal) in &self.invariants {
+            let (witnesses, before) = universal.instance(self.theory);
+            let after = step.precondition(self.theory, &before);
+            let mut formulas = premises.to_vec();
+            if !step.is_first {
+                if after == before {
+                    continue;
+                }
+                formulas.extend(self.assumed(&invariant.uses, Some(&invariant.claim.name)));
+            }
+            formulas.push(Rc::new(after.negated()));
+            obligations.push(Obligation {
+                action,
+                claim: &invariant.claim,
+                witnesses,
+                step: Some(Rc::clone(&step)),
+                formulas,
+            });
+        }
+        obligations
+    }
+
+    /// The invariants that a proof may assume. An invariant's proof always assumes its `own`.
+    fn assumed(&self, uses: &Uses, own: Option<&String>) -> Vec<Rc<Flat>> {
+        let assumed = self.invariants.iter().filter(|(invariant, _)| {
+            let name = &invariant.claim.name;
+            let is_named = uses.names.contains(name) || own == Some(name);
+            is_named || !(uses.is_exclusive || invariant.is_hidden)
+        });
+        assumed.map(|(_, it)| Rc::clone(&it.whole)).collect()
+    }
+}

@@ -1,0 +1,184 @@
+//! Decides whether flat formulas have a model, by model-based instantiation of quantifiers.
+//!
+//! The SAT solver proposes a finite structure over the elements that are known so far. Each "for
+//! all" is evaluated in that structure, and its false instances are added as clauses. An "exists"
+//! adds elements. The loop ends with a contradiction, or with a structure in which nothing is false
+//! (Ge and de Moura, *Complete Instantiation for Quantified Formulas in SMT*, CAV 2009).
+
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::rc::Rc;
+
+use foldhash::fast::FixedState;
+
+use super::flat::{Flat, constants};
+use super::grounding::{Element, Grounding};
+use super::instances::Candidate;
+use super::lowering::Theory;
+use super::normal_form::Problem;
+use super::structure::Structure;
+use crate::logic::{SortId, VariableId};
+
+/// More instances in a round mean fewer rounds, and more clauses that no proof needs.
+const INSTANCES_PER_ROUND: usize = 16;
+
+// A search gives up at any of these limits. They count work and not time, so a verdict does not
+// depend on the machine.
+const ELEMENTS_MAX: usize = 200;
+const CLAUSES_MAX: u64 = 500_000;
+const ROUNDS_MAX: usize = 5_000;
+const ASSIGNMENTS_MAX: u64 = 30_000_000;
+/// The largest size of a sort in the search for a small counterexample.
+const SMALL: usize = 5;
+
+pub(super) enum Answer {
+    /// The formulas have no model of any size.
+    Contradiction,
+    Model(Structure),
+    /// The search reached a limit. The text, if there is one, says why it might never have ended.
+    GaveUp(Option<String>),
+}
+
+/// Decides whether the formulas have a model in which every function is total.
+pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>]) -> Answer {
+    let partial = search(theory, formulas);
+    if matches!(partial, Answer::Contradiction) {
+        return partial;
+    }
+    // With total functions, a search may ask for new elements forever. A search among small
+    // structures always ends, and most counterexamples are small.
+    let sorts = theory.vocabulary.sorts.len();
+    if let Some(model) = (2..=SMALL).find_map(|size| within(theory, formulas, &vec![size; sorts])) {
+        return Answer::Model(model);
+    }
+    match partial {
+        Answer::Model(_) => search(theory, &[formulas, &theory.totality].concat()),
+        Answer::Contradiction | Answer::GaveUp(_) => partial,
+    }
+}
+
+pub(super) fn is_contradictory_without_totality(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
+    matches!(search(theory, formulas), Answer::Contradiction)
+}
+
+/// Makes each sort of a model as small as it can be, one sort after the other.
+pub(super) fn shrink(theory: &Theory, formulas: &[Rc<Flat>], mut model: Structure) -> Structure {
+    for sort in 0..model.sizes.len() {
+        let smaller = (1..model.sizes[sort]).find_map(|size| {
+            let mut sizes = model.sizes.clone();
+            sizes[sort] = size;
+            within(theory, formulas, &sizes)
+        });
+        model = smaller.unwrap_or(model);
+    }
+    model
+}
+
+/// Looks for a model with total functions whose sorts have at most these sizes.
+fn within(theory: &Theory, formulas: &[Rc<Flat>], sizes: &[usize]) -> Option<Structure> {
+    let mut theory = theory.clone();
+    let mut formulas = [formulas, &theory.totality].concat();
+    for (sort, size) in sizes.iter().enumerate() {
+        formulas.push(Rc::new(at_most(&mut theory, sort, *size)));
+    }
+    match search(&theory, &formulas) {
+        Answer::Model(model) => Some(model),
+        Answer::Contradiction | Answer::GaveUp(_) => None,
+    }
+}
+
+/// The formula that each member of a sort is one of `size` new constants.
+fn at_most(theory: &mut Theory, sort: SortId, size: usize) -> Flat {
+    let any = theory.vocabulary.new_variable("any", sort);
+    let choices = (0..size).map(|_| Flat::Equal(any, theory.vocabulary.new_variable("one", sort)));
+    Flat::Or(choices.collect()).for_all(vec![any])
+}
+
+fn search(theory: &Theory, formulas: &[Rc<Flat>]) -> Answer {
+    let problem = Problem::new(&theory.vocabulary, formulas);
+    let mut all: Vec<VariableId> = theory.zeros.iter().flatten().copied().collect();
+    let others = constants(formulas).into_iter();
+    all.extend(others.filter(|it| !theory.zeros.contains(&Some(*it))));
+    let witnesses = problem.quantifiers.iter().filter(|it| !it.is_universal);
+    if all.len() + witnesses.map(|it| it.bound.len()).sum::<usize>() > 2 * ELEMENTS_MAX {
+        return Answer::GaveUp(None);
+    }
+    let budget = Cell::new(ASSIGNMENTS_MAX);
+    let mut search = Search {
+        grounding: Grounding::new(&problem, &all),
+        added: HashSet::default(),
+    };
+    for _ in 0..ROUNDS_MAX {
+        match search.grounding.solve() {
+            Some(false) => return Answer::Contradiction,
+            Some(true) if !search.is_too_large() => {}
+            Some(true) | None => break,
+        }
+        let candidate = Candidate::new(&search.grounding, &budget);
+        let is_refuted = search.refute(&candidate);
+        if budget.get() == 0 {
+            break;
+        }
+        if !is_refuted {
+            return Answer::Model(candidate.structure(&search.grounding, &all));
+        }
+    }
+    Answer::GaveUp(problem.cycle())
+}
+
+struct Search<'a> {
+    grounding: Grounding<'a>,
+    /// The instances that are clauses already: the index of a "for all", and values for it.
+    added: HashSet<(usize, Vec<Element>), FixedState>,
+}
+
+impl Search<'_> {
+    fn is_too_large(&self) -> bool {
+        self.grounding.sorts.len() > ELEMENTS_MAX || self.grounding.clause_count() > CLAUSES_MAX
+    }
+
+    /// Adds clauses that rule out the candidate. Returns false if it is a model.
+    fn refute(&mut self, candidate: &Candidate<'_>) -> bool {
+        let incongruent = candidate.incongruent(&self.grounding);
+        for (truth, falsehood) in &incongruent {
+            self.grounding.add_congruence(*truth, *falsehood);
+        }
+        // New elements are expensive, so they wait until nothing else is false. Those that are
+        // closest to the constants come first, or an endless chain could keep the others waiting.
+        let deepest = self.grounding.depths.iter().copied().max().unwrap_or(0);
+        !incongruent.is_empty()
+            || self.add_instances(candidate, None)
+            || (0..=deepest).any(|depth| self.add_instances(candidate, Some(depth)))
+    }
+
+    /// Adds false instances of the formulas without an "exists" or, given a `depth`, of the other
+    /// formulas for elements up to that depth. Returns true if there was any.
+    fn add_instances(&mut self, candidate: &Candidate<'_>, depth: Option<usize>) -> bool {
+        let grounding = &self.grounding;
+        let is_due =
+            |it: &Element| depth.is_none_or(|max| grounding.depths[usize::from(*it)] <= max);
+        let mut values = grounding.values.clone();
+        let mut found = Vec::new();
+        for (index, universal) in grounding.universals.iter().enumerate() {
+            let has_exists = grounding.problem.quantifiers[universal.quantifier].has_exists;
+            if has_exists != depth.is_some() || !grounding.is_true(universal.literal) {
+                continue;
+            }
+            let limit = found.len() + if has_exists { 1 } else { INSTANCES_PER_ROUND };
+            candidate.false_instances(universal, &mut values, &mut |inner| {
+                if inner.iter().all(is_due) && self.added.insert((index, inner.clone())) {
+                    found.push((index, inner));
+                }
+                found.len() == limit
+            });
+        }
+        for (index, inner) in &found {
+            self.grounding.instantiate(*index, inner);
+            // Where each element adds many clauses, one round alone could fill the memory.
+            if self.is_too_large() {
+                break;
+            }
+        }
+        !found.is_empty()
+    }
+}

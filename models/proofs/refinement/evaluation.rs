@@ -1,0 +1,374 @@
+//! Runs the plans of a [program](super::program) on the tables of one node.
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+
+use quorate_machine::{NodeId, NodeSet};
+
+use super::program::{Effect, PlannedUpdate};
+use super::query::{Cell, Operation, Test};
+use super::table::{Table, columns, covers};
+use super::values::{Argument, Quorum, Value, show};
+use crate::logic::{self, COLUMNS_MAX, Comparison, Kind, NODE, SortId, SymbolId, System, Term};
+
+/// The state of a node: one table for each symbol. States share the tables in which they agree.
+pub(super) type Tables = [Rc<Table>];
+
+/// The meaning of the immutable symbols: the part of an abstraction that knows no machine.
+pub(super) trait Immutables {
+    fn quorum(&self, name: &str, arguments: &[Value]) -> Option<Quorum>;
+    fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool>;
+    fn function(&self, name: &str, arguments: &[Value]) -> Option<Value>;
+}
+
+/// One difference that an update makes.
+#[derive(Clone, Copy)]
+pub(super) enum Change<'a> {
+    /// A row of a local relation or of a fact that was not true becomes true.
+    Add(&'a [Value]),
+    Remove(&'a [Value]),
+    /// A function gets another result.
+    Set {
+        arguments: &'a [Value],
+        old: Value,
+        new: Value,
+    },
+}
+
+/// A function that is called for each solution, until it returns true.
+pub(super) type Visit<'v, 'a> = &'v mut dyn FnMut(&mut Evaluator<'a>) -> bool;
+
+/// The values of up to [`COLUMNS_MAX`] terms.
+struct Row([Value; COLUMNS_MAX], usize);
+
+impl Row {
+    fn cells(&self) -> &[Value] {
+        &self.0[..self.1]
+    }
+}
+
+pub(super) struct Evaluator<'a> {
+    pub(super) system: &'a System,
+    immutables: &'a dyn Immutables,
+    nodes: NodeSet,
+    /// The views whose values a query may try.
+    mentioned: Vec<&'a [Table]>,
+    samples: &'a [Value],
+    domains: Vec<OnceCell<Rc<[Value]>>>,
+    /// The current value of each variable.
+    pub(super) values: Vec<Value>,
+    /// The number of operations so far, as a measure of time that is the same on every machine.
+    pub(super) work: u64,
+    /// The first immutable symbol that the abstraction does not know.
+    unknown: OnceCell<String>,
+}
+
+impl<'a> Evaluator<'a> {
+    pub(super) fn new(
+        system: &'a System,
+        immutables: &'a dyn Immutables,
+        nodes: NodeSet,
+        mentioned: Vec<&'a [Table]>,
+    ) -> Self {
+        Self {
+            system,
+            immutables,
+            nodes,
+            mentioned,
+            samples: &[],
+            domains: vec![OnceCell::new(); system.vocabulary.sorts.len()],
+            values: vec![0; system.vocabulary.variables.len()],
+            work: 0,
+            unknown: OnceCell::new(),
+        }
+    }
+
+    /// Lets queries try these values too, in every sort but `node`.
+    pub(super) fn add_to_all_domains(&mut self, samples: &'a [Value]) {
+        self.samples = samples;
+    }
+
+    /// Fails if the abstraction did not know an immutable symbol.
+    pub(super) fn finish(&self) -> Result<(), String> {
+        self.unknown.get().cloned().map_or(Ok(()), Err)
+    }
+
+    fn known<T>(&self, answer: Option<T>, method: &str, name: &str) -> Option<T> {
+        if answer.is_none() {
+            let words = || format!("its abstraction does not know `{name}`: add it to `{method}`");
+            self.unknown.get_or_init(words);
+        }
+        answer
+    }
+
+    pub(super) fn show(&self, sort: SortId, value: Value) -> String {
+        if sort == NODE {
+            format!("n{value}")
+        } else {
+            show(value)
+        }
+    }
+
+    fn domain(&self, sort: SortId) -> Rc<[Value]> {
+        let collect = || {
+            if sort == NODE {
+                return self.nodes.iter().map(Argument::value).collect();
+            }
+            let vocabulary = &self.system.vocabulary;
+            let mut values = self.samples.to_vec();
+            values.extend(vocabulary.sorts[sort].is_ordered.then_some(0));
+            for (id, symbol) in vocabulary.symbols.iter().enumerate() {
+                let places = columns(symbol).iter().enumerate();
+                for (place, _) in places.filter(|(_, column)| column.sort == sort) {
+                    let rows = self.mentioned.iter().flat_map(|tables| tables[id].rows());
+                    values.extend(rows.map(|row| row[place]));
+                    if symbol.kind == Kind::Immutable
+                        && symbol.is_function
+                        && place == 0
+                        && symbol.columns.len() == 1
+                    {
+                        values.extend(self.immutables.function(&symbol.name, &[]));
+                    }
+                }
+            }
+            values.sort_unstable();
+            values.dedup();
+            values.into()
+        };
+        Rc::clone(self.domains[sort].get_or_init(collect))
+    }
+
+    fn row<'t>(&self, terms: impl IntoIterator<Item = &'t Term>, tables: &Tables) -> Row {
+        let mut row = Row([0; COLUMNS_MAX], 0);
+        for term in terms {
+            row.0[row.1] = self.term(term, tables);
+            row.1 += 1;
+        }
+        row
+    }
+
+    fn term(&self, term: &Term, tables: &Tables) -> Value {
+        let (id, terms) = match term {
+            Term::Variable(variable) => return self.values[*variable],
+            Term::Zero => return 0,
+            Term::Apply(id, terms) => (*id, terms),
+        };
+        let symbol = &self.system.vocabulary.symbols[id];
+        if symbol.kind == Kind::Local {
+            return tables[id].result(self.row(&terms[1..], tables).cells());
+        }
+        let result = self
+            .immutables
+            .function(&symbol.name, self.row(terms, tables).cells());
+        self.known(result, "function", &symbol.name).unwrap_or(0)
+    }
+
+    fn atom(&self, id: SymbolId, terms: &[Term], tables: &Tables) -> bool {
+        let symbol = &self.system.vocabulary.symbols[id];
+        let row = self.row(&terms[usize::from(symbol.kind == Kind::Local)..], tables);
+        if symbol.kind != Kind::Immutable {
+            return tables[id].implies(columns(symbol), row.cells());
+        }
+        let truth = self.immutables.relation(&symbol.name, row.cells());
+        self.known(truth, "relation", &symbol.name).unwrap_or(false)
+    }
+
+    fn quorum(&self, quorum: &logic::Quorum, tables: &Tables) -> Option<Quorum> {
+        let name = &self.system.quorums[quorum.kind].name;
+        let arguments = self.row(&quorum.arguments, tables);
+        self.known(
+            self.immutables.quorum(name, arguments.cells()),
+            "quorum",
+            name,
+        )
+    }
+
+    /// Those of `nodes` that satisfy a test as the value of `variable`.
+    fn satisfying(
+        &mut self,
+        nodes: NodeSet,
+        variable: usize,
+        test: &Test,
+        tables: &Tables,
+    ) -> NodeSet {
+        let satisfies = |node: &NodeId| {
+            self.values[variable] = node.value();
+            self.holds(test, tables)
+        };
+        nodes.iter().filter(satisfies).collect()
+    }
+
+    pub(super) fn holds(&mut self, test: &Test, tables: &Tables) -> bool {
+        self.work += 1;
+        match test {
+            Test::Atom(symbol, terms) => self.atom(*symbol, terms, tables),
+            Test::Compare(comparison, left, right) => {
+                let (left, right) = (self.term(left, tables), self.term(right, tables));
+                match comparison {
+                    Comparison::Equal => left == right,
+                    Comparison::AtMost => left <= right,
+                    Comparison::Next => left.checked_add(1) == Some(right),
+                }
+            }
+            Test::Not(body) => !self.holds(body, tables),
+            Test::And(parts) => parts.iter().all(|part| self.holds(part, tables)),
+            Test::Or(parts) => parts.iter().any(|part| self.holds(part, tables)),
+            Test::HasSolution(query) => self.solve(query, tables, &mut |_| true),
+            Test::Members(quorum, node, body) => self.quorum(quorum, tables).is_some_and(|it| {
+                it.is_reached_by(self.satisfying(it.voters(), *node, body, tables))
+            }),
+            Test::Shared(quorums, node, body) => {
+                let [one, other] = quorums.each_ref().map(|it| self.quorum(it, tables));
+                one.zip(other).is_some_and(|(one, other)| {
+                    one.meets(&other, self.satisfying(one.voters(), *node, body, tables))
+                })
+            }
+        }
+    }
+
+    /// Visits the solutions of a query, until `visit` returns true. Returns whether it did.
+    pub(super) fn solve(
+        &mut self,
+        query: &[Operation],
+        tables: &Tables,
+        visit: Visit<'_, 'a>,
+    ) -> bool {
+        self.work += 1;
+        let Some((operation, rest)) = query.split_first() else {
+            return visit(self);
+        };
+        match operation {
+            Operation::Filter(test) => self.holds(test, tables) && self.solve(rest, tables, visit),
+            Operation::Let(variable, term, difference) => {
+                let value = self
+                    .term(term, tables)
+                    .checked_add_signed((*difference).into());
+                value.is_some_and(|value| {
+                    self.values[*variable] = value;
+                    self.solve(rest, tables, visit)
+                })
+            }
+            Operation::Try(variable) => {
+                let domain = self.domain(self.system.vocabulary.sort_of(*variable));
+                domain.iter().any(|value| {
+                    self.values[*variable] = *value;
+                    self.solve(rest, tables, visit)
+                })
+            }
+            Operation::Either(branches) => branches.iter().any(|branch| {
+                self.solve(branch, tables, &mut |this| this.solve(rest, tables, visit))
+            }),
+            Operation::Scan {
+                symbol,
+                cells,
+                prefix,
+            } => {
+                let known = cells[..*prefix].iter().filter_map(|cell| match cell {
+                    Cell::Fits(term) => Some(term),
+                    Cell::Binds(_) => None,
+                });
+                let known = self.row(known, tables);
+                let mut rows = tables[*symbol].starting_with(known.cells());
+                rows.any(|row| {
+                    self.fit(*symbol, cells, row, tables) && self.solve(rest, tables, visit)
+                })
+            }
+        }
+    }
+
+    /// Gives the variables of a scan their values from a row. Returns whether the row fits.
+    fn fit(&mut self, symbol: SymbolId, cells: &[Cell], row: &[Value], tables: &Tables) -> bool {
+        for (cell, value) in cells.iter().zip(row) {
+            if let Cell::Binds(variable) = cell {
+                self.values[*variable] = *value;
+            }
+        }
+        let columns = columns(&self.system.vocabulary.symbols[symbol]);
+        cells
+            .iter()
+            .zip(row)
+            .zip(columns)
+            .all(|((cell, value), column)| match cell {
+                Cell::Binds(_) => true,
+                Cell::Fits(term) => covers(*column, *value, self.term(term, tables)),
+            })
+    }
+
+    /// Visits the changes that an update makes at `node`, until `visit` returns true. Returns
+    /// whether it did. The same row may be added more than once.
+    pub(super) fn changes(
+        &mut self,
+        update: &PlannedUpdate,
+        node: NodeId,
+        tables: &Tables,
+        visit: &mut dyn FnMut(Change<'_>) -> bool,
+    ) -> bool {
+        match &update.node {
+            Some(Term::Variable(variable)) => self.values[*variable] = node.value(),
+            Some(other) if self.term(other, tables) != node.value() => return false,
+            Some(_) | None => {}
+        }
+        if !self.holds(&update.condition, tables) {
+            return false;
+        }
+        let table = &tables[update.symbol];
+        match &update.effect {
+            Effect::Emit => {
+                let row = self.row(&update.arguments, tables);
+                let columns = columns(&self.system.vocabulary.symbols[update.symbol]);
+                !table.implies(columns, row.cells()) && visit(Change::Add(row.cells()))
+            }
+            Effect::Set(term) if update.patterns.is_empty() => {
+                let row = self.row(&update.arguments, tables);
+                let arguments = row.cells();
+                let (old, new) = (table.result(arguments), self.term(term, tables));
+                old != new
+                    && visit(Change::Set {
+                        arguments,
+                        old,
+                        new,
+                    })
+            }
+            Effect::Set(_) => table.rows().any(|row| {
+                let (arguments, old) = (&row[..row.len() - 1], row[row.len() - 1]);
+                self.matches(update, row, tables)
+                    && visit(Change::Set {
+                        arguments,
+                        old,
+                        new: 0,
+                    })
+            }),
+            Effect::Assign { keeps, finds } => {
+                let is_stopped = table.rows().any(|row| {
+                    self.matches(update, row, tables)
+                        && !self.holds(keeps, tables)
+                        && visit(Change::Remove(row))
+                });
+                is_stopped
+                    || self.solve(finds, tables, &mut |this| {
+                        let row = this.row(&update.arguments, tables);
+                        !table.has(row.cells()) && visit(Change::Add(row.cells()))
+                    })
+            }
+        }
+    }
+
+    /// Gives the patterns of an update their values from a row. Returns whether the update concerns
+    /// that row.
+    fn matches(&mut self, update: &PlannedUpdate, row: &[Value], tables: &Tables) -> bool {
+        self.work += 1;
+        update
+            .arguments
+            .iter()
+            .zip(row)
+            .all(|(term, value)| match term {
+                Term::Variable(variable) if update.patterns.contains(variable) => {
+                    self.values[*variable] = *value;
+                    true
+                }
+                Term::Variable(_) | Term::Zero | Term::Apply(..) => {
+                    self.term(term, tables) == *value
+                }
+            })
+    }
+}

@@ -1,0 +1,191 @@
+//! A specification with a [plan](super::query) for each of its guards and updates.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::query::{Accuracy, Literal, Operation, Planner, Query, Test, Unbounded};
+use crate::logic::{
+    Action, Assigned, Formula, Kind, Mention, SymbolId, System, Term, Update, VariableId,
+};
+use crate::source::{Mistake, Span};
+
+#[derive(Debug)]
+pub(crate) struct Program {
+    /// For each axiom, the search for values that refute it, if there can be such a search.
+    pub(super) refutations: Vec<Option<Query>>,
+    pub(super) init: Vec<PlannedUpdate>,
+    pub(crate) actions: Vec<PlannedAction>,
+    /// The symbols that some guard reads.
+    pub(super) guarded: BTreeSet<SymbolId>,
+}
+
+#[derive(Debug)]
+pub(crate) struct PlannedAction {
+    /// Finds the parameters for which all guards hold, given the node.
+    pub(super) calls: Query,
+    pub(super) guards: Vec<Test>,
+    pub(super) updates: Vec<PlannedUpdate>,
+    pub(super) reads: BTreeSet<SymbolId>,
+    /// True if the action only emits facts. More facts never disable an action, so such an action
+    /// can be taken whenever it is possible.
+    pub(super) only_emits: bool,
+    is_taken: AtomicBool,
+}
+
+#[derive(Debug)]
+pub(super) struct PlannedUpdate {
+    pub(super) symbol: SymbolId,
+    /// The node, if the symbol is local.
+    pub(super) node: Option<Term>,
+    /// The other arguments.
+    pub(super) arguments: Vec<Term>,
+    pub(super) patterns: Vec<VariableId>,
+    pub(super) condition: Test,
+    pub(super) effect: Effect,
+}
+
+#[derive(Debug)]
+pub(super) enum Effect {
+    Emit,
+    /// Sets the result of a function. With patterns, the term is 0.
+    Set(Term),
+    /// Assigns a relation: `keeps` tests an old row, and `finds` lists all new rows.
+    Assign {
+        keeps: Test,
+        finds: Query,
+    },
+}
+
+impl PlannedAction {
+    pub(crate) fn is_taken(&self) -> bool {
+        self.is_taken.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn mark_taken(&self) {
+        self.is_taken.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Program {
+    /// Fails if a guard or an update speaks of infinitely many values.
+    pub(crate) fn new(system: &System) -> Result<Self, Mistake> {
+        let actions = system.actions.iter().map(|it| plan_action(system, it));
+        let actions: Vec<PlannedAction> = actions.collect::<Result<_, _>>()?;
+        let refutations = system.axioms.iter().map(|axiom| {
+            let planner = Planner::new(&system.vocabulary, &[]);
+            planner
+                .query(&[(false, &axiom.body)], &axiom.variables, Accuracy::MayMiss)
+                .ok()
+        });
+        Ok(Self {
+            refutations: refutations.collect(),
+            init: plan_updates(system, &system.init, &[])?,
+            guarded: actions.iter().flat_map(|it| it.reads.clone()).collect(),
+            actions,
+        })
+    }
+}
+
+fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistake> {
+    let planner = Planner::new(&system.vocabulary, &action.parameters);
+    let guards = action.guards.iter().map(|guard| {
+        let test = planner.test(&guard.formula, Accuracy::MayMiss);
+        test.map_err(|it| unbounded(system, guard.span, &it))
+    });
+    let guards = guards.collect::<Result<_, _>>()?;
+    let updates = plan_updates(system, &action.updates, &action.parameters)?;
+    let mut reads = BTreeSet::new();
+    let mut read = |mention: Mention<'_>| _ = reads.insert(mention.symbol);
+    action
+        .guards
+        .iter()
+        .for_each(|it| it.formula.mentions(&mut read));
+    let own = action.updates.iter().filter(|it| !is_of_ghost(system, it));
+    own.for_each(|it| it.mentions(&mut read));
+    Ok(PlannedAction {
+        calls: plan_calls(system, action, &[]),
+        guards,
+        reads,
+        only_emits: updates.iter().all(|it| matches!(it.effect, Effect::Emit)),
+        updates,
+        is_taken: AtomicBool::new(false),
+    })
+}
+
+/// Plans the search for the parameters with which all guards hold, except the `waived` ones. Each
+/// guard must have a plan of its own.
+pub(super) fn plan_calls(system: &System, action: &Action, waived: &[usize]) -> Query {
+    let guards = action.guards.iter().enumerate();
+    let kept = guards.filter(|(place, _)| !waived.contains(place));
+    let literals: Vec<Literal<'_>> = kept.map(|(_, it)| (true, &it.formula)).collect();
+    let planner = Planner::new(&system.vocabulary, &action.parameters[..1]);
+    let query = planner.query(&literals, &action.parameters, Accuracy::MayMiss);
+    query
+        .ok()
+        .expect("a query that may miss can try values for any parameter")
+}
+
+fn is_of_ghost(system: &System, update: &Update) -> bool {
+    system.vocabulary.symbols[update.symbol].kind == Kind::Ghost
+}
+
+fn plan_updates(
+    system: &System,
+    updates: &[Update],
+    parameters: &[VariableId],
+) -> Result<Vec<PlannedUpdate>, Mistake> {
+    let own = updates.iter().filter(|it| !is_of_ghost(system, it));
+    own.map(|it| plan_update(system, it, parameters)).collect()
+}
+
+fn plan_update(
+    system: &System,
+    update: &Update,
+    parameters: &[VariableId],
+) -> Result<PlannedUpdate, Mistake> {
+    let kind = system.vocabulary.symbols[update.symbol].kind;
+    let (node, arguments) = update.arguments.split_at(usize::from(kind == Kind::Local));
+    // In `init`, the node is a pattern too. The evaluator gives that pattern its value.
+    let mut given = parameters.to_vec();
+    given.extend(node.iter().flat_map(Term::variables));
+    let mut patterns = update.patterns.clone();
+    patterns.retain(|it| !given.contains(it));
+
+    let planner = Planner::new(&system.vocabulary, &given);
+    let of_row = Planner::new(&system.vocabulary, &[given, patterns.clone()].concat());
+    let exactly = |planner: &Planner<'_>, formula: &Formula| planner.test(formula, Accuracy::Exact);
+    let fail = |it: Unbounded| unbounded(system, update.span, &it);
+    let effect = match &update.value {
+        _ if kind == Kind::Fact => Effect::Emit,
+        Assigned::Term(term) => match patterns.first() {
+            Some(pattern) if *term != Term::Zero => return Err(fail(Unbounded(*pattern))),
+            Some(_) | None => Effect::Set(term.clone()),
+        },
+        Assigned::Formula(value) => Effect::Assign {
+            keeps: exactly(&of_row, value).map_err(fail)?,
+            finds: if *value == Formula::FALSE {
+                vec![Operation::Either(Vec::new())]
+            } else {
+                planner
+                    .query(&[(true, value)], &patterns, Accuracy::Exact)
+                    .map_err(fail)?
+            },
+        },
+    };
+    Ok(PlannedUpdate {
+        symbol: update.symbol,
+        node: node.first().cloned(),
+        arguments: arguments.to_vec(),
+        patterns,
+        condition: exactly(&planner, &update.condition).map_err(fail)?,
+        effect,
+    })
+}
+
+fn unbounded(system: &System, span: Span, Unbounded(variable): &Unbounded) -> Mistake {
+    span.mistake(format!(
+        "refinement would have to try infinitely many values of `{0}` here: limit `{0}` by a local \
+         relation or by an equation",
+        system.vocabulary.variables[*variable].name
+    ))
+}

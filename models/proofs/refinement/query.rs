@@ -1,0 +1,300 @@
+//! Plans how to find the values that satisfy a formula, as a database plans a join.
+//!
+//! Sorts are infinite, so a plan cannot try all values. Where a formula says "for all", the plan
+//! must find every counterexample, and so takes values only from tables and from equations. Where a
+//! formula says "exists", the plan may also try the values that the step mentions: if it misses a
+//! witness, a correct step fails, but no wrong step passes.
+
+use std::collections::BTreeSet;
+
+use crate::logic::{
+    Binder, Comparison, Extent, Formula, Kind, NODE, Quorum, SymbolId, Term, VariableId, Vocabulary,
+};
+
+/// A formula, or its negation if the flag is false.
+pub(super) type Literal<'a> = (bool, &'a Formula);
+
+/// Operations that run as nested loops. Each passes on the values that it finds to the next.
+pub(super) type Query = Vec<Operation>;
+
+#[derive(Debug)]
+pub(super) enum Operation {
+    Filter(Test),
+    /// Takes each row of a table that fits. The values of the first `prefix` cells are known.
+    Scan {
+        symbol: SymbolId,
+        cells: Vec<Cell>,
+        prefix: usize,
+    },
+    /// Gives a variable the value of a term, plus 1, 0 or -1.
+    Let(VariableId, Term, i8),
+    /// Tries each node or, for another sort, each value that the step mentions.
+    Try(VariableId),
+    Either(Vec<Query>),
+}
+
+#[derive(Debug)]
+pub(super) enum Cell {
+    Binds(VariableId),
+    Fits(Term),
+}
+
+/// A formula all of whose free variables have values.
+#[derive(Debug)]
+pub(super) enum Test {
+    Atom(SymbolId, Vec<Term>),
+    Compare(Comparison, Term, Term),
+    Not(Box<Test>),
+    And(Vec<Test>),
+    Or(Vec<Test>),
+    HasSolution(Query),
+    Members(Quorum, VariableId, Box<Test>),
+    Shared([Quorum; 2], VariableId, Box<Test>),
+}
+
+/// The errors that a query or a test may make.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Accuracy {
+    MayMiss,
+    MayAdd,
+    Exact,
+}
+
+impl Accuracy {
+    fn under_negation(self) -> Self {
+        match self {
+            Self::MayMiss => Self::MayAdd,
+            Self::MayAdd => Self::MayMiss,
+            Self::Exact => Self::Exact,
+        }
+    }
+}
+
+/// A variable all of whose values a query would have to try.
+pub(super) struct Unbounded(pub(super) VariableId);
+
+/// The variables that have values at some point of a plan.
+#[derive(Clone)]
+pub(super) struct Planner<'a> {
+    vocabulary: &'a Vocabulary,
+    bound: BTreeSet<VariableId>,
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn new(vocabulary: &'a Vocabulary, bound: &[VariableId]) -> Self {
+        let bound = bound.iter().copied().collect();
+        Self { vocabulary, bound }
+    }
+
+    fn with(&self, variables: &[VariableId]) -> Self {
+        let mut inner = self.clone();
+        inner.bound.extend(variables);
+        inner
+    }
+
+    pub(super) fn test(&self, formula: &Formula, accuracy: Accuracy) -> Result<Test, Unbounded> {
+        let tests = |parts: &[Formula]| -> Result<Vec<Test>, Unbounded> {
+            parts.iter().map(|it| self.test(it, accuracy)).collect()
+        };
+        Ok(match formula {
+            Formula::Atom(symbol, terms) => Test::Atom(*symbol, terms.clone()),
+            Formula::Compare(it, left, right) => Test::Compare(*it, left.clone(), right.clone()),
+            Formula::Not(body) => self.test_literal((false, body), accuracy)?,
+            Formula::And(parts) => Test::And(tests(parts)?),
+            Formula::Or(parts) => Test::Or(tests(parts)?),
+            Formula::Quantified(Binder::Exists, _, body) => {
+                Test::HasSolution(self.query(&[(true, body)], &[], accuracy)?)
+            }
+            Formula::Quantified(Binder::Forall, _, body) => {
+                let counterexamples =
+                    self.query(&[(false, body)], &[], accuracy.under_negation())?;
+                Test::Not(Box::new(Test::HasSolution(counterexamples)))
+            }
+            Formula::Quantified(Binder::Members(quorum), node, body) => {
+                let body = self.with(node).test(body, accuracy)?;
+                Test::Members(quorum.clone(), node[0], Box::new(body))
+            }
+            Formula::Quantified(Binder::Shared(quorums), node, body) => {
+                let body = self.with(node).test(body, accuracy)?;
+                Test::Shared(quorums.clone(), node[0], Box::new(body))
+            }
+        })
+    }
+
+    fn test_literal(&self, literal: Literal<'_>, accuracy: Accuracy) -> Result<Test, Unbounded> {
+        match literal {
+            (true, formula) => self.test(formula, accuracy),
+            (false, formula) => Ok(Test::Not(Box::new(
+                self.test(formula, accuracy.under_negation())?,
+            ))),
+        }
+    }
+
+    /// Plans the search for values that satisfy all `literals`. The query gives values to their
+    /// free variables, and to the variables `wanted`.
+    pub(super) fn query(
+        &self,
+        literals: &[Literal<'_>],
+        wanted: &[VariableId],
+        accuracy: Accuracy,
+    ) -> Result<Query, Unbounded> {
+        let mut planner = self.clone();
+        let mut open = Vec::new();
+        literals.iter().for_each(|it| split(*it, true, &mut open));
+        let mut query = Vec::new();
+        while !open.is_empty() {
+            query.push(planner.next(&mut open, accuracy)?);
+        }
+        for variable in wanted {
+            if !planner.bound.contains(variable) {
+                query.push(planner.try_one(&[*variable], accuracy)?);
+            }
+        }
+        Ok(query)
+    }
+
+    fn unbound(&self, (_, formula): Literal<'_>) -> Vec<VariableId> {
+        formula
+            .free_variables()
+            .difference(&self.bound)
+            .copied()
+            .collect()
+    }
+
+    /// Chooses the cheapest operation, and removes the literal that it settles from `open`.
+    fn next(
+        &mut self,
+        open: &mut Vec<Literal<'_>>,
+        accuracy: Accuracy,
+    ) -> Result<Operation, Unbounded> {
+        if let Some(place) = open.iter().position(|it| self.unbound(*it).is_empty()) {
+            return Ok(Operation::Filter(
+                self.test_literal(open.remove(place), accuracy)?,
+            ));
+        }
+        let choices = open.iter().enumerate().filter_map(|(place, literal)| {
+            let operation = self.equation(*literal).or_else(|| self.scan(*literal));
+            Some((
+                place,
+                operation.or_else(|| self.either(*literal, accuracy))?,
+            ))
+        });
+        let cheapest = choices.min_by_key(|(_, operation)| match operation {
+            Operation::Let(..) => (0, 0),
+            Operation::Scan { prefix, .. } => (1, usize::MAX - prefix),
+            Operation::Filter(_) | Operation::Try(_) | Operation::Either(_) => (2, 0),
+        });
+        if let Some((place, operation)) = cheapest {
+            self.bound.extend(self.unbound(open.remove(place)));
+            return Ok(operation);
+        }
+        let unbound: Vec<VariableId> = open.iter().flat_map(|it| self.unbound(*it)).collect();
+        self.try_one(&unbound, accuracy)
+    }
+
+    fn try_one(
+        &mut self,
+        variables: &[VariableId],
+        accuracy: Accuracy,
+    ) -> Result<Operation, Unbounded> {
+        // All nodes are known, so trying each of them misses nothing.
+        let may_try = |it: &&VariableId| {
+            accuracy == Accuracy::MayMiss || self.vocabulary.sort_of(**it) == NODE
+        };
+        let variable = *variables
+            .iter()
+            .find(may_try)
+            .ok_or(Unbounded(variables[0]))?;
+        self.bound.insert(variable);
+        Ok(Operation::Try(variable))
+    }
+
+    fn is_known(&self, term: &Term) -> bool {
+        term.variables().is_subset(&self.bound)
+    }
+
+    fn equation(&self, literal: Literal<'_>) -> Option<Operation> {
+        let (true, Formula::Compare(comparison, left, right)) = literal else {
+            return None;
+        };
+        let difference = match comparison {
+            Comparison::Equal => 0,
+            Comparison::Next => 1,
+            Comparison::AtMost => return None,
+        };
+        match (left, right) {
+            (known, Term::Variable(variable)) if self.is_known(known) => {
+                Some(Operation::Let(*variable, known.clone(), difference))
+            }
+            (Term::Variable(variable), known) if self.is_known(known) => {
+                Some(Operation::Let(*variable, known.clone(), -difference))
+            }
+            _ => None,
+        }
+    }
+
+    fn scan(&self, literal: Literal<'_>) -> Option<Operation> {
+        let (true, Formula::Atom(id, terms)) = literal else {
+            return None;
+        };
+        let symbol = &self.vocabulary.symbols[*id];
+        if symbol.kind == Kind::Immutable {
+            return None;
+        }
+        let columns = terms.iter().zip(&symbol.columns);
+        let columns = columns.skip(usize::from(symbol.kind == Kind::Local));
+        let mut inner = self.clone();
+        let cells = columns.clone().map(|(term, column)| match term {
+            // A cell with `..` stands for many values, so it cannot give a variable its value.
+            Term::Variable(it) if column.extent == Extent::Exact && inner.bound.insert(*it) => {
+                Cell::Binds(*it)
+            }
+            Term::Variable(_) | Term::Zero | Term::Apply(..) => Cell::Fits(term.clone()),
+        });
+        let cells = cells.collect();
+        let prefix = columns.take_while(|it| it.1.extent == Extent::Exact && self.is_known(it.0));
+        inner.unbound(literal).is_empty().then(|| Operation::Scan {
+            symbol: *id,
+            cells,
+            prefix: prefix.count(),
+        })
+    }
+
+    /// Plans a disjunction, if each of its parts can find all values without trying any.
+    fn either(&self, literal: Literal<'_>, accuracy: Accuracy) -> Option<Operation> {
+        let mut parts = Vec::new();
+        split(literal, false, &mut parts);
+        let wanted = self.unbound(literal);
+        let plan = |part: &Literal<'_>| {
+            let query = self.query(&[*part], &wanted, accuracy).ok()?;
+            let tries = query.iter().any(|it| matches!(it, Operation::Try(_)));
+            (!tries || accuracy != Accuracy::MayMiss).then_some(query)
+        };
+        if matches!(parts.as_slice(), [only] if std::ptr::eq(only.1, literal.1)) {
+            return None;
+        }
+        parts
+            .iter()
+            .map(plan)
+            .collect::<Option<_>>()
+            .map(Operation::Either)
+    }
+}
+
+/// Splits a literal into its conjuncts or, without `is_and`, into its disjuncts.
+fn split<'a>((sign, formula): Literal<'a>, is_and: bool, parts: &mut Vec<Literal<'a>>) {
+    match formula {
+        Formula::Not(body) => split((!sign, body), is_and, parts),
+        Formula::And(inner) if sign == is_and => {
+            inner.iter().for_each(|it| split((sign, it), is_and, parts));
+        }
+        Formula::Or(inner) if sign != is_and => {
+            inner.iter().for_each(|it| split((sign, it), is_and, parts));
+        }
+        Formula::Atom(..)
+        | Formula::Compare(..)
+        | Formula::And(_)
+        | Formula::Or(_)
+        | Formula::Quantified(..) => parts.push((sign, formula)),
+    }
+}

@@ -1,0 +1,557 @@
+//! Searches for actions that lead from one view of a node to another.
+//!
+//! Most steps are explained by a *descent*, which again and again takes the first action that
+//! brings the node closer to the goal. If that ends short of the goal, a best-first search tries
+//! detours, with a descent after each. It gives up after a fixed amount of work, which can raise a
+//! false alarm, but cannot hide a mistake: only [`Search::take`] changes a state, and only for a
+//! call whose guards hold.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap, HashSet};
+use std::hash::BuildHasher;
+use std::rc::Rc;
+
+use foldhash::quality::FixedState;
+use quorate_machine::NodeId;
+
+use super::evaluation::{Change, Evaluator, Tables};
+use super::program::{PlannedUpdate, Program};
+use super::query::Operation;
+use super::table::{Table, columns, covers_row};
+use super::values::{Argument, Value};
+use super::view::Call;
+use crate::logic::{Kind, SymbolId};
+
+/// The search for detours gives up after this many operations, which take about a second.
+const WORK_MAX: u64 = 30_000_000;
+/// The most rows of the goal that one action of a descent may remove. A small limit ends the
+/// evaluation of a useless action early.
+const LOSSES_MAX: i64 = 4;
+
+/// A state on the way from the old view to the new one.
+#[derive(Clone)]
+pub(super) struct Point {
+    pub(super) tables: Vec<Rc<Table>>,
+    /// The facts of the goal that are not known yet, each as a symbol and the index of a row.
+    pub(super) missing: Vec<(SymbolId, usize)>,
+    /// The number of rows in which this state differs from the goal.
+    pub(super) distance: usize,
+    /// The calls that led here, without those that only emit facts.
+    pub(super) calls: Vec<Call>,
+    /// The actions that only emit facts, and have emitted some on the way here.
+    emitters: BTreeSet<usize>,
+}
+
+/// The end of a search that has failed.
+pub(super) struct DeadEnd {
+    /// The states of the first descent. The last is the nearest to the goal.
+    pub(super) trail: Vec<Point>,
+    /// False if the search gave up while some states were left.
+    pub(super) is_exhausted: bool,
+}
+
+/// The progress that a call makes. Greater is better.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Score {
+    /// The differences from the goal that the call removes, less those parts of the goal that it
+    /// undoes.
+    gain: i64,
+    /// True if a function comes closer to its goal without reaching it.
+    is_closer: bool,
+    /// The rows that the call adds, although the goal lacks them.
+    surplus: Reverse<u64>,
+}
+
+impl Score {
+    pub(super) fn is_progress(self) -> bool {
+        (self.gain, self.is_closer) > (0, false)
+    }
+}
+
+pub(super) struct Search<'s, 'a> {
+    pub(super) program: &'s Program,
+    pub(super) evaluator: &'s mut Evaluator<'a>,
+    pub(super) node: NodeId,
+    pub(super) goal: &'s [Table],
+    /// An action that only emits facts, and is not to be taken.
+    banned: Option<usize>,
+}
+
+impl<'s, 'a> Search<'s, 'a> {
+    pub(super) fn new(
+        program: &'s Program,
+        evaluator: &'s mut Evaluator<'a>,
+        node: NodeId,
+        goal: &'s [Table],
+    ) -> Self {
+        Self {
+            program,
+            evaluator,
+            node,
+            goal,
+            banned: None,
+        }
+    }
+
+    /// Checks that the goal is the initial state, with no facts but those that follow from it.
+    pub(super) fn check_initial(mut self) -> Result<(), Vec<String>> {
+        let symbols = self.evaluator.system.vocabulary.symbols.iter();
+        let blank: Vec<Table> = symbols.map(Table::new).collect();
+        let start = self.start(&blank, true);
+        if start.distance == 0 {
+            Ok(())
+        } else {
+            Err(self.differences(&start))
+        }
+    }
+
+    /// Searches for actions that lead from `before` to the goal.
+    pub(super) fn explain(&mut self, before: &[Table], suggested: &[Call]) -> Result<(), DeadEnd> {
+        let start = self.start(before, false);
+        let mut trail = Vec::new();
+        let mut end = self.descend(start.clone(), suggested, &mut trail);
+        // A suggestion that leads astray must not keep a step from being explained.
+        if end.distance != 0 && !suggested.is_empty() {
+            end = self.descend(start.clone(), &[], &mut Vec::new());
+        }
+        if end.distance != 0 {
+            end = self.detour(start).map_err(|is_exhausted| DeadEnd {
+                trail,
+                is_exhausted,
+            })?;
+        }
+        self.mark_taken(before, &end);
+        Ok(())
+    }
+
+    /// The state with these tables and the facts of `init`. With `is_first`, also its local state.
+    fn start(&mut self, tables: &[Table], is_first: bool) -> Point {
+        let symbols = &self.evaluator.system.vocabulary.symbols;
+        let is_fact = |symbol: SymbolId| symbols[symbol].kind == Kind::Fact;
+        let before: Vec<Rc<Table>> = tables.iter().cloned().map(Rc::new).collect();
+        let claimed = (0..symbols.len()).filter(|it| is_fact(*it) && tables[*it] != self.goal[*it]);
+        let mut point = Point {
+            tables: before.clone(),
+            missing: claimed
+                .flat_map(|it| (0..self.goal[it].len()).map(move |row| (it, row)))
+                .collect(),
+            distance: 0,
+            calls: Vec::new(),
+            emitters: BTreeSet::new(),
+        };
+        for update in self
+            .program
+            .init
+            .iter()
+            .filter(|it| is_first || is_fact(it.symbol))
+        {
+            self.update(update, &before, &mut point.tables);
+        }
+        self.saturate(&mut point, (0..symbols.len()).collect());
+        point
+    }
+
+    /// Applies an update that reads the tables `before`. Returns whether it changed anything.
+    fn update(&mut self, update: &PlannedUpdate, before: &Tables, after: &mut Tables) -> bool {
+        let mut has_changed = false;
+        self.evaluator
+            .changes(update, self.node, before, &mut |change| {
+                apply(Rc::make_mut(&mut after[update.symbol]), change);
+                has_changed = true;
+                false
+            });
+        has_changed
+    }
+
+    fn bind(&mut self, call: &Call) {
+        let parameters = &self.evaluator.system.actions[call.action].parameters;
+        for (parameter, value) in parameters.iter().zip(&call.arguments) {
+            self.evaluator.values[*parameter] = *value;
+        }
+    }
+
+    /// The indices of the guards that are false for a call.
+    pub(super) fn false_guards(&mut self, point: &Point, call: &Call) -> Vec<usize> {
+        self.bind(call);
+        let guards = self.program.actions[call.action].guards.iter().enumerate();
+        let failed = guards.filter(|(_, guard)| !self.evaluator.holds(guard, &point.tables));
+        failed.map(|(place, _)| place).collect()
+    }
+
+    /// The state after a call, or `None` if a guard is false.
+    fn take(&mut self, point: &Point, call: &Call) -> Option<Point> {
+        self.false_guards(point, call)
+            .is_empty()
+            .then(|| self.force(point, call))
+    }
+
+    /// The state after a call, whatever its guards say.
+    pub(super) fn force(&mut self, point: &Point, call: &Call) -> Point {
+        self.bind(call);
+        let mut next = point.clone();
+        let mut changed = BTreeSet::new();
+        for update in &self.program.actions[call.action].updates {
+            if self.update(update, &point.tables, &mut next.tables) {
+                changed.insert(update.symbol);
+            }
+        }
+        next.calls.push(call.clone());
+        self.saturate(&mut next, changed);
+        next
+    }
+
+    /// Takes the actions that only emit facts, until they emit nothing new or the goal is reached.
+    /// `changed` are the symbols that have changed since these actions were last taken.
+    fn saturate(&mut self, point: &mut Point, mut changed: BTreeSet<SymbolId>) {
+        self.measure(point);
+        while !changed.is_empty() {
+            let stale = std::mem::take(&mut changed);
+            for (index, action) in self.program.actions.iter().enumerate() {
+                let is_wanted = |update: &PlannedUpdate| {
+                    self.program.guarded.contains(&update.symbol)
+                        || point.missing.iter().any(|it| it.0 == update.symbol)
+                };
+                // An action that reads nothing is taken when all symbols count as changed.
+                let is_stale = !action.reads.is_disjoint(&stale) || stale.len() == self.goal.len();
+                let is_due = action.only_emits && is_stale && self.banned != Some(index);
+                if point.distance != 0 && is_due && action.updates.iter().any(is_wanted) {
+                    changed.extend(self.emit_all(point, index));
+                }
+            }
+        }
+    }
+
+    /// Takes every possible call of an action that only emits. Returns the symbols that changed.
+    fn emit_all(&mut self, point: &mut Point, index: usize) -> BTreeSet<SymbolId> {
+        let (action, node) = (&self.program.actions[index], self.node);
+        let before = point.tables.clone();
+        let mut changed = BTreeSet::new();
+        self.each_call(index, &action.calls, &before, &mut |evaluator| {
+            for update in &action.updates {
+                evaluator.changes(update, node, &before, &mut |change| {
+                    apply(Rc::make_mut(&mut point.tables[update.symbol]), change);
+                    changed.insert(update.symbol);
+                    false
+                });
+            }
+        });
+        if !changed.is_empty() {
+            point.emitters.insert(index);
+            self.measure(point);
+        }
+        changed
+    }
+
+    /// Runs a query for the parameters of an action.
+    fn each_call(
+        &mut self,
+        action: usize,
+        query: &[Operation],
+        tables: &Tables,
+        visit: &mut dyn FnMut(&mut Evaluator<'a>),
+    ) {
+        let actor = self.evaluator.system.actions[action].parameters[0];
+        self.evaluator.values[actor] = self.node.value();
+        let limit = self.evaluator.work + WORK_MAX;
+        self.evaluator.solve(query, tables, &mut |evaluator| {
+            visit(evaluator);
+            evaluator.work > limit
+        });
+    }
+
+    /// Updates the missing facts and the distance of a state.
+    fn measure(&mut self, point: &mut Point) {
+        let symbols = &self.evaluator.system.vocabulary.symbols;
+        point.missing.retain(|&(id, row)| {
+            !point.tables[id].implies(columns(&symbols[id]), self.goal[id].row(row))
+        });
+        point.distance = point.missing.len();
+        for (id, symbol) in symbols.iter().enumerate() {
+            let (ours, goal) = (&*point.tables[id], &self.goal[id]);
+            if symbol.kind == Kind::Local && ours != goal {
+                let shared = ours.rows().filter(|row| goal.has(row)).count();
+                point.distance += ours.len() + goal.len() - 2 * shared;
+                self.evaluator.work += ours.len() as u64;
+            }
+        }
+    }
+
+    /// True if an action changes something in which a state differs from the goal.
+    pub(super) fn is_relevant(&self, point: &Point, action: usize) -> bool {
+        self.program.actions[action].updates.iter().any(|update| {
+            let id = update.symbol;
+            match self.evaluator.system.vocabulary.symbols[id].kind {
+                Kind::Local => *point.tables[id] != self.goal[id],
+                Kind::Fact | Kind::Ghost | Kind::Immutable => {
+                    point.missing.iter().any(|it| it.0 == id)
+                }
+            }
+        })
+    }
+
+    /// Visits the calls that a query finds for an action, with their scores. A call that removes
+    /// more than `losses_max` rows of the goal is left out.
+    pub(super) fn score_calls(
+        &mut self,
+        point: &Point,
+        (action, query): (usize, &[Operation]),
+        losses_max: i64,
+        visit: &mut dyn FnMut(Score, &dyn Fn() -> Call),
+    ) {
+        let (goal, node) = (self.goal, self.node);
+        let updates = &self.program.actions[action].updates;
+        self.each_call(action, query, &point.tables, &mut |evaluator| {
+            let system = evaluator.system;
+            let mut scoring = Scoring {
+                point,
+                goal,
+                score: Score::default(),
+                losses: 0,
+            };
+            let is_hopeless = updates.iter().any(|update| {
+                evaluator.changes(update, node, &point.tables, &mut |change| {
+                    scoring.add(
+                        update.symbol,
+                        &system.vocabulary.symbols[update.symbol],
+                        change,
+                    );
+                    scoring.losses > losses_max
+                })
+            });
+            if !is_hopeless {
+                let parameters = &system.actions[action].parameters;
+                let arguments = || parameters.iter().map(|it| evaluator.values[*it]).collect();
+                visit(scoring.score, &|| Call {
+                    action,
+                    arguments: arguments(),
+                });
+            }
+        });
+    }
+
+    /// The best call of the first action that makes progress.
+    fn next_call(&mut self, point: &Point) -> Option<Call> {
+        let actions = self.program.actions.iter().enumerate();
+        actions
+            .filter(|(_, it)| !it.only_emits)
+            .find_map(|(index, action)| {
+                let mut best: Option<(Score, Call)> = None;
+                if self.is_relevant(point, index) {
+                    self.score_calls(
+                        point,
+                        (index, &action.calls),
+                        LOSSES_MAX,
+                        &mut |score, call| {
+                            if score.is_progress() && best.as_ref().is_none_or(|it| it.0 <= score) {
+                                best = Some((score, call()));
+                            }
+                        },
+                    );
+                }
+                Some(best?.1)
+            })
+    }
+
+    /// Takes calls that make progress, until there is none. The next suggested call is preferred as
+    /// soon as it is possible. Adds each state to `trail`, and returns the last.
+    pub(super) fn descend(
+        &mut self,
+        mut point: Point,
+        suggested: &[Call],
+        trail: &mut Vec<Point>,
+    ) -> Point {
+        let mut suggested = suggested.iter().peekable();
+        // Two calls that each seem to make progress can undo each other.
+        for _ in 0..4 * (point.distance + suggested.len()) + 16 {
+            if point.distance == 0 {
+                break;
+            }
+            let mut next = suggested.peek().and_then(|call| self.take(&point, call));
+            if next.is_some() {
+                suggested.next();
+            } else {
+                next = self
+                    .next_call(&point)
+                    .and_then(|call| self.take(&point, &call));
+            }
+            match next {
+                Some(next) => trail.push(std::mem::replace(&mut point, next)),
+                None if suggested.next().is_some() => {}
+                None => break,
+            }
+        }
+        if point.distance != 0 {
+            trail.push(point.clone());
+        }
+        point
+    }
+
+    /// Tries sequences of any calls, the short and promising ones first. If none leads to the goal,
+    /// returns whether all were tried.
+    fn detour(&mut self, start: Point) -> Result<Point, bool> {
+        let limit = self.evaluator.work + WORK_MAX;
+        let identity = |point: &Point| FixedState::default().hash_one(&point.tables);
+        let mut seen = HashSet::from([identity(&start)]);
+        let mut moves: Vec<(Rc<Point>, Call)> = Vec::new();
+        let mut queue = BinaryHeap::new();
+        let mut point = Rc::new(start);
+        loop {
+            let actions = self.program.actions.iter().enumerate();
+            for (index, action) in actions.filter(|(_, it)| !it.only_emits) {
+                self.score_calls(
+                    &point,
+                    (index, &action.calls),
+                    i64::MAX,
+                    &mut |score, call| {
+                        let cost = (point.calls.len() + point.distance)
+                            .saturating_sub_signed(score.gain as isize);
+                        queue.push(Reverse((cost, moves.len())));
+                        moves.push((Rc::clone(&point), call()));
+                    },
+                );
+            }
+            point = loop {
+                let Reverse((_, index)) = queue.pop().ok_or(true)?;
+                // A queued call also takes memory, which this charge limits.
+                if self.evaluator.work + 20 * moves.len() as u64 > limit {
+                    return Err(false);
+                }
+                let (from, call) = &moves[index];
+                if let Some(next) = self.take(from, call).filter(|it| seen.insert(identity(it))) {
+                    break Rc::new(next);
+                }
+            };
+            let end = self.descend(Point::clone(&point), &[], &mut Vec::new());
+            if end.distance == 0 {
+                return Ok(end);
+            }
+        }
+    }
+
+    /// Records which actions an explanation needs. One that only emits is taken whenever it is
+    /// possible, so it counts only if the same calls fall short without it.
+    fn mark_taken(&mut self, before: &[Table], end: &Point) {
+        let actions = &self.program.actions;
+        end.calls
+            .iter()
+            .for_each(|it| actions[it.action].mark_taken());
+        for &emitter in end.emitters.iter().filter(|it| !actions[**it].is_taken()) {
+            self.banned = Some(emitter);
+            let start = self.start(before, false);
+            let without = end
+                .calls
+                .iter()
+                .try_fold(start, |point, it| self.take(&point, it));
+            if without.is_none_or(|point| point.distance != 0) {
+                actions[emitter].mark_taken();
+            }
+        }
+        self.banned = None;
+    }
+
+    /// The differences between a state and the goal, as clauses such as "set commit(n0) = 2".
+    pub(super) fn differences(&self, point: &Point) -> Vec<String> {
+        let mut clauses = Vec::new();
+        let symbols = self.evaluator.system.vocabulary.symbols.iter().enumerate();
+        for (id, symbol) in symbols.filter(|(_, it)| it.kind == Kind::Local) {
+            let (ours, goal) = (&point.tables[id], &self.goal[id]);
+            for row in goal.rows().filter(|row| !ours.has(row)) {
+                clauses.push(format!("set {}", self.show(id, row)));
+            }
+            for row in ours.rows().filter(|row| !goal.has(row)) {
+                match row.split_last().filter(|_| symbol.is_function) {
+                    Some((_, key)) if goal.has(key) => {}
+                    Some((_, key)) => {
+                        clauses.push(format!("set {}", self.show(id, &[key, &[0]].concat())))
+                    }
+                    None => clauses.push(format!("drop {}", self.show(id, row))),
+                }
+            }
+        }
+        let missing = point.missing.iter();
+        clauses.extend(
+            missing.map(|&(id, row)| format!("claim {}", self.show(id, self.goal[id].row(row)))),
+        );
+        clauses
+    }
+
+    fn show(&self, symbol: SymbolId, row: &[Value]) -> String {
+        let symbol = &self.evaluator.system.vocabulary.symbols[symbol];
+        let mut cells = Vec::from_iter((symbol.kind == Kind::Local).then(|| self.node.to_string()));
+        cells.extend(
+            columns(symbol)
+                .iter()
+                .zip(row)
+                .map(|(it, value)| self.evaluator.show(it.sort, *value)),
+        );
+        let result = cells
+            .pop_if(|_| symbol.is_function)
+            .map(|it| format!(" = {it}"));
+        format!(
+            "{}({}){}",
+            symbol.name,
+            cells.join(", "),
+            result.unwrap_or_default()
+        )
+    }
+}
+
+fn apply(table: &mut Table, change: Change<'_>) {
+    match change {
+        Change::Add(row) => table.insert(row),
+        Change::Remove(row) => table.remove(row),
+        Change::Set { arguments, new, .. } => {
+            table.remove(arguments);
+            if new != 0 {
+                table.insert(&[arguments, &[new]].concat());
+            }
+        }
+    }
+}
+
+/// The score of a call, as far as its changes have been seen.
+struct Scoring<'a> {
+    point: &'a Point,
+    goal: &'a [Table],
+    score: Score,
+    /// The parts of the goal that the call undoes.
+    losses: i64,
+}
+
+impl Scoring<'_> {
+    fn add(&mut self, id: SymbolId, symbol: &crate::logic::Symbol, change: Change<'_>) {
+        let goal = &self.goal[id];
+        let gain = match change {
+            Change::Add(row) if symbol.kind == Kind::Fact => {
+                let is_met = |it: &(SymbolId, usize)| {
+                    it.0 == id && covers_row(columns(symbol), row, goal.row(it.1))
+                };
+                i64::from(self.point.missing.iter().any(is_met))
+            }
+            Change::Add(row) if goal.has(row) => 1,
+            Change::Add(_) => {
+                self.score.surplus.0 += 1;
+                0
+            }
+            Change::Remove(row) => {
+                if goal.has(row) {
+                    -1
+                } else {
+                    1
+                }
+            }
+            Change::Set {
+                arguments,
+                old,
+                new,
+            } => {
+                let wanted = goal.result(arguments);
+                self.score.is_closer |=
+                    new != wanted && new.abs_diff(wanted) < old.abs_diff(wanted);
+                i64::from(new == wanted) - i64::from(old == wanted)
+            }
+        };
+        self.score.gain += gain;
+        self.losses += i64::from(gain < 0);
+    }
+}

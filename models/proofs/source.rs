@@ -1,0 +1,105 @@
+//! The text of a specification, places in it, and errors that show their place.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
+
+/// One of the two files of a specification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum File {
+    /// `NAME.spec`, which says what the protocol does and promises. A reader has to trust it.
+    Specification,
+    /// `NAME.proof`, which says why the promises hold. The prover checks all of it.
+    Proof,
+}
+
+/// A range of bytes in a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) file: File,
+    pub(crate) start: usize,
+    pub(crate) end: usize,
+}
+
+impl Span {
+    pub(crate) fn mistake(self, message: impl Into<String>) -> Mistake {
+        Mistake {
+            span: self,
+            message: message.into(),
+        }
+    }
+
+    fn range(self) -> Range<usize> {
+        self.start..self.end
+    }
+}
+
+/// A mistake in a specification. The message says what to change.
+#[derive(Clone, Debug)]
+pub(crate) struct Mistake {
+    span: Span,
+    message: String,
+}
+
+/// The name and the two files of a specification.
+#[derive(Debug)]
+pub(crate) struct Source {
+    pub(crate) name: Cow<'static, str>,
+    pub(crate) specification: Cow<'static, str>,
+    pub(crate) proof: Cow<'static, str>,
+}
+
+impl Source {
+    pub(crate) fn text(&self, file: File) -> &str {
+        match file {
+            File::Specification => &self.specification,
+            File::Proof => &self.proof,
+        }
+    }
+
+    fn file_name(&self, file: File) -> String {
+        match file {
+            File::Specification => format!("{}.spec", self.name),
+            File::Proof => format!("{}.proof", self.name),
+        }
+    }
+
+    /// The text of a span, on one line and without comments.
+    pub(crate) fn quote(&self, span: Span) -> String {
+        let lines = self.text(span.file)[span.range()].lines();
+        let code = lines.filter_map(|line| line.split('#').next());
+        let words: Vec<&str> = code.flat_map(str::split_whitespace).collect();
+        words.join(" ")
+    }
+
+    /// The file and the line of a span, such as `raft.spec:12`.
+    pub(crate) fn place(&self, span: Span) -> String {
+        let line = self.text(span.file)[..span.start].matches('\n').count() + 1;
+        format!("{}:{line}", self.file_name(span.file))
+    }
+
+    pub(crate) fn error(&self, Mistake { span, message }: Mistake) -> SpecificationError {
+        let snippet = Snippet::source(self.text(span.file))
+            .path(self.file_name(span.file))
+            .annotation(AnnotationKind::Primary.span(span.range()));
+        let report = [Level::ERROR.primary_title(&message).element(snippet)];
+        SpecificationError {
+            rendered: Renderer::plain().render(&report),
+            place: self.place(span),
+            message,
+        }
+    }
+}
+
+/// A mistake in the text of a specification or of its proof. Prints as a compiler's error does,
+/// with the line and a mark under the place.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{rendered}")]
+pub struct SpecificationError {
+    /// The file and the line, such as `raft.spec:12`.
+    pub place: String,
+    /// The mistake, and what to change.
+    pub message: String,
+    rendered: String,
+}

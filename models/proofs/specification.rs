@@ -1,0 +1,191 @@
+//! A specification with its proof: the entry to everything that this crate does.
+
+use std::borrow::Cow;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use crate::language;
+use crate::logic::System;
+use crate::prover::{GuardReport, Prover, Report};
+#[cfg(feature = "refinement")]
+use crate::refinement::program::Program;
+use crate::source::{Source, SpecificationError};
+
+/// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in the
+/// folder of the source file that uses the macro, and the second may be empty.
+///
+/// ```ignore
+/// static RAFT: Specification = specification!("raft");
+/// ```
+#[macro_export]
+macro_rules! specification {
+    ($name:literal) => {
+        $crate::Specification::new(
+            $name,
+            include_str!(concat!($name, ".spec")),
+            include_str!(concat!($name, ".proof")),
+        )
+    };
+}
+
+/// The text of a specification and of its proof. The text is read when it is first needed, so every
+/// method that needs it can fail with a [`SpecificationError`].
+#[derive(Debug)]
+pub struct Specification {
+    pub(crate) source: Source,
+    system: OnceLock<Result<System, SpecificationError>>,
+    #[cfg(feature = "refinement")]
+    program: OnceLock<Result<Program, SpecificationError>>,
+}
+
+/// A file of a specification that cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read {}: {error}", path.display())]
+pub struct ReadError {
+    /// The file.
+    pub path: PathBuf,
+    /// The error of the operating system, or that the file is not UTF-8.
+    pub error: io::Error,
+}
+
+impl Specification {
+    /// A specification for a `static`. Messages call its two texts `NAME.spec` and `NAME.proof`.
+    pub const fn new(name: &'static str, specification: &'static str, proof: &'static str) -> Self {
+        Self::of(Source {
+            name: Cow::Borrowed(name),
+            specification: Cow::Borrowed(specification),
+            proof: Cow::Borrowed(proof),
+        })
+    }
+
+    /// As [`Specification::new`], for texts that are made while the program runs.
+    pub fn from_text(name: &str, specification: &str, proof: &str) -> Self {
+        Self::of(Source {
+            name: Cow::Owned(name.into()),
+            specification: Cow::Owned(specification.into()),
+            proof: Cow::Owned(proof.into()),
+        })
+    }
+
+    /// Reads `PATH.spec`, and `PATH.proof` if it exists. `path` may end with either extension.
+    ///
+    /// # Errors
+    ///
+    /// If the first file is missing, or if either cannot be read.
+    pub fn read(path: &Path) -> Result<Self, ReadError> {
+        let path = path.to_string_lossy();
+        let stem = [".spec", ".proof"]
+            .iter()
+            .find_map(|it| path.strip_suffix(it));
+        let stem = stem.unwrap_or(&path);
+        let read = |extension: &str| {
+            let path = PathBuf::from(format!("{stem}.{extension}"));
+            std::fs::read_to_string(&path).map_err(|error| ReadError { path, error })
+        };
+        let specification = read("spec")?;
+        let proof = match read("proof") {
+            Err(missing) if missing.error.kind() == io::ErrorKind::NotFound => String::new(),
+            proof => proof?,
+        };
+        let name = stem.rsplit(std::path::is_separator).next().unwrap_or(stem);
+        Ok(Self::from_text(name, &specification, &proof))
+    }
+
+    const fn of(source: Source) -> Self {
+        Self {
+            source,
+            system: OnceLock::new(),
+            #[cfg(feature = "refinement")]
+            program: OnceLock::new(),
+        }
+    }
+
+    /// The name of the two files, without their extensions.
+    pub fn name(&self) -> &str {
+        &self.source.name
+    }
+
+    /// The text of `NAME.spec`.
+    pub fn text(&self) -> &str {
+        &self.source.specification
+    }
+
+    /// The text of `NAME.proof`.
+    pub fn proof(&self) -> &str {
+        &self.source.proof
+    }
+
+    /// The names of the actions, in the order of the text.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn actions(&self) -> Result<Vec<&str>, SpecificationError> {
+        Ok(self.system()?.actions.iter().map(|it| &*it.name).collect())
+    }
+
+    /// Tries to prove that the axioms are satisfiable, that the invariants hold at first, and that
+    /// every action keeps them.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake. A proof that fails is no error, but a [`Report`] that says so.
+    pub fn prove(&self) -> Result<Report, SpecificationError> {
+        Ok(self.prover()?.prove())
+    }
+
+    /// Removes each guard in turn, and reports whether the proof then fails. Each conjunct of a
+    /// `require` is one guard. The result means something only if the whole proof succeeds.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn guards(&self) -> Result<Vec<GuardReport>, SpecificationError> {
+        Ok(self.prover()?.guards())
+    }
+
+    /// The proof obligations as one SMT-LIB script. For each obligation, a solver prints a line
+    /// with the action and the invariant, and then `unsat` if it confirms the obligation.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn smtlib(&self) -> Result<String, SpecificationError> {
+        Ok(self.prover()?.smtlib())
+    }
+
+    fn prover(&self) -> Result<Prover<'_>, SpecificationError> {
+        Ok(Prover::new(&self.source, self.system()?))
+    }
+
+    pub(crate) fn system(&self) -> Result<&System, SpecificationError> {
+        let read = || language::read(&self.source).map_err(|it| self.source.error(it));
+        self.system.get_or_init(read).as_ref().map_err(Clone::clone)
+    }
+}
+
+#[cfg(feature = "refinement")]
+impl Specification {
+    /// The actions that no step has needed so far, in any [`Refinement`](crate::Refinement) of this
+    /// specification in this process. Such an action describes nothing that the code was seen to do.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn untaken_actions(&self) -> Result<Vec<&str>, SpecificationError> {
+        let actions = self.actions()?.into_iter().zip(&self.program()?.actions);
+        Ok(actions
+            .filter(|it| !it.1.is_taken())
+            .map(|it| it.0)
+            .collect())
+    }
+
+    pub(crate) fn program(&self) -> Result<&Program, SpecificationError> {
+        let compile = || Program::new(self.system()?).map_err(|it| self.source.error(it));
+        self.program
+            .get_or_init(compile)
+            .as_ref()
+            .map_err(Clone::clone)
+    }
+}

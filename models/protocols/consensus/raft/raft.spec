@@ -1,0 +1,111 @@
+# Raft, for any number of nodes, terms and entries, with a fixed set of voters.
+# Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", 2014, Figure 2.
+#
+# An action is taken by one node, n, and touches only the local state of n. A fact is what some
+# message has said. It stays true forever, and any node may learn it at any time or never. So the
+# network may lose, repeat and reorder messages. A variable in upper case means "for all".
+# Relations begin as false, and functions as 0.
+
+sort node
+sort command
+ordered sort term
+ordered sort index
+
+quorum majority
+axiom [majorities_meet] any majority meets any majority
+
+local function term(node): term
+local relation voted(node, node)          # in the current term
+local relation candidate(node)
+local relation leader(node)
+local relation log(node, index, term)     # the entries on disk that are not compacted
+local function last(node): index          # the last entry on disk
+local function last_term(node): term
+local function commit(node): index
+local function end(node): index           # the last index that a leader has proposed
+
+fact asks(node, term, index, term)        # a candidate asks for votes, and names its last entry
+fact vote(node, term, node)
+fact entry(term, index, term)             # the leader of a term has this entry
+fact holds(index, term, command)          # the command in an entry
+fact stored(node, term, ..index)          # a node has the leader's log up to an index
+fact decided(term, ..index)               # the leader's log is committed up to an index
+fact applied(index, command)
+
+init { log(N, 0, 0) := true }
+
+safety [state_machine_safety] applied(I, X) & applied(I, Y) -> X = Y
+
+# Elections (§5.2, §5.4.1).
+action resign(n: node) {                  # by a timeout, by a crash, or for no reason
+    candidate(n) := false;  leader(n) := false;  end(n) := 0
+}
+action advance(n: node, t: term) {
+    require term(n) < t & !candidate(n) & !leader(n)
+    term(n) := t;  voted(n, M) := false
+}
+action campaign(n: node) {
+    require 0 < term(n) & !voted(n, M)
+    candidate(n) := true;  voted(n, n) := true
+    emit asks(n, term(n), last(n), last_term(n));  emit vote(n, term(n), n)
+}
+action grant(n, c: node, i: index, u: term) {
+    require asks(c, term(n), i, u) & (voted(n, M) -> M = c)
+    require last_term(n) < u | last_term(n) = u & last(n) <= i
+    voted(n, c) := true;  emit vote(n, term(n), c)
+}
+action win(n: node) {
+    require candidate(n) & majority M. vote(M, term(n), n)
+    candidate(n) := false;  leader(n) := true;  end(n) := last(n)
+}
+
+# Replication (§5.3). A leader writes to its own disk by `store`, as a follower does.
+definition matches(n: node, i: index, u: term) = entry(term(n), i, u) & log(n, i, u)
+
+action propose(n: node, i: index, x: command) {
+    require leader(n) & next(end(n), i)
+    end(n) := i;  emit entry(term(n), i, term(n));  emit holds(i, term(n), x)
+}
+action send(n: node, i: index, u: term) {
+    require leader(n) & log(n, i, u)
+    emit entry(term(n), i, u);  emit decided(term(n), commit(n))
+}
+action store(n: node, j, i: index, w, u: term) {      # replaces a conflicting entry and all after it
+    require matches(n, j, w) & next(j, i) & entry(term(n), i, u) & !log(n, i, u) & commit(n) < i
+    log(n, K, T) := log(n, K, T) & K < i | K = i & T = u
+    last(n) := i;  last_term(n) := u
+}
+action acknowledge(n: node, i: index, u: term) {
+    require entry(term(n), i, u) & (log(n, i, u) | i <= commit(n))
+    emit stored(n, term(n), i)
+}
+
+# Commitment (§5.4.2). Only an entry of the leader's own term is counted: see Figure 8.
+action decide(n: node, i: index, u: term) {
+    require leader(n) & commit(n) < i & log(n, i, u) & u = term(n)
+    require majority M. stored(M, term(n), i)
+    commit(n) := i
+}
+action learn(n: node, j, i: index, w: term) {
+    require matches(n, j, w) & commit(n) < i & i <= j & decided(term(n), i)
+    commit(n) := i
+}
+action apply(n: node, i: index, u: term, x: command) {
+    require i <= commit(n) & log(n, i, u) & holds(i, u, x)
+    emit applied(i, x)
+}
+
+# Snapshots (§7) and restarts.
+action compact(n: node, i: index) {
+    require i <= commit(n)
+    log(n, K, T) := log(n, K, T) & i <= K
+}
+action install(n: node, i: index, u: term) {
+    require entry(term(n), i, u) & decided(term(n), i) & !log(n, i, u) & commit(n) < i
+    log(n, K, T) := K = i & T = u
+    last(n) := i;  last_term(n) := u;  commit(n) := i
+}
+action forget(n: node, i: index, u: term) {           # the commit index is not on disk
+    require i <= commit(n) & log(n, i, u)
+    commit(n) := i
+}
