@@ -24,7 +24,7 @@ use std::sync::{Mutex, PoisonError};
 
 use foldhash::quality::FixedState;
 use quorate_checker::refinement::{Judge, StateRef, Step};
-use quorate_machine::{Machine, NodeId};
+use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::logic::System;
 use crate::specification::Specification;
@@ -138,6 +138,14 @@ impl<A: Abstraction> Refinement<A> {
         }
     }
 
+    /// A judge that asks this one and then `other`, for a machine that follows two specifications.
+    pub fn and<J: Judge<A::Machine>>(self, other: J) -> impl Judge<A::Machine> {
+        Both {
+            name: format!("{} and {}", self.specification(), other.specification()),
+            judges: (self, other),
+        }
+    }
+
     fn judge_instance(&self, abstraction: &A, step: &Step<'_, A::Machine>) -> Result<(), String> {
         let instance = self.referee.instance(abstraction, step)?;
         let view_of = |state: &StateRef<'_, A::Machine>| {
@@ -192,6 +200,22 @@ impl<A: Abstraction> Judge<A::Machine> for Refinement<A> {
     }
 }
 
+struct Both<J, K> {
+    name: String,
+    judges: (J, K),
+}
+
+impl<M: Machine, J: Judge<M>, K: Judge<M>> Judge<M> for Both<J, K> {
+    fn specification(&self) -> &str {
+        &self.name
+    }
+
+    fn judge(&self, step: &Step<'_, M>) -> Result<(), String> {
+        self.judges.0.judge(step)?;
+        self.judges.1.judge(step)
+    }
+}
+
 impl Specification {
     /// Tests the axioms on the immutable symbols of an abstraction, in a cluster of these `nodes`.
     /// For example, this shows that the quorums of the real code meet.
@@ -206,7 +230,7 @@ impl Specification {
     pub fn check_axioms(
         &self,
         abstraction: &impl Abstraction,
-        nodes: quorate_machine::NodeSet,
+        nodes: NodeSet,
         samples: &[Value],
     ) -> Result<(), String> {
         let (system, program) = compiled(self)?;
@@ -261,7 +285,7 @@ struct Instance<'a> {
     /// A hash of everything besides the two views on which a verdict depends.
     identity: u64,
     node: NodeId,
-    nodes: quorate_machine::NodeSet,
+    nodes: NodeSet,
 }
 
 impl Instance<'_> {

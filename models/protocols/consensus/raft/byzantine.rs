@@ -35,6 +35,7 @@ pub(super) fn bugs() -> Vec<Check> {
         let world: Model = world("byzantine-voter", ONE_TERM, &[], &Variant::correct);
         world
             .byzantine(NodeId(2).into(), VotesForAll)
+            .outside_specification("a voter lies")
             .describe("one of three members is Byzantine, and votes for every candidate")
     })]
 }

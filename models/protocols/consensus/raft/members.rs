@@ -238,6 +238,7 @@ fn corner_cases() -> Vec<Check> {
         }),
         Check::holds(|| {
             rejoining("replaced-disk", &Variant::correct)
+                .outside_specification("a member's disk is replaced by an empty one")
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)

@@ -26,6 +26,7 @@ use quorate_consensus::raft::{
 };
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 
+pub mod abstraction;
 mod all_options;
 mod bugs;
 mod byzantine;
@@ -43,6 +44,7 @@ mod snapshots;
 mod transfer;
 mod write_behind;
 
+use abstraction::{Voters, refinement};
 use bugs::Bug;
 use history::{ClientHistory, History, call_id};
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
@@ -262,13 +264,13 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
     let world = World::new(name, cluster.machines(make), G::default());
     let world = if cluster.changes == MemberChanges::Never {
         recovering(
-            world,
+            world.refines(refinement::<Raft>(Voters::Fixed)),
             cluster.first_entry == FirstEntry::NoOp,
             properties::a_leader_committed,
             is_new_reply,
         )
     } else {
-        world
+        world.refines(refinement::<Raft>(Voters::Changing))
     };
     let clients = (0..).zip(clients);
     let world = clients

@@ -35,6 +35,7 @@ use quorate_consensus::raft::{
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_values::keyspace::Keyspace;
 
+use super::abstraction::{Voters, refinement};
 use super::history::{OPERATOR, call_id};
 use super::leases::{self, HasTimers, LeaseHistory, Timeouts};
 use super::members::CHANGED;
@@ -229,6 +230,7 @@ impl Scenario {
     /// A world with every property, and without clients.
     fn world(self, name: &str, make: Make<'_, Server>) -> Model {
         let world = World::new(name, self.bounded(make), ServerHistory::default())
+            .refines(refinement::<Server>(Voters::Changing))
             .recovery_machines(self.unbounded(make))
             .always(observed(LINEARIZABLE), |seen| {
                 seen.ghost.clients.calls.linearizable
@@ -256,6 +258,7 @@ impl Scenario {
         };
         let history = LeaseHistory::new(leases::DRIFT);
         let world = World::new(name, with_clocks(scenario.bounded(make)), history)
+            .refines(refinement::<Server>(Voters::Changing))
             .recovery_machines(with_clocks(scenario.unbounded(make)))
             .always(observed(LINEARIZABLE), |seen| {
                 seen.ghost.clients.calls.linearizable

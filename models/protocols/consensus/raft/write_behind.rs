@@ -17,14 +17,16 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::check::Check;
+use quorate_checker::refinement::{Contains, StateRef};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
-use quorate_consensus::raft::{Call, Durable, Event, Message, Timer, Volatile};
+use quorate_consensus::raft::{Call, Durable, Event, Message, Raft, Timer, Volatile};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
+use super::abstraction::{Voters, refinement};
 use super::history::History;
 use super::properties::{
     ELECTION_SAFETY, OWN_TERM, Running, STATE_MACHINE_SAFETY, SURVIVES, has_converged,
@@ -203,6 +205,30 @@ impl Machine for WriteBehind {
     }
 }
 
+/// The specification sees the real disk, and not the one that the member believes in.
+impl Contains<Raft> for WriteBehind {
+    fn machine(&self) -> &Raft {
+        Variant::machine(&self.member)
+    }
+
+    fn state(StateRef { durable, volatile }: StateRef<'_, Self>) -> StateRef<'_, Raft> {
+        let volatile = volatile.map(|it| &it.volatile);
+        StateRef { durable, volatile }
+    }
+
+    fn call(call: &Call) -> Option<&Call> {
+        Some(call)
+    }
+
+    fn message(message: &Message) -> Option<&Message> {
+        Some(message)
+    }
+
+    fn event(event: &Event) -> Option<&Event> {
+        Some(event)
+    }
+}
+
 /// True if every entry that a running node knows to be committed is on a majority of disks. Copies
 /// that are only in memory do not count.
 fn survives(nodes: &[&NodeState<WriteBehind>], first: NodeSet) -> bool {
@@ -235,7 +261,7 @@ fn world(
     });
     let world = World::new(name, machines.collect(), History::default());
     let world = recovering(
-        world,
+        world.refines(refinement::<Raft>(Voters::Fixed)),
         false,
         |snapshot| {
             has_converged(snapshot.running().map(|(id, state)| Running {
