@@ -6,13 +6,16 @@ use quorate_commit::two_phase_commit::{
     Branches, Call, Commit, Event, Message, Outcome, Timeouts, Timer, Writes,
 };
 
+mod abstraction;
 mod bugs;
 mod crash_stop;
 mod history;
 mod obsolete;
 pub(crate) mod script;
 pub mod specification;
+pub(crate) mod transactions;
 
+pub use abstraction::{OneTransaction, SPECIFICATION, refinement};
 use bugs::Bug;
 pub(crate) use crash_stop::{ALIVE, CrashStop};
 pub use history::History;
@@ -189,7 +192,8 @@ fn world(
     });
     let world = World::new(name, machines.collect(), History::default())
         .contacts(cluster.contacts())
-        .crashes(members, crashes);
+        .crashes(members, crashes)
+        .refines(refinement());
     let world = with_clients(world, cluster.participants, clients);
     with_properties(world, clients, |durable| &durable.branches)
         .always(observed(AC3), move |seen| {
@@ -557,6 +561,7 @@ fn weakened() -> Vec<Check> {
             world("lying-disk", TWO, &[&[Transact("A")]], 1, &Variant::correct)
                 .describe("a disk loses an acknowledged vote")
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses a write that it has acknowledged")
         }),
     ]
 }
@@ -577,7 +582,7 @@ fn obligations() -> Vec<Obligation> {
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),
-        Obligation::new("refines the specification", || {
+        Obligation::new("refines the problem of atomic commit", || {
             let world = world(
                 "",
                 THREE_OF_THREE,
