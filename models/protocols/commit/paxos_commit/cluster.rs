@@ -5,6 +5,7 @@ use quorate_commit::paxos_commit::{PaxosCommit, Phase, Timeouts, Timer};
 use quorate_machine::Quorums;
 
 use super::Model;
+use super::abstraction::refinement;
 use crate::prelude::*;
 use crate::two_phase_commit::script::Script;
 use crate::two_phase_commit::{History, with_clients};
@@ -181,7 +182,7 @@ impl Cluster {
         }
     }
 
-    /// A world with the nodes and clients of this cluster, and no properties yet.
+    /// A world with the nodes and clients of this cluster, and no property but refinement yet.
     pub(super) fn world(
         self,
         name: &str,
@@ -192,7 +193,8 @@ impl Cluster {
         let machines = machines.map(|me| make(self.machine(me)).within(LastRound(self.rounds)));
         let world = World::new(name, machines.collect(), History::default())
             .contacts(self.contacts())
-            .crashes(self.all(), self.crashes);
+            .crashes(self.all(), self.crashes)
+            .refines(refinement());
         with_clients(world, self.participants, clients)
     }
 }

@@ -6,6 +6,7 @@
 //! rounds as it needs.
 
 use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, pattern};
+use quorate_checker::refinement::REFINES;
 use quorate_commit::paxos_commit::{Message, PaxosCommit, Timer};
 use quorate_commit::two_phase_commit::Call;
 
@@ -15,6 +16,7 @@ use crate::two_phase_commit::{
     AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, History, ONE_LOCK, ONE_ORDER, RECOVERY, UNDER_CUTS,
 };
 
+mod abstraction;
 mod bugs;
 mod cluster;
 mod obsolete;
@@ -22,6 +24,7 @@ mod properties;
 
 use crate::two_phase_commit::script::Op::Transact;
 use crate::two_phase_commit::script::Script;
+pub use abstraction::{OneTransaction, SPECIFICATION, refinement};
 use bugs::Bug;
 use cluster::{
     ALL, Acceptors, Cluster, DUO, FIVE, FLEXIBLE, LONE, PAIR, QUARTET, THREE, TRIO, TWO_ACCEPTORS,
@@ -190,7 +193,7 @@ fn lasting_cuts() -> Vec<Check> {
             .begins_after(&VOTED)
             .never(kind!(call Call::Begin))
             .never(kind!(deliver Message::Prepare))
-            .only(&[AC1, AC2, RECOVERY, UNDER_CUTS])
+            .only(&[AC1, AC2, RECOVERY, UNDER_CUTS, REFINES])
             .never(kind!(fire Timer::Lead))
             .describe("the same with five acceptors, and no ballot before the cut")
         }),
@@ -294,7 +297,7 @@ fn leader_bugs() -> Vec<Check> {
         }),
         Check::violates(UNDER_CUTS, || {
             with_lasting_cuts(buggy(Bug::OneLeader, PAIR, &[&[Transact("A")]]))
-                .only(&[UNDER_CUTS])
+                .only(&[UNDER_CUTS, REFINES])
                 .named("one-leader-cut-off")
                 .describe("only the coordinator leads, and a participant cannot hear it")
         }),
@@ -403,6 +406,7 @@ fn weakened() -> Vec<Check> {
                 correct,
             )
             .describe("F promises are enough to propose, and F + 1 acceptances to choose")
+            .outside_specification("the quorums of the two phases need not meet")
         }),
         Check::violates(AC1, move || {
             restarting(
@@ -412,6 +416,7 @@ fn weakened() -> Vec<Check> {
                 correct,
             )
             .describe("F + 1 promises are enough to propose, and F acceptances to choose")
+            .outside_specification("the quorums of the two phases need not meet")
         }),
         Check::violates(AC1, move || {
             restarting(
@@ -422,6 +427,7 @@ fn weakened() -> Vec<Check> {
             )
             .describe("a disk loses an acknowledged write")
             .disk(DiskModel::Lying)
+            .outside_specification("a disk loses a write that it has acknowledged")
         }),
         Check::violates(AC5, move || {
             stopping("majority-stays-down", PAIR.with_crashes(2), 2, correct)
@@ -490,7 +496,7 @@ fn obligations() -> Vec<Obligation> {
         Obligation::symmetric("symmetric acceptors", || {
             correct("", TWO_ACCEPTORS, &[&[Transact("A")]])
         }),
-        Obligation::new("refines the specification", || {
+        Obligation::new("refines the problem of atomic commit", || {
             let world = QUARTET.world("", &[&[Transact("A")]], &Variant::correct);
             let world = reduced(world, QUARTET);
             refines(&world, |state| {

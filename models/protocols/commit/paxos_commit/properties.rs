@@ -1,7 +1,10 @@
 //! The properties of Paxos Commit: those of two-phase commit, and *AC5*.
 
+use quorate_checker::refinement::Step;
 use quorate_commit::paxos_commit::{Ballot, PaxosCommit, Phase};
+use quorate_proofs::Refinement;
 
+use super::abstraction::{SPECIFICATION, instances};
 use super::cluster::Cluster;
 use super::{Member, Model, Participant};
 use crate::prelude::*;
@@ -106,7 +109,16 @@ pub(super) fn stopping(
         let acceptors = cluster.acceptors().iter();
         acceptors.filter(|id| has_crashed(snapshot, *id)).count()
     };
+    // The checker boots a stopped node, but such a boot stands for no step of the real machine.
+    let until_stopped = Refinement::new(&SPECIFICATION, |step: &Step<'_, PaxosCommit>| {
+        if step.after.durable.incarnation == ALIVE {
+            instances(step)
+        } else {
+            Vec::new()
+        }
+    });
     world(name, cluster, &[&[Transact("A")]], make)
+        .refines(until_stopped)
         .recovers_with(AC5, ROUNDS, survivors_are_settled, |recovery| {
             recovery
                 .without_history()
