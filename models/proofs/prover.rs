@@ -24,6 +24,7 @@ pub use counterexample::Counterexample;
 use lowering::Theory;
 use obligations::Obligation;
 use solver::Answer;
+use structure::Structure;
 
 /// The result of a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,7 +180,10 @@ impl<'a> Prover<'a> {
     pub(crate) fn prove(mut self) -> Report {
         let obligations = obligations::all(self.system, &mut self.theory);
         let mut failures = Vec::from_iter(self.try_axioms());
-        failures.extend(obligations.iter().filter_map(|it| self.attempt(it)));
+        for obligation in &obligations {
+            let shrink = |model| solver::shrink(&self.theory, &obligation.formulas, model);
+            failures.extend(self.attempt(obligation, shrink));
+        }
         let safety = self.system.invariants.iter().filter(|it| it.is_safety);
         Report {
             safety: safety.map(|it| it.claim.name.clone()).collect(),
@@ -197,7 +201,9 @@ impl<'a> Prover<'a> {
                 reports.push(GuardReport {
                     action: action.name.clone(),
                     guard: self.source.quote(guard.span),
-                    failure: weakened.iter().find_map(|it| self.attempt(it)),
+                    failure: weakened
+                        .iter()
+                        .find_map(|it| self.attempt(it, |model| model)),
                     excuse: guard.excuse.clone(),
                 });
             }
@@ -239,11 +245,16 @@ impl<'a> Prover<'a> {
         })
     }
 
-    fn attempt(&self, obligation: &Obligation<'_>) -> Option<Failure> {
+    /// Tries one obligation. `prepare` may replace a counterexample by one that is easier to read.
+    fn attempt(
+        &self,
+        obligation: &Obligation<'_>,
+        prepare: impl FnOnce(Structure) -> Structure,
+    ) -> Option<Failure> {
         let cause = match solver::decide(&self.theory, &obligation.formulas) {
             Answer::Contradiction => return None,
             Answer::Model(model) => {
-                let model = solver::shrink(&self.theory, &obligation.formulas, model);
+                let model = prepare(model);
                 let shown = Counterexample::new(self.source, &self.theory, obligation, &model);
                 Cause::Counterexample(shown)
             }

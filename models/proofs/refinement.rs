@@ -294,14 +294,16 @@ impl Instance<'_> {
         Evaluator::new(self.system, self.immutables, self.nodes, mentioned)
     }
 
-    /// Checks that the view of an empty disk is the initial state.
+    /// Checks that the view of an empty disk is the initial state, and tests the axioms.
     fn check_initial(&self, view: &mut View<'_>) -> Result<(), String> {
         view.finish()?;
+        let source = &self.referee.specification.source;
         let mut evaluator = self.evaluator(&[view]);
+        diagnosis::check_axioms(source, self.program, &mut evaluator)?;
         let search = Search::new(self.program, &mut evaluator, self.node, view.tables());
         let verdict = search.check_initial();
         evaluator.finish()?;
-        verdict.map_err(|rest| diagnosis::wrong_start(&self.referee.specification.source, &rest))
+        verdict.map_err(|rest| diagnosis::wrong_start(source, &rest))
     }
 
     /// Checks that actions lead from one view to the other.

@@ -1,17 +1,17 @@
 //! Says why a step does not refine: what no actions achieve, and which guard stands in the way.
 
+use std::cmp::Reverse;
+
 use super::evaluation::Evaluator;
 use super::program::{Program, plan_calls};
 use super::search::{DeadEnd, Point, Score, Search};
 use super::values::Value;
 use super::view::Call;
-use crate::logic::VariableId;
+use crate::logic::{Formula, VariableId};
 use crate::source::Source;
 
 /// The most differences that a message lists.
 const CLAUSES_MAX: usize = 4;
-/// The most calls that a message names, if several come equally near.
-const NEAREST_MAX: usize = 2;
 /// The number of states, from the end of the descent, at which other calls are tried.
 const STATES_MAX: usize = 8;
 
@@ -80,6 +80,10 @@ struct NearMiss {
     guards: Vec<usize>,
     /// The distance from the goal that remains after the call and a descent.
     distance: usize,
+    /// The number of false guards that only look up values, so that the call makes those up.
+    inventions: usize,
+    /// The number of calls from the old state to the end of that descent.
+    length: usize,
 }
 
 pub(super) fn describe(source: &Source, search: &mut Search<'_, '_>, dead_end: &DeadEnd) -> String {
@@ -89,33 +93,27 @@ pub(super) fn describe(source: &Source, search: &mut Search<'_, '_>, dead_end: &
         .expect("a descent that fails leaves its last state");
     let differences = list(&search.differences(nearest));
     let mut lines = vec![format!("no actions of {}.spec {differences}.", source.name)];
-    let system = search.evaluator.system;
-    if !nearest.calls.is_empty() {
-        let mut names: Vec<&str> = nearest
-            .calls
-            .iter()
-            .map(|it| &*system.actions[it.action].name)
-            .collect();
-        names.dedup();
-        lines.push(format!(
-            "The rest of the step is explained by: {}.",
-            names.join(", ")
-        ));
-    }
-    let misses = near_misses(search, &dead_end.trail, nearest.distance);
-    for (miss, opening) in misses.iter().zip(["The nearest action is", "As near is"]) {
-        let action = &system.actions[miss.call.action];
-        let arguments = miss.call.arguments.iter().copied();
-        let arguments = bindings(search.evaluator, &action.parameters, arguments);
-        lines.push(format!("{opening} {}({arguments}),", action.name));
-        for (guard, joint) in miss.guards.iter().zip(["but", "and"]) {
-            let span = action.guards[*guard].span;
-            let (text, place) = (source.quote(span), source.place(span));
-            lines.push(format!("  {joint} its guard `{text}` ({place}) is false."));
+    match nearest_miss(search, &dead_end.trail, nearest.distance) {
+        Some(miss) => {
+            let action = &search.evaluator.system.actions[miss.call.action];
+            let arguments = miss.call.arguments.iter().copied();
+            let arguments = bindings(search.evaluator, &action.parameters, arguments);
+            lines.push(format!(
+                "The nearest action is {}({arguments}),",
+                action.name
+            ));
+            for (guard, joint) in miss.guards.iter().zip(["but", "and"]) {
+                let span = action.guards[*guard].span;
+                let (text, place) = (source.quote(span), source.place(span));
+                lines.push(format!("  {joint} its guard `{text}` ({place}) is false."));
+            }
         }
+        None => lines.push("No action comes near, even without two of its guards.".into()),
     }
-    if misses.is_empty() {
-        lines.push("No action comes near, even without two of its guards.".into());
+    if let Some(known) = search.most_similar_fact(nearest) {
+        lines.push(format!(
+            "The most similar fact that the node knows is {known}."
+        ));
     }
     if !dead_end.is_exhausted {
         lines.push("The search was cut short. If the step is right, `suggest` its actions.".into());
@@ -123,8 +121,9 @@ pub(super) fn describe(source: &Source, search: &mut Search<'_, '_>, dead_end: &
     lines.join("\n")
 }
 
-/// The calls that come nearest to the goal without one guard or, failing that, without two.
-fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) -> Vec<NearMiss> {
+/// The call that comes nearest to the goal without one guard or, failing that, without two. The
+/// call must come nearer than `distance`.
+fn nearest_miss(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) -> Option<NearMiss> {
     let actions = &search.evaluator.system.actions;
     let mut misses = Vec::new();
     for count in 1..=2 {
@@ -139,17 +138,13 @@ fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) ->
             break;
         }
     }
-    let rank = |miss: &NearMiss| (miss.distance, miss.guards.len());
-    let best = misses
-        .iter()
-        .map(rank)
-        .min()
-        .filter(|best| best.0 < distance);
-    misses.retain(|miss| Some(rank(miss)) == best);
-    misses.sort_by_key(|miss| miss.call.action);
-    misses.dedup_by_key(|miss| miss.call.action);
-    misses.truncate(NEAREST_MAX);
-    misses
+    misses.retain(|miss| miss.distance < distance);
+    misses.into_iter().min_by_key(|miss| {
+        let faults = (miss.distance, miss.guards.len(), miss.inventions);
+        // An action with more guards that hold is less likely to fit by chance.
+        let guards = actions[miss.call.action].guards.len();
+        (faults, miss.length, Reverse(guards))
+    })
 }
 
 /// The subsets of `0..size` that have one member or, if `count` is not 1, two.
@@ -159,6 +154,15 @@ fn subsets(size: usize, count: usize) -> Vec<Vec<usize>> {
         _ => (0..last).map(|first| vec![first, last]).collect(),
     };
     (0..size).flat_map(with).collect()
+}
+
+/// True if a guard consists of atoms alone, and so is where parameters get their values.
+fn is_lookup(guard: &Formula) -> bool {
+    match guard {
+        Formula::Atom(..) => true,
+        Formula::And(parts) => parts.iter().all(is_lookup),
+        Formula::Compare(..) | Formula::Not(_) | Formula::Or(_) | Formula::Quantified(..) => false,
+    }
 }
 
 /// The best call of an action for which exactly the `waived` guards are false.
@@ -184,8 +188,14 @@ fn near_miss(
     let mut calls = best.into_iter().map(|(_, call)| call);
     let call = calls.find(|call| search.false_guards(point, call) == waived)?;
     let after = search.force(point, &call);
+    let end = search.descend(after, &[], &mut Vec::new());
+    let guards = waived
+        .iter()
+        .map(|it| &system.actions[action].guards[*it].formula);
     Some(NearMiss {
-        distance: search.descend(after, &[], &mut Vec::new()).distance,
+        distance: end.distance,
+        inventions: guards.filter(|it| is_lookup(it)).count(),
+        length: end.calls.len(),
         call,
         guards: waived,
     })

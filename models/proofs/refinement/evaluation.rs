@@ -109,7 +109,8 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    fn domain(&self, sort: SortId) -> Rc<[Value]> {
+    /// The values of a sort that a query tries, in ascending order.
+    pub(super) fn domain(&self, sort: SortId) -> Rc<[Value]> {
         let collect = || {
             if sort == NODE {
                 return self.nodes.iter().map(Argument::value).collect();
@@ -122,13 +123,12 @@ impl<'a> Evaluator<'a> {
                 for (place, _) in places.filter(|(_, column)| column.sort == sort) {
                     let rows = self.mentioned.iter().flat_map(|tables| tables[id].rows());
                     values.extend(rows.map(|row| row[place]));
-                    if symbol.kind == Kind::Immutable
-                        && symbol.is_function
-                        && place == 0
-                        && symbol.columns.len() == 1
-                    {
-                        values.extend(self.immutables.function(&symbol.name, &[]));
-                    }
+                }
+                if let ([result], Kind::Immutable) = (columns(symbol), symbol.kind)
+                    && symbol.is_function
+                    && result.sort == sort
+                {
+                    values.extend(self.immutables.function(&symbol.name, &[]));
                 }
             }
             values.sort_unstable();

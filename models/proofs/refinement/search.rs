@@ -20,10 +20,12 @@ use super::query::Operation;
 use super::table::{Table, columns, covers_row};
 use super::values::{Argument, Value};
 use super::view::Call;
-use crate::logic::{Kind, SymbolId};
+use crate::logic::{Kind, Symbol, SymbolId};
 
-/// The search for detours gives up after this many operations, which take about a second.
-const WORK_MAX: u64 = 30_000_000;
+/// The search for detours gives up after this many operations for each row of the goal.
+const WORK_PER_ROW: u64 = 20_000;
+/// The search for the calls of one action ends after this many operations.
+const CALLS_WORK_MAX: u64 = 30_000_000;
 /// The most rows of the goal that one action of a descent may remove. A small limit ends the
 /// evaluation of a useless action early.
 const LOSSES_MAX: i64 = 4;
@@ -73,7 +75,7 @@ pub(super) struct Search<'s, 'a> {
     pub(super) evaluator: &'s mut Evaluator<'a>,
     pub(super) node: NodeId,
     pub(super) goal: &'s [Table],
-    /// An action that only emits facts, and is not to be taken.
+    /// An action that is not to be taken.
     banned: Option<usize>,
 }
 
@@ -113,6 +115,16 @@ impl<'s, 'a> Search<'s, 'a> {
         // A suggestion that leads astray must not keep a step from being explained.
         if end.distance != 0 && !suggested.is_empty() {
             end = self.descend(start.clone(), &[], &mut Vec::new());
+        }
+        // A tempting action can lead into a dead end: installing a snapshot yields the right log,
+        // but applies nothing. So each action of the first descent is left out in turn.
+        let tempting: BTreeSet<usize> = end.calls.iter().map(|call| call.action).collect();
+        for action in tempting {
+            if end.distance != 0 {
+                self.banned = Some(action);
+                end = self.descend(start.clone(), &[], &mut Vec::new());
+                self.banned = None;
+            }
         }
         if end.distance != 0 {
             end = self.detour(start).map_err(|is_exhausted| DeadEnd {
@@ -189,6 +201,8 @@ impl<'s, 'a> Search<'s, 'a> {
     pub(super) fn force(&mut self, point: &Point, call: &Call) -> Point {
         self.bind(call);
         let mut next = point.clone();
+        // Copying a state takes about as long as this many operations.
+        self.evaluator.work += 100;
         let mut changed = BTreeSet::new();
         for update in &self.program.actions[call.action].updates {
             if self.update(update, &point.tables, &mut next.tables) {
@@ -252,7 +266,7 @@ impl<'s, 'a> Search<'s, 'a> {
     ) {
         let actor = self.evaluator.system.actions[action].parameters[0];
         self.evaluator.values[actor] = self.node.value();
-        let limit = self.evaluator.work + WORK_MAX;
+        let limit = self.evaluator.work + CALLS_WORK_MAX;
         self.evaluator.solve(query, tables, &mut |evaluator| {
             visit(evaluator);
             evaluator.work > limit
@@ -336,7 +350,7 @@ impl<'s, 'a> Search<'s, 'a> {
             .filter(|(_, it)| !it.only_emits)
             .find_map(|(index, action)| {
                 let mut best: Option<(Score, Call)> = None;
-                if self.is_relevant(point, index) {
+                if self.banned != Some(index) && self.is_relevant(point, index) {
                     self.score_calls(
                         point,
                         (index, &action.calls),
@@ -389,7 +403,8 @@ impl<'s, 'a> Search<'s, 'a> {
     /// Tries sequences of any calls, the short and promising ones first. If none leads to the goal,
     /// returns whether all were tried.
     fn detour(&mut self, start: Point) -> Result<Point, bool> {
-        let limit = self.evaluator.work + WORK_MAX;
+        let rows = self.goal.iter().map(Table::len).sum::<usize>() + start.distance;
+        let limit = self.evaluator.work + WORK_PER_ROW * (rows as u64 + 10);
         let identity = |point: &Point| FixedState::default().hash_one(&point.tables);
         let mut seen = HashSet::from([identity(&start)]);
         let mut moves: Vec<(Rc<Point>, Call)> = Vec::new();
@@ -403,8 +418,8 @@ impl<'s, 'a> Search<'s, 'a> {
                     (index, &action.calls),
                     i64::MAX,
                     &mut |score, call| {
-                        let cost = (point.calls.len() + point.distance)
-                            .saturating_sub_signed(score.gain as isize);
+                        let cost = ((point.calls.len() + point.distance) as u64)
+                            .saturating_sub_signed(score.gain);
                         queue.push(Reverse((cost, moves.len())));
                         moves.push((Rc::clone(&point), call()));
                     },
@@ -417,7 +432,11 @@ impl<'s, 'a> Search<'s, 'a> {
                     return Err(false);
                 }
                 let (from, call) = &moves[index];
-                if let Some(next) = self.take(from, call).filter(|it| seen.insert(identity(it))) {
+                let next = self
+                    .is_in_range(call)
+                    .then(|| self.take(from, call))
+                    .flatten();
+                if let Some(next) = next.filter(|it| seen.insert(identity(it))) {
                     break Rc::new(next);
                 }
             };
@@ -426,6 +445,21 @@ impl<'s, 'a> Search<'s, 'a> {
                 return Ok(end);
             }
         }
+    }
+
+    /// True if no argument of a call exceeds all values that the step mentions. Without this limit,
+    /// an action that counts upward would make the search endless.
+    fn is_in_range(&self, call: &Call) -> bool {
+        let system = self.evaluator.system;
+        let mut parameters = system.actions[call.action]
+            .parameters
+            .iter()
+            .zip(&call.arguments);
+        parameters.all(|(parameter, value)| {
+            let sort = system.vocabulary.sort_of(*parameter);
+            !system.vocabulary.sorts[sort].is_ordered
+                || self.evaluator.domain(sort).last() >= Some(value)
+        })
     }
 
     /// Records which actions an explanation needs. One that only emits is taken whenever it is
@@ -475,6 +509,21 @@ impl<'s, 'a> Search<'s, 'a> {
         clauses
     }
 
+    /// A known fact that differs from the first missing one in a single argument, if all that a
+    /// state lacks is facts. The usual cause is then a message that was taken for another.
+    pub(super) fn most_similar_fact(&self, point: &Point) -> Option<String> {
+        let &(id, row) = point
+            .missing
+            .first()
+            .filter(|_| point.missing.len() == point.distance)?;
+        let missing = self.goal[id].row(row);
+        let differences = |row: &[Value]| row.iter().zip(missing).filter(|it| it.0 != it.1).count();
+        let similar = point.tables[id].rows().filter(|row| differences(row) == 1);
+        // The first argument is usually the node that has said it.
+        let similar = similar.max_by_key(|row| row.first() == missing.first())?;
+        Some(self.show(id, similar))
+    }
+
     fn show(&self, symbol: SymbolId, row: &[Value]) -> String {
         let symbol = &self.evaluator.system.vocabulary.symbols[symbol];
         let mut cells = Vec::from_iter((symbol.kind == Kind::Local).then(|| self.node.to_string()));
@@ -519,7 +568,7 @@ struct Scoring<'a> {
 }
 
 impl Scoring<'_> {
-    fn add(&mut self, id: SymbolId, symbol: &crate::logic::Symbol, change: Change<'_>) {
+    fn add(&mut self, id: SymbolId, symbol: &Symbol, change: Change<'_>) {
         let goal = &self.goal[id];
         let gain = match change {
             Change::Add(row) if symbol.kind == Kind::Fact => {
