@@ -24,6 +24,7 @@ pub use quorate_clients_models::{backoff, batch, cache, service};
 pub use quorate_commit_models::{paxos_commit, two_phase_commit};
 pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
+use quorate_proofs::cli::BuiltIn;
 pub use quorate_storage_models::{
     cap, causal, database, gossip, matrix, rebalance, register, replace, store, sync,
 };
@@ -90,6 +91,21 @@ pub fn registry() -> Vec<Suite> {
         backoff::protocol(),
     ];
     protocols.map(|suite| Table::built_in().pin(suite)).into()
+}
+
+/// Every specification, with the protocols whose worlds refine it, in the order in which the
+/// specifications are best read.
+pub fn specifications() -> Vec<BuiltIn> {
+    let of = |specification, protocols| BuiltIn {
+        specification,
+        protocols,
+    };
+    vec![
+        of(&two_phase_commit::SPECIFICATION, &["commit"]),
+        of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
+        of(&raft::abstraction::FIXED_VOTERS, &["raft"]),
+        of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
+    ]
 }
 
 /// The refuted cells of the [CAP matrix](matrix), with their pinned [counts]. They are listed like

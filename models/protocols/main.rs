@@ -1,11 +1,14 @@
-//! `cargo model`: checks the properties of the protocols, and shows how seeded bugs violate them.
+//! `cargo model`: proves the specifications of the protocols, checks their code, and shows how
+//! seeded bugs violate their properties.
 
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
+use clap::{Args as _, FromArgMatches as _};
 use quorate_checker::check::Suite;
 use quorate_checker::export::ExportError;
 use quorate_models::ROOT;
+use quorate_proofs::cli::Prove;
 
 /// A fast allocator. A search spends a tenth of its time allocating and freeing small values.
 #[global_allocator]
@@ -17,7 +20,13 @@ fn main() -> ExitCode {
     quorate_cluster::install();
     let mut registry = quorate_models::registry();
     registry.push(quorate_models::cap_matrix());
-    let matches = quorate_checker::cli::parser(&registry).get_matches();
+    let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
+    let parser = quorate_checker::cli::parser(&registry).subcommand(prove);
+    let matches = parser.get_matches();
+    if let Some(("prove", matches)) = matches.subcommand() {
+        let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
+        return prove.run(&quorate_models::specifications());
+    }
     quorate_checker::cli::execute(&registry, &matches, Some(atlas))
 }
 

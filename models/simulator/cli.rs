@@ -30,6 +30,13 @@ pub enum Command {
                       cargo simulator simulate-cluster log --bug no-flush"
     )]
     SimulateCluster(SimulateArguments),
+    /// Let the served machines take random steps, without the runtime and on a network that
+    /// delivers messages again many terms later, and check that each step refines the protocol's
+    /// specification.
+    #[cfg(feature = "built-in")]
+    #[command(after_help = "Examples:\n  cargo simulator walk raft --members 25\n  \
+                      cargo simulator walk --bug stale-acknowledgement")]
+    Walk(crate::walks::WalkArguments),
     /// Simulate scripted faults that stalled clusters in earlier versions.
     #[cfg(feature = "built-in")]
     #[command(after_help = "Example: cargo simulator scenario dead-spare --log")]
@@ -201,7 +208,7 @@ impl Command {
         };
         parser.mut_subcommands(|command| match command.get_name() {
             "nemesis" => command.mut_args(names).mut_args(defaults),
-            "simulate-cluster" | "lasting-cuts" => command.mut_args(names),
+            "simulate-cluster" | "lasting-cuts" | "walk" => command.mut_args(names),
             _ => command,
         })
     }
@@ -245,6 +252,8 @@ fn run(
             seed,
             log,
         } => return Ok(run_scenarios(scenarios, seed, log)),
+        #[cfg(feature = "built-in")]
+        Command::Walk(arguments) => return arguments.run(),
         Command::Nemesis(arguments) => return run_nemesis(arguments, protocols),
         #[cfg(feature = "built-in")]
         Command::LastingCuts(arguments) => return run_lasting_cuts(arguments, protocols),

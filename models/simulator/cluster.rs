@@ -54,6 +54,7 @@ mod process;
 mod promises;
 mod rare_events;
 mod recovery;
+mod referee;
 mod report;
 #[cfg(feature = "built-in")]
 mod scenarios;
@@ -62,6 +63,8 @@ mod shrink;
 mod subject;
 mod swarm;
 mod tally;
+#[cfg(feature = "built-in")]
+mod walk;
 
 pub use bug::Bug;
 pub(crate) use promises::Guarantee;
@@ -72,6 +75,8 @@ pub use schedule::Schedule;
 pub use shrink::{Shrunk, shrink};
 pub use subject::{Own, Subject};
 pub use tally::Tally;
+#[cfg(feature = "built-in")]
+pub use walk::{Walk, WalkError, Walked};
 
 use calls::Record;
 use checks::Terms;
@@ -81,6 +86,7 @@ use load::Loading;
 use network::Links;
 use nodes::{Host, Running};
 use process::Deployment;
+use referee::SharedVerdicts;
 use schedule::{Action, Crash, Damage, Ending, Setup, Time};
 
 /// The time after the fault phase by which every client must have been served.
@@ -143,6 +149,8 @@ pub enum Violation {
     Uncollected(String),
     /// Under a steady load, commands fail or a client does not get its share.
     Degraded(String),
+    /// A step of a member does not refine the protocol's specification.
+    Unspecified(String),
 }
 
 impl fmt::Display for Violation {
@@ -153,6 +161,7 @@ impl fmt::Display for Violation {
             Self::Unavailable(why) => write!(f, "the cluster does not recover: {why}"),
             Self::Uncollected(why) => write!(f, "the cluster does not clean up: {why}"),
             Self::Degraded(why) => write!(f, "the cluster does not bear a steady load: {why}"),
+            Self::Unspecified(why) => write!(f, "a step leaves the specification: {why}"),
         }
     }
 }
@@ -273,6 +282,7 @@ struct Simulation {
     tally: Tally,
     /// The counters that the members write to.
     observed: Arc<Mutex<Tally>>,
+    verdicts: SharedVerdicts,
     digest: u64,
     violation: Option<Violation>,
     log: Vec<String>,
@@ -342,6 +352,7 @@ impl Simulation {
             history: Vec::new(),
             tally: Tally::default(),
             observed: Arc::default(),
+            verdicts: SharedVerdicts::default(),
             digest: 0,
             violation: None,
             log: Vec::new(),
@@ -372,6 +383,10 @@ impl Simulation {
         }
         if let Ok(observed) = self.observed.lock() {
             self.tally.add(&observed);
+        }
+        if let steps @ 1.. = self.verdicts.lock().steps {
+            self.tally
+                .count_many("steps judged by the specification", steps);
         }
         let content =
             |bytes: &Arc<Mutex<Vec<u8>>>| bytes.lock().map_or_else(|_| Vec::new(), |it| it.clone());
@@ -404,6 +419,8 @@ impl Simulation {
         self.check()?;
         let checked = self.history.len();
         let is_whole = self.damaged_node().is_none();
+        // Judging a step takes time in proportion to the member's state, which a load makes large.
+        self.verdicts.lock().is_closed |= matches!(schedule.ending, Ending::Load(_));
         match &schedule.ending {
             Ending::Cleanup if is_whole => return self.clean_up(),
             Ending::Load(load) if is_whole => self.bear(load)?,
@@ -434,6 +451,9 @@ impl Simulation {
         loop {
             if let Some(violation) = self.violation.take() {
                 return Err(violation);
+            }
+            if let Some(refusal) = self.verdicts.lock().refusal.take() {
+                return Err(Violation::Unspecified(refusal));
             }
             if goal(self) {
                 return Ok(true);

@@ -10,6 +10,7 @@
 //! - Each pair of features of served Raft must share a world, and random walks must pass: see
 //!   [`served`].
 //! - A world must recover, also after one more failure, or the book must say why not.
+//! - Each specification must be proved, and worlds must refine it: see [`proofs`].
 //! - The tables of the documents must be those of the registry.
 //!
 //! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
@@ -19,6 +20,7 @@
 
 mod counts;
 mod cuts;
+mod proofs;
 mod second_opinion;
 mod served;
 mod tables;
@@ -47,6 +49,7 @@ fn main() -> ExitCode {
     }
     let registry = Arc::new(suites());
     let mut trials = served::trials();
+    trials.extend(proofs::trials(&registry));
     for at in 0..registry.len() {
         trials.extend(trials_of(&registry, at));
     }
@@ -208,6 +211,16 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         move || between(&root().join(CUTS_PAGE), &cuts::table(&shared)?),
     ));
     let shared = Arc::clone(registry);
+    trials.push(Trial::test(
+        "documents::the seeded bugs that refinement catches",
+        move || {
+            between(
+                &root().join(EVIDENCE_PAGE),
+                &proofs::evidence(&shared, trace_of)?,
+            )
+        },
+    ));
+    let shared = Arc::clone(registry);
     trials.push(Trial::test("documents::README.md", move || {
         between(&root().join("README.md"), &tables::summary(&shared))
     }));
@@ -313,6 +326,7 @@ fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
 }
 
 const CUTS_PAGE: &str = "models/book/concepts/cuts.md";
+const EVIDENCE_PAGE: &str = "models/book/proofs/evidence.md";
 const PROGRESS_PAGE: &str = "models/book/concepts/progress.md";
 
 const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";

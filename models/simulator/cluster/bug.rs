@@ -8,7 +8,9 @@ use clap::ValueEnum;
 use quorate_checker::variant::Modification;
 use quorate_machine::Machine;
 #[cfg(feature = "built-in")]
-use quorate_models::{keyspace::TrustsEveryStamp, rebalance::Regression};
+use quorate_models::{
+    keyspace::TrustsEveryStamp, raft::CountsStaleAcknowledgements, rebalance::Regression,
+};
 #[cfg(feature = "built-in")]
 use quorate_protocols::{consensus::raft::server::Server, storage::rebalance::Rebalance};
 use quorate_server::served::BuiltIn;
@@ -56,6 +58,9 @@ pub enum Bug {
     /// raft: keys expire by a time that no other clock has confirmed
     #[cfg(feature = "built-in")]
     TrustsEveryStamp,
+    /// raft: a leader counts an acknowledgement from an earlier term
+    #[cfg(feature = "built-in")]
+    StaleAcknowledgement,
 }
 
 impl Bug {
@@ -86,6 +91,10 @@ impl Bug {
             Self::AbsentTakenForDeleted => in_database(Regression::AbsentTakenForDeleted),
             #[cfg(feature = "built-in")]
             Self::TrustsEveryStamp => Some((BuiltIn::Raft, erased::<Server>(TrustsEveryStamp))),
+            #[cfg(feature = "built-in")]
+            Self::StaleAcknowledgement => {
+                Some((BuiltIn::Raft, erased::<Server>(CountsStaleAcknowledgements)))
+            }
             Self::NoFlush
             | Self::SendBeforeFlush
             | Self::ReplyBeforeFlush

@@ -55,7 +55,8 @@ impl Simulation {
             Violation::History(_)
             | Violation::Stopped(_)
             | Violation::Uncollected(_)
-            | Violation::Degraded(_) => violation,
+            | Violation::Degraded(_)
+            | Violation::Unspecified(_) => violation,
         };
         let began = self.now;
         self.serves().map_err(explained)?;

@@ -174,6 +174,7 @@ impl Simulation {
             is_alone,
             recorder: &mut recorder,
             tally: &self.observed,
+            verdicts: &self.verdicts,
         };
         let (ms, error_ms) = host.clocks(self.now);
         with_clock_at(ms, error_ms, || self.deployment.start(boot))

@@ -1,5 +1,5 @@
 //! The layer between a member's event loop and its machine. It counts the kinds of inputs, draws
-//! the delays of timers, and applies a seeded bug of the protocol.
+//! the delays of timers, applies a seeded bug of the protocol, and shows each step to the referee.
 
 use std::fmt::{self, Debug, Write as _};
 use std::ops::Range;
@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_checker::variant::{Modification, handle_modified};
-use quorate_machine::{Input, Machine, State, Step, step, step_with};
+use quorate_machine::{Input, Machine, Outbox, State, Step, handle, step_with};
 use quorate_runtime::Interceptor;
 
 use super::chance::about;
+use super::referee::Referee;
 use super::tally::Tally;
 
 /// The bytes at the start of a value's `Debug` text in which the names of its variants are sought.
@@ -21,6 +22,7 @@ pub(super) struct Observer<M: Machine> {
     seed: u64,
     inputs: Arc<Mutex<Tally>>,
     bug: Option<Arc<dyn Modification<M>>>,
+    referee: Option<Referee<M>>,
     namer: Namer,
 }
 
@@ -30,12 +32,14 @@ impl<M: Machine> Observer<M> {
         seed: u64,
         inputs: Arc<Mutex<Tally>>,
         bug: Option<Arc<dyn Modification<M>>>,
+        referee: Option<Referee<M>>,
     ) -> Self {
         let namer = Namer::default();
         Self {
             seed,
             inputs,
             bug,
+            referee,
             namer,
         }
     }
@@ -51,12 +55,14 @@ impl<M: Machine> Interceptor<M> for Observer<M> {
         if let Ok(mut inputs) = self.inputs.lock() {
             inputs.count(kind);
         }
-        match self.bug.as_deref() {
-            None => step(machine, state, input),
-            Some(bug) => step_with(state, |state, out| {
-                handle_modified(machine, bug, state, input, out);
-            }),
-        }
+        let handler = |state: &mut State<M>, input, out: &mut Outbox<M>| match &self.bug {
+            None => handle(machine, state, input, out),
+            Some(bug) => handle_modified(machine, &**bug, state, input, out),
+        };
+        step_with(state, |state, out| match &self.referee {
+            None => handler(state, input, out),
+            Some(referee) => referee.step(machine, state, input, out, handler),
+        })
     }
 
     /// Draws the delay from the timer's kind and the time alone, so that it does not depend on the

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_machine::NodeId;
+use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Elections, server::Server};
 use quorate_runtime::journal::{Journal, JournalError, Recovered};
 use quorate_runtime::net::{Counters, SecretKey, Transport};
@@ -26,6 +26,7 @@ use super::disk::SimulatedDisk;
 use super::flush::SimulatedFlush;
 use super::network::SimulatedSocket;
 use super::observer::Observer;
+use super::referee::{Referee, SharedVerdicts};
 use super::schedule::Setup;
 use super::tally::Tally;
 
@@ -59,6 +60,7 @@ pub(super) struct Boot<'a> {
     pub(super) recorder: &'a mut dyn FnMut() -> Result<Option<Recorder>, Stop>,
     /// The counters of the machine's inputs, and of torn journals.
     pub(super) tally: &'a Arc<Mutex<Tally>>,
+    pub(super) verdicts: &'a SharedVerdicts,
 }
 
 pub(super) enum StartError {
@@ -155,6 +157,11 @@ impl<M: Served> Deployment for Factory<M> {
             // With PreVote, an isolated member would never raise its term.
             raft.elections = Elections::Direct;
         }
+        let referee = Referee::new(node, NodeSet::first(boot.setup.nodes()), boot.verdicts);
+        if let Some(referee) = &referee {
+            // The member boots by itself. Booting is a pure function, so this is the same step.
+            referee.boot(&machine, &durable);
+        }
         let member = Member::with_machine(machine, node, durable, io, seeds);
         let mut member = member.map_err(StartError::Stopped)?;
         if boot.setup.has_keys {
@@ -164,6 +171,7 @@ impl<M: Served> Deployment for Factory<M> {
             boot.seed,
             Arc::clone(boot.tally),
             bug.and_then(Bug::modification),
+            referee,
         );
         member.event_loop_mut().intercept(Box::new(observer));
         Ok(Box::new(member))

@@ -41,6 +41,7 @@ mod rules;
 mod script;
 pub mod served;
 mod snapshots;
+mod stale;
 mod transfer;
 mod write_behind;
 
@@ -50,6 +51,7 @@ use history::{ClientHistory, History, call_id};
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
 use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 use script::Script;
+pub use stale::CountsStaleAcknowledgements;
 
 const TWO_LEADERS: &str = "two leaders of different terms at once";
 const COMMITTED: &str = "an entry is committed";
@@ -384,6 +386,7 @@ pub fn protocol() -> Suite {
         bugs: [
             bugs::checks(),
             byzantine::bugs(),
+            stale::bugs(),
             request_ids::bugs(),
             pipelining::bugs(),
             snapshots::bugs(),

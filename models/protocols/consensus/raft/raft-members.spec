@@ -53,7 +53,7 @@ action campaign(n: node) {
 action grant(n, c: node, i: index, u: term) {
     require asks(c, term(n), i, u) & (voted(n, M) -> M = c)
     require last_term(n) < u | last_term(n) = u & last(n) <= i
-    voted(n, c) := true;  emit vote(n, term(n), c)
+    voted(n, M) := M = c;  emit vote(n, term(n), c)
 }
 action win(n: node, k: index, a: members) {
     require candidate(n) & governs(last(n), last_term(n), k, a)

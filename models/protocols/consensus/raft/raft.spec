@@ -52,7 +52,7 @@ action campaign(n: node) {
 action grant(n, c: node, i: index, u: term) {
     require asks(c, term(n), i, u) & (voted(n, M) -> M = c)
     require last_term(n) < u | last_term(n) = u & last(n) <= i
-    voted(n, c) := true;  emit vote(n, term(n), c)
+    voted(n, M) := M = c;  emit vote(n, term(n), c)
 }
 action win(n: node) {
     require candidate(n) & majority M. vote(M, term(n), n)

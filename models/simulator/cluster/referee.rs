@@ -1,0 +1,174 @@
+//! Judges the steps of a simulated member by the specification of its protocol, as
+//! `World::refines` does in a world.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use quorate_checker::refinement::{Judge, StateRef, Step};
+use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, Output, State};
+
+/// The verdicts on the steps of all members of one run.
+#[derive(Debug, Default)]
+pub(super) struct Verdicts {
+    /// The number of steps that were judged.
+    pub(super) steps: u64,
+    /// The first step that does not refine, and why.
+    pub(super) refusal: Option<String>,
+    /// True if further steps are not to be judged.
+    pub(super) is_closed: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct SharedVerdicts(Arc<Mutex<Verdicts>>);
+
+impl SharedVerdicts {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Verdicts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The judge of a served machine, if its protocol has a specification.
+#[cfg(feature = "built-in")]
+fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
+    use std::any::Any;
+
+    use quorate_models::raft::abstraction::{self as raft, Voters};
+    use quorate_protocols::consensus::raft::server::Server;
+
+    fn erased<M: Machine>(judge: impl Judge<M>) -> Box<dyn Any> {
+        Box::new(Box::new(judge) as Box<dyn Judge<M>>)
+    }
+    let all = [erased(raft::refinement::<Server>(Voters::Changing))];
+    let mut found = all.into_iter().filter_map(|it| it.downcast().ok());
+    found.next().map(|judge| *judge)
+}
+
+#[cfg(not(feature = "built-in"))]
+fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
+    None
+}
+
+/// The judge of one member.
+pub(super) struct Referee<M: Machine> {
+    judge: Box<dyn Judge<M>>,
+    node: NodeId,
+    nodes: NodeSet,
+    verdicts: SharedVerdicts,
+}
+
+impl<M: Machine> fmt::Debug for Referee<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} by {}", self.node, self.judge.specification())
+    }
+}
+
+fn running<M: Machine>(state: &State<M>) -> StateRef<'_, M> {
+    StateRef {
+        durable: &state.durable,
+        volatile: Some(&state.volatile),
+    }
+}
+
+impl<M: Machine> Referee<M> {
+    /// The referee of a node in a cluster of `nodes`, or `None` if `M` has no specification.
+    pub(super) fn new(node: NodeId, nodes: NodeSet, verdicts: &SharedVerdicts) -> Option<Self> {
+        Some(Self {
+            judge: judge_of()?,
+            node,
+            nodes,
+            verdicts: verdicts.clone(),
+        })
+    }
+
+    pub(super) fn specification(&self) -> &str {
+        self.judge.specification()
+    }
+
+    /// Boots the machine from this disk, and judges that step. Returns the state and the outputs.
+    pub(super) fn boot(&self, machine: &M, disk: &M::Durable) -> (State<M>, Vec<Output<M>>) {
+        let (mut durable, mut out) = (disk.clone(), Outbox::default());
+        let volatile = machine.boot(&mut durable, &mut out);
+        let (state, outputs) = (State { durable, volatile }, Vec::from_iter(out.drain()));
+        let before = StateRef {
+            durable: disk,
+            volatile: None,
+        };
+        self.judge(machine, before, None, &state, &outputs);
+        (state, outputs)
+    }
+
+    /// Lets `handler` take a step, and judges it.
+    pub(super) fn step(
+        &self,
+        machine: &M,
+        state: &mut State<M>,
+        input: Input<M>,
+        out: &mut Outbox<M>,
+        handler: impl FnOnce(&mut State<M>, Input<M>, &mut Outbox<M>),
+    ) {
+        if self.verdicts.lock().is_closed {
+            return handler(state, input, out);
+        }
+        let (before, mut own) = (state.clone(), Outbox::default());
+        handler(state, input.clone(), &mut own);
+        let outputs: Vec<Output<M>> = own.drain().collect();
+        self.judge(machine, running(&before), Some(&input), state, &outputs);
+        outputs.into_iter().for_each(|output| out.push(output));
+    }
+
+    fn judge(
+        &self,
+        machine: &M,
+        before: StateRef<'_, M>,
+        input: Option<&Input<M>>,
+        after: &State<M>,
+        outputs: &[Output<M>],
+    ) {
+        let has_written = *before.durable != after.durable;
+        let mut step = Step {
+            machine,
+            node: self.node,
+            nodes: self.nodes,
+            byzantine: NodeSet::EMPTY,
+            may_crash: has_written || before.volatile != Some(&after.volatile),
+            before,
+            after: running(after),
+            call: None,
+            received: None,
+            sent: Vec::new(),
+            events: Vec::new(),
+        };
+        match input {
+            Some(Input::Call(call)) => step.call = Some(call),
+            Some(Input::Message { from, message }) => step.received = Some((*from, message)),
+            Some(Input::Timer(_)) | None => {}
+        }
+        for output in outputs {
+            match output {
+                Output::Send { to, message } => step.sent.push((*to, message)),
+                Output::Event(event) => step.events.push(event),
+                Output::SetTimer(_) | Output::CancelTimer(_) => {}
+            }
+        }
+        let is_idle = !step.may_crash && step.sent.is_empty() && step.events.is_empty();
+        let verdict = if is_idle {
+            Ok(())
+        } else {
+            self.judge.judge(&step)
+        };
+        let mut verdicts = self.verdicts.lock();
+        verdicts.steps += 1;
+        if let (Err(reason), false) = (verdict, verdicts.is_closed) {
+            let cause = match input {
+                Some(Input::Call(call)) => format!("is called with {call:?}"),
+                Some(Input::Message { from, message }) => {
+                    format!("receives {message:?} from {from}")
+                }
+                Some(Input::Timer(timer)) => format!("handles its timer {timer:?}"),
+                None => "starts".into(),
+            };
+            verdicts.refusal = Some(format!("when {} {cause}, {reason}", self.node));
+            verdicts.is_closed = true;
+        }
+    }
+}

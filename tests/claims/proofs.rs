@@ -1,0 +1,234 @@
+//! The claims about specifications: each is proved, the worlds of its protocols refine it, each of
+//! its actions is taken, and seeded bugs leave it.
+//!
+//! `.ci/run` also removes each guard, and has z3 confirm each obligation.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use libtest_mimic::{Failed, Trial};
+use quorate_checker::check::{Check, Depth, Expected, Suite};
+use quorate_checker::engine::{Options, ignore_progress, search};
+use quorate_checker::refinement::REFINES;
+use quorate_checker::state::FailureKind;
+use quorate_checker::stored;
+use quorate_machine::{NodeId, NodeSet};
+use quorate_models::raft::abstraction::{CHANGING_VOTERS, RaftAbstraction, Voters};
+use quorate_models::specifications;
+use quorate_proofs::cli::BuiltIn;
+use quorate_proofs::{Verdict, pair};
+use quorate_protocols::consensus::raft::Raft;
+
+/// The actions that only a Byzantine node takes. The steps of such a node are not judged.
+const LIES: [&str; 1] = ["lie"];
+/// The most states of one world in which an action is looked for.
+const STATES_MAX: usize = 100_000;
+
+pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+    let mut trials = Vec::new();
+    for built_in in specifications() {
+        let name = built_in.specification.name();
+        trials.push(Trial::test(
+            format!("proofs::{name} is proved"),
+            move || {
+                let report = built_in.specification.prove()?;
+                if report.verdict() == Verdict::Proved {
+                    Ok(())
+                } else {
+                    Err(report.into())
+                }
+            },
+        ));
+        let shared = Arc::clone(registry);
+        trials.push(Trial::test(
+            format!("proofs::each action of {name} is taken"),
+            move || each_action_is_taken(&shared, built_in),
+        ));
+    }
+    let shared = Arc::clone(registry);
+    trials.push(Trial::test(
+        "proofs::every world refines, or says why not",
+        move || every_world_refines(&shared),
+    ));
+    trials.push(Trial::test(
+        "proofs::the quorums of neighbouring members of raft meet",
+        quorums_of_raft_meet,
+    ));
+    trials
+}
+
+/// The protocols that have a specification.
+fn specified(registry: &[Suite]) -> impl Iterator<Item = &Suite> {
+    let all = specifications();
+    let is_specified = move |name| all.iter().any(|it| it.protocols.contains(&name));
+    registry.iter().filter(move |it| is_specified(it.name))
+}
+
+fn every_world_refines(registry: &[Suite]) -> Result<(), Failed> {
+    let mut silent = Vec::new();
+    for protocol in specified(registry) {
+        for world in protocol.worlds.iter().map(Check::world) {
+            if world
+                .refined_specification()
+                .or(world.broken_assumption())
+                .is_none()
+            {
+                silent.push(format!("{}/{}", protocol.name, world.name()));
+            }
+        }
+    }
+    if silent.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "add `refines` or `outside_specification` to {}",
+        silent.join(", ")
+    )
+    .into())
+}
+
+/// Searches the worlds of a specification, the smallest first, until each action has been needed.
+fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Failed> {
+    let specification = built_in.specification;
+    let protocols = registry
+        .iter()
+        .filter(|it| built_in.protocols.contains(&it.name));
+    let checks = protocols
+        .flat_map(|it| &it.worlds)
+        .filter(|it| it.depth == Depth::Default);
+    let mut checks: Vec<&Check> = checks.collect();
+    checks.sort_by_key(|check| match check.expected {
+        Expected::Holds(size) => size.states(),
+        Expected::Unpinned | Expected::Violates { .. } => usize::MAX,
+    });
+    let mut worlds = checks
+        .iter()
+        .filter_map(|it| it.world_with_only(REFINES))
+        .filter(|world| {
+            let mut names = world
+                .refined_specification()
+                .unwrap_or_default()
+                .split(" and ");
+            names.any(|name| name == specification.name())
+        });
+    loop {
+        let mut untaken = specification.untaken_actions()?;
+        untaken.retain(|action| !LIES.contains(action));
+        if untaken.is_empty() {
+            return Ok(());
+        }
+        let world = worlds
+            .next()
+            .ok_or_else(|| format!("no world needs {untaken:?}"))?;
+        let options = Options {
+            states_max: Some(STATES_MAX),
+            samples: 0,
+            ..Options::default()
+        };
+        search(&world, options, &mut ignore_progress);
+    }
+}
+
+/// Tests the axiom of `raft-members.spec` on all pairs of configurations of four nodes, joint or
+/// not. The simulator's tests do the same for one configuration of each size up to 64.
+fn quorums_of_raft_meet() -> Result<(), Failed> {
+    let nodes = NodeSet::first(4);
+    let abstraction = RaftAbstraction::new(&Raft::new(NodeId(0), nodes, 0), Voters::Changing);
+    let joint = |outgoing| (1..16).map(move |voters| pair(outgoing, voters));
+    let samples: Vec<_> = (0..16).flat_map(joint).collect();
+    Ok(CHANGING_VOTERS.check_axioms(&abstraction, nodes, &samples)?)
+}
+
+/// The number of the first step of a seeded bug's stored trace that does not refine, if one does
+/// not, and the number of all steps.
+fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
+    let Expected::Violates { property, .. } = check.expected else {
+        return None;
+    };
+    let world = check.world_with_only(REFINES)?;
+    let path = stored::follow(&check.world(), property, trace)?;
+    let mut state = world.initial();
+    let mut steps = 0;
+    while state.environment.failure.is_none() {
+        state = world.apply(&state, path.get(steps)?).unwrap_or(state);
+        steps += 1;
+    }
+    let kind = &state.environment.failure?.kind;
+    matches!(kind, FailureKind::Refinement(_)).then_some((steps, path.len()))
+}
+
+/// For each protocol with a specification: its worlds, and what refinement alone says of the stored
+/// trace of each seeded bug. A change of an abstraction that lets a bug through changes this text.
+pub(super) fn evidence(
+    registry: &[Suite],
+    trace_of: fn(&Suite, &str) -> PathBuf,
+) -> Result<String, Failed> {
+    let mut text = String::new();
+    for protocol in specified(registry) {
+        let worlds: Vec<_> = protocol.worlds.iter().map(Check::world).collect();
+        let refining = worlds
+            .iter()
+            .filter(|it| it.refined_specification().is_some());
+        writeln!(text, "\n## `{}`\n", protocol.name)?;
+        writeln!(
+            text,
+            "{} of {} worlds have the property.",
+            refining.count(),
+            worlds.len()
+        )?;
+        let outside = worlds
+            .iter()
+            .filter_map(|it| Some((it.broken_assumption()?, it.name())));
+        for (reason, names) in grouped(outside) {
+            writeln!(text, "In {names}, {reason}.")?;
+        }
+        let (mut caught, mut missed) = (Vec::new(), Vec::new());
+        for bug in &protocol.bugs {
+            let (name, world) = (bug.name(), bug.world());
+            let property = world.properties().first().ok_or("a property")?.name;
+            let trace = fs::read_to_string(trace_of(protocol, &name)).unwrap_or_default();
+            match first_refused(bug, &trace) {
+                Some((step, all)) => caught.push((property, format!("{name}` ({step}/{all})"))),
+                None => missed.push((property, format!("{name}`"))),
+            }
+        }
+        writeln!(
+            text,
+            "\nRefinement refuses {} of the {} stored traces.\n",
+            caught.len(),
+            protocol.bugs.len()
+        )?;
+        text += "| the property that the bug violates | refused (step/steps) | not refused |\n|---|---|---|\n";
+        let mut properties = Vec::new();
+        for (property, _) in caught.iter().chain(&missed) {
+            if !properties.contains(property) {
+                properties.push(*property);
+                let cell = |bugs: &[(&str, String)]| {
+                    let own = bugs.iter().filter(|it| it.0 == *property);
+                    Vec::from_iter(own.map(|it| format!("`{}", it.1))).join(", ")
+                };
+                writeln!(
+                    text,
+                    "| {property} | {} | {} |",
+                    cell(&caught),
+                    cell(&missed)
+                )?;
+            }
+        }
+    }
+    Ok(text + "\n")
+}
+
+/// Joins the names that have the same key, in the order in which the keys first occur.
+fn grouped<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, String)> {
+    let mut groups: Vec<(&str, String)> = Vec::new();
+    for (key, name) in pairs {
+        match groups.iter_mut().find(|group| group.0 == key) {
+            Some((_, names)) => *names += &format!(", `{name}`"),
+            None => groups.push((key, format!("`{name}`"))),
+        }
+    }
+    groups
+}
