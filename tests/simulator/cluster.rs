@@ -127,6 +127,8 @@ fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
         Bug::OwnProposalForgotten => known(104_214),
         Bug::AbsentTakenForDeleted => known(124),
         Bug::TrustsEveryStamp => known(299),
+        // This bug needs a message that is many terms late. See `walk.rs`.
+        Bug::StaleAcknowledgement => return None,
     })
 }
 

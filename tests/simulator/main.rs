@@ -5,3 +5,4 @@ mod live;
 mod many;
 mod recordings;
 mod served;
+mod walk;

@@ -332,7 +332,7 @@ pub fn timed_server(world: &AnyWorld) -> Option<&Server> {
     Some(timed.machine.machine())
 }
 
-/// Adds the `sometimes` properties named in `shown`. They prove that the world exercises the
+/// Adds the `sometimes` properties named in `shown`. They show that the world exercises the
 /// corresponding [`FEATURES`].
 fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str]) -> World<M, G> {
     if shown.contains(&INSTALLED) {
@@ -362,7 +362,7 @@ fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str
     world
 }
 
-/// Adds the `sometimes` property that a read returns, which proves that the world exercises reads.
+/// Adds the `sometimes` property that a read returns, which shows that the world exercises reads.
 fn reading(world: Model) -> Model {
     world.sometimes(observed(READ), |seen| seen.ghost.clients.calls.has_read())
 }

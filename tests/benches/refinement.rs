@@ -1,0 +1,95 @@
+//! Measures what refinement adds to the safety search of each protocol's default worlds.
+//!
+//! ```sh
+//! cargo bench --profile dev --bench refinement [PROTOCOL...]
+//! ```
+//!
+//! Each world is searched twice in turn, with all its safety properties: once with refinement, and
+//! once without. The figures are CPU seconds, summed over the worlds of a protocol. The benchmark
+//! fails if the two searches count different states, or if the ratio of all sums exceeds the target.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use quorate_checker::check::{Check, Depth, Expected, Size};
+use quorate_checker::engine::{Options, Subsumption, Verdict, ignore_progress, search};
+use quorate_checker::property::Kind;
+use quorate_checker::refinement::REFINES;
+
+const RATIO_MAX: f64 = 1.6;
+
+/// The CPU time of this process, where the system tells it in hundredths of a second.
+fn cpu_time() -> Option<Duration> {
+    let status = std::fs::read_to_string("/proc/self/stat").ok()?;
+    let (_, fields) = status.rsplit_once(')')?;
+    let ticks = fields.split_whitespace().skip(11).take(2);
+    let ticks: Option<u64> = ticks.map(|it| it.parse::<u64>().ok()).sum();
+    Some(Duration::from_millis(10 * ticks?))
+}
+
+/// Searches a world for violations of safety. Returns the number of states, and the seconds.
+fn measure(check: &Check, refines: bool) -> (usize, f64) {
+    let world = check.world();
+    let safety = world
+        .properties()
+        .iter()
+        .filter(|it| it.kind == Kind::Always);
+    let names = safety
+        .map(|it| it.name)
+        .filter(|it| refines || *it != REFINES);
+    let names: Vec<&str> = names.collect();
+    let is_subsumed = matches!(check.expected, Expected::Holds(Size::Subsumed(_)));
+    let options = Options {
+        samples: 0,
+        subsumption: if is_subsumed {
+            Subsumption::Always
+        } else {
+            Subsumption::Never
+        },
+        ..Options::default()
+    };
+    let (began, cpu_before) = (Instant::now(), cpu_time());
+    let outcome = search(&world.only(&names), options, &mut ignore_progress);
+    assert_eq!(outcome.verdict, Verdict::Exhausted, "{}", check.name());
+    let cpu = cpu_time()
+        .zip(cpu_before)
+        .map(|(after, before)| after.saturating_sub(before));
+    let states = outcome.subsumed.map_or(outcome.unique, |it| it.maximal);
+    (states, cpu.unwrap_or(began.elapsed()).as_secs_f64())
+}
+
+fn main() -> ExitCode {
+    let chosen: Vec<String> = std::env::args()
+        .skip(1)
+        .filter(|it| it != "--bench")
+        .collect();
+    let mut total = [0.0; 2];
+    for protocol in quorate_models::registry() {
+        if !chosen.is_empty() && !chosen.iter().any(|name| name == protocol.name) {
+            continue;
+        }
+        let mut checks: Vec<&Check> = protocol.worlds.iter().collect();
+        checks.retain(|it| {
+            it.depth == Depth::Default && it.world().refined_specification().is_some()
+        });
+        let mut sums = [0.0; 2];
+        for check in &checks {
+            let [without, with] = [false, true].map(|refines| measure(check, refines));
+            assert_eq!(without.0, with.0, "the states of {}", check.name());
+            sums = [sums[0] + without.1, sums[1] + with.1];
+        }
+        if !checks.is_empty() {
+            print(&format!("{}, {} worlds", protocol.name, checks.len()), sums);
+        }
+        total = [total[0] + sums[0], total[1] + sums[1]];
+    }
+    print("all", total);
+    ExitCode::from(u8::from(total[1] > RATIO_MAX * total[0]))
+}
+
+fn print(name: &str, [without, with]: [f64; 2]) {
+    println!(
+        "{name}: {:.2} times ({with:.1} s against {without:.1} s)",
+        with / without
+    );
+}
