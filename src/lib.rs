@@ -8,6 +8,8 @@
 //! The protocols' properties, and the small finite models in which they are checked exhaustively,
 //! are in the crate `quorate-models`. With the feature `checker`, `prelude` has what you need to
 //! check a protocol of your own. With the feature `deploy`, the same program also serves it.
+//! With the feature `proofs`, it also proves a specification of the protocol for any number of
+//! nodes, and checks that your code follows that specification.
 //!
 //! A machine is a plain value that holds the configuration of one node, and does no I/O:
 //!
@@ -30,6 +32,8 @@ pub mod replicated;
 #[cfg(feature = "checker")]
 pub use quorate_checker as checker;
 pub use quorate_machine as machine;
+#[cfg(feature = "proofs")]
+pub use quorate_proofs as proofs;
 #[cfg(feature = "protocols")]
 pub use quorate_protocols as protocols;
 #[cfg(feature = "runtime")]
@@ -40,11 +44,19 @@ pub use quorate_server as server;
 pub use quorate_simulator as simulator;
 
 /// The names that a protocol of your own needs, to be checked and served. The names for a state
-/// machine on Raft also need the feature `protocols`.
+/// machine on Raft also need the feature `protocols`, and those for a specification need `proofs`.
 #[cfg(feature = "checker")]
 pub mod prelude {
     pub use quorate_checker::prelude::*;
+    #[cfg(feature = "proofs")]
+    pub use quorate_checker::refinement::{StateRef, Step};
+    #[cfg(feature = "proofs")]
+    pub use quorate_machine::protocol::{Answer, Member, Numbered};
     pub use quorate_machine::{Map, Seq};
+    #[cfg(feature = "proofs")]
+    pub use quorate_proofs::{
+        Abstraction, Quorum, Refinement, Specification, Value, View, specification,
+    };
     #[cfg(feature = "protocols")]
     pub use quorate_protocols::consensus::raft::{Replicated, StateMachine};
 

@@ -5,6 +5,8 @@ use std::process::ExitCode;
 use quorate_checker::calls::WorldOf;
 use quorate_checker::check::Check;
 use quorate_machine::protocol::Protocol;
+#[cfg(feature = "proofs")]
+use quorate_proofs::Specification;
 #[cfg(feature = "deploy")]
 use quorate_simulator::program::main_of_world as run;
 
@@ -36,20 +38,68 @@ pub trait Main: Sized {
     /// `serve` and `nemesis` refuse to run unless some world has the default
     /// [network](quorate_checker::Network), because the real network guarantees no more than that
     /// one does.
+    ///
+    /// With the feature `proofs`, the command `prove NAME.spec` proves a specification.
     fn main(self) -> ExitCode {
         self.main_with([])
     }
 
     /// Like [`Self::main`], but `others` adds further worlds and seeded bugs to check.
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode;
+
+    /// Like [`Self::main_with`], but `specifications` are those that the command `prove` proves if
+    /// it is given no file.
+    #[cfg(feature = "proofs")]
+    fn main_with_proofs(
+        self,
+        specifications: &[&'static Specification],
+        others: impl IntoIterator<Item = Check>,
+    ) -> ExitCode {
+        prove_if_asked(specifications).unwrap_or_else(|| self.main_with(others))
+    }
 }
 
 impl<P: Protocol> Main for WorldOf<P> {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
+        #[cfg(feature = "proofs")]
+        if let Some(status) = prove_if_asked(&[]) {
+            return status;
+        }
         #[cfg(feature = "cluster")]
         quorate_cluster::install();
         run(self, others)
     }
+}
+
+/// The command that is to be run, or whose help is asked for.
+#[cfg(any(feature = "proofs", not(feature = "deploy")))]
+fn command() -> Option<String> {
+    let first = std::env::args_os().skip(1).find(|word| word != "help");
+    first?.into_string().ok()
+}
+
+/// Runs the command `prove`. Returns `None` if the command line has another command.
+#[cfg(feature = "proofs")]
+fn prove_if_asked(specifications: &[&'static Specification]) -> Option<ExitCode> {
+    use clap::Parser;
+    use quorate_proofs::cli::{BuiltIn, Prove};
+
+    #[derive(Parser)]
+    enum Command {
+        Prove(Prove),
+    }
+
+    // The command is recognised before parsing, because with the feature `deploy` the other
+    // commands are parsed by the simulator, which does not depend on the prover.
+    if command()? != "prove" {
+        return None;
+    }
+    let Command::Prove(prove) = Command::parse();
+    let built_in = specifications.iter().map(|&specification| BuiltIn {
+        specification,
+        protocols: &[],
+    });
+    Some(prove.run(&built_in.collect::<Vec<_>>()))
 }
 
 /// Runs the checker's command line, and answers each of [`DEPLOY_COMMANDS`] with advice.
@@ -62,9 +112,7 @@ fn run<P: Protocol>(world: WorldOf<P>, others: impl IntoIterator<Item = Check>) 
     const INVALID: u8 = 2;
 
     // The command is recognised before parsing, because only the server knows its arguments.
-    let first = std::env::args_os().skip(1).find(|word| word != "help");
-    let command = first.as_ref().and_then(|word| word.to_str());
-    if let Some(command) = command.filter(|word| DEPLOY_COMMANDS.contains(word)) {
+    if let Some(command) = command().filter(|word| DEPLOY_COMMANDS.contains(&word.as_str())) {
         eprintln!(
             "{}: `{command}` needs the cargo feature `deploy`. In Cargo.toml, add it to the \
              features of quorate, and build again:\n\n    features = [\"checker\", \"deploy\"]",
@@ -73,7 +121,13 @@ fn run<P: Protocol>(world: WorldOf<P>, others: impl IntoIterator<Item = Check>) 
         return ExitCode::from(INVALID);
     }
     let suites = [Suite::new(world.into(), others)];
-    let parser = cli::parser(&suites).after_help(format!(
+    let parser = cli::parser(&suites);
+    // Only for the list in `--help`: `prove_if_asked` has run this command already.
+    #[cfg(feature = "proofs")]
+    let parser = parser.subcommand(<quorate_proofs::cli::Prove as clap::Args>::augment_args(
+        clap::Command::new("prove"),
+    ));
+    let parser = parser.after_help(format!(
         "With the cargo feature `deploy` of quorate, there are also the commands {}.",
         DEPLOY_COMMANDS.join(", ")
     ));
