@@ -14,6 +14,7 @@ use quorate::server::command::loopback::free_addresses;
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
 const BRACHA: &str = env!("CARGO_BIN_EXE_bracha");
 const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
+const ELECTION: &str = env!("CARGO_BIN_EXE_election");
 const LOCK: &str = env!("CARGO_BIN_EXE_lock");
 
 /// A program in a temporary folder.
@@ -201,6 +202,41 @@ fn a_lease_that_never_expires_is_found_with_its_schedule() {
     );
     lock.expect("trace no-expirx", 2, "the nearest are no-expiry");
     lock.expect("replay --live no-expiry", 0, "processes did the same");
+}
+
+#[test]
+fn the_election_is_proved_and_refinement_sees_a_bug_before_it_does_harm() {
+    let election = Shell::new(ELECTION);
+    election.expect("prove", 0, "PROVED for any size: one_leader");
+    election.expect("prove --guards", 0, "without it, `grant` breaks `one_vote`");
+    election.expect("help prove", 0, "--smtlib");
+    election.expect("check --world election", 0, "11,402 states");
+    election.expect("check --world unnoticed", 0, "EXHAUSTED");
+    election.expect("trace stale-vote", 0, "is violated; 4 steps");
+    election.expect("trace stale-vote", 0, "guard `majority M. vote(M, t, n)`");
+    election.expect("trace two-leaders", 0, "is violated; 7 steps");
+}
+
+/// The tutorial adds the invariants in the order of the file.
+#[test]
+fn each_invariant_of_the_election_answers_one_counterexample() {
+    let election = Shell::new(ELECTION);
+    let write = |name, text: &str| fs::write(election.1.path().join(name), text).unwrap();
+    write("mine.spec", include_str!("../election.spec"));
+    let lines = include_str!("../election.proof").lines();
+    let invariants: Vec<&str> = lines.filter(|it| it.starts_with("invariant")).collect();
+    let verdicts = [
+        (1, "`win` breaks `one_leader`"),
+        (1, "`win` breaks `one_leader`"),
+        (1, "`grant` breaks `one_vote`"),
+        (0, "PROVED for any size"),
+    ];
+    for (count, (status, words)) in verdicts.into_iter().enumerate() {
+        write("mine.proof", &invariants[..count].join("\n"));
+        election.expect("prove mine.spec", status, words);
+    }
+    // A program without a specification of its own has the command too.
+    Shell::new(LOCK).expect("prove", 2, "name a file");
 }
 
 #[test]

@@ -14,11 +14,11 @@ states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-protocols,-runtime,-server,-checker,-cluster,-histories,-check-history,-simulator} \
+        -pquorate{,-machine,-protocols,-runtime,-server,-checker,-cluster,-histories,-check-history,-proofs,-simulator} \
         -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-}models
     mkdir "$folder/ours"
     cd "$folder/ours"
-    cp -r "$root"/models/examples/{Cargo.*,*.rs,tests} .
+    cp -r "$root"/models/examples/{Cargo.*,*.rs,*.spec,*.proof,tests} .
     sed -i.old 's|path = "../.."|version = "*"|' Cargo.toml
     echo '[patch.crates-io]' >>Cargo.toml
     for crate in ../package/*.crate; do
@@ -45,9 +45,10 @@ build() {
     mkdir ../without-deploy
     cp target/debug/{chain,lock} ../without-deploy
     needless=$(cargo tree -q -e normal,build --prefix none |
-        grep -E '^(quorate-(protocols|runtime|server|simulator|check-history)|quinn|rustls|tokio) ' || true)
+        grep -E '^(quorate-(protocols|runtime|server|simulator|check-history|proofs)|quinn|rustls|tokio) ' || true)
     [[ -z $needless ]] || { echo "checking alone compiles: $needless"; exit 1; }
 
+    measure "quorate: adding the feature proofs" cargo build -q --bin election --features quorate/proofs
     sed -i.old 's/\["checker"\]/["checker", "deploy"]/' Cargo.toml
     measure "quorate: adding the feature deploy" cargo build -q --bin lock
     checkers=(target/debug/deps/libquorate_checker-*.rlib)
