@@ -101,6 +101,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         protocols,
     };
     vec![
+        of(&register::SPECIFICATION, &["register"]),
         of(&two_phase_commit::SPECIFICATION, &["commit"]),
         of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
         of(&raft::abstraction::FIXED_VOTERS, &["raft"]),

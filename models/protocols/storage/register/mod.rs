@@ -1,17 +1,20 @@
 //! Worlds, properties and seeded bugs of [`quorate_storage::register`].
 
+use quorate_checker::refinement::REFINES;
 use quorate_checker::{obsolete as reduction, symmetry};
 use quorate_machine::Quorums;
 use quorate_storage::register::{
     Call, Event, Message, Reads, Register, Tag, Timeouts, Timer, Version,
 };
 
+mod abstraction;
 mod bugs;
 mod history;
 mod obsolete;
 mod script;
 mod served;
 
+pub use abstraction::{SPECIFICATION, refinement};
 use bugs::Bug;
 pub use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender};
@@ -132,6 +135,7 @@ fn scripts(mut world: Model, scripts: &[Script]) -> Model {
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
     let world = World::new(name, cluster.machines(make), History::default());
     scripts(world.contacts(cluster.contacts()), clients)
+        .refines(refinement())
         .always(observed(LINEARIZABLE), |seen| seen.ghost.linearizable)
         .always(observed(REGULAR), |seen| seen.ghost.regular)
         .always_one_value(
@@ -195,7 +199,9 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
         .never(kind!(fire Timer::Retry));
     match cluster.reads {
         Reads::Atomic => world,
-        Reads::Regular => world.except(LINEARIZABLE),
+        Reads::Regular => world
+            .except(LINEARIZABLE)
+            .outside_specification("gets do not write back"),
     }
 }
 
@@ -456,6 +462,7 @@ fn weakened() -> Vec<Check> {
             .describe("a disk loses writes that it acknowledged")
             .crashes(everyone(THREE), 1)
             .disk(DiskModel::Lying)
+            .outside_specification("a disk loses writes that it acknowledged")
         }),
     ]
 }
@@ -474,10 +481,15 @@ fn obligations() -> Vec<Obligation> {
     all
 }
 
+/// A world with a seeded bug, whose runs go on after a step that the specification does not allow.
+fn unjudged(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
+    buggy(bug, cluster, clients).except(REFINES)
+}
+
 fn obsolescence_obligations() -> Vec<Obligation> {
     let obsolete = |name, bug, clients: &'static [Script]| {
         Obligation::obsolete(name, move || {
-            buggy(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            unjudged(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![
@@ -510,13 +522,13 @@ fn obsolescence_obligations() -> Vec<Obligation> {
             &[&[Put("A")], &[Put("B")]],
         ),
         Obligation::obsolete("obsolete unconditional store", || {
-            buggy(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
+            unjudged(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         // If a replica stores every version that it receives, no store message is obsolete.
         Obligation::new("unconditional stores are obsolete", || {
             let world = || {
-                buggy(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
+                unjudged(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
                     .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             };
             reduction::obligations(world)?;

@@ -283,6 +283,7 @@ fn register(plan: Plan) -> Model<Register> {
         reads: Reads::Atomic,
         timeouts: register::Timeouts::DEFAULT,
     })
+    .outside_specification("a disk is lost, and rebuilt from the other disks")
 }
 
 fn store(plan: Plan) -> Model<Store> {
