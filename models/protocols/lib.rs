@@ -106,6 +106,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
         of(&raft::abstraction::FIXED_VOTERS, &["raft"]),
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
+        of(&raft::abstraction::READ_INDEX, &["raft"]),
     ]
 }
 

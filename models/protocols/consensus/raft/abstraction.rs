@@ -4,6 +4,8 @@
 //! The local state is what is on disk, with the role and the commit index. A served leader sends an
 //! entry before it has written that entry, so its `end` can be ahead of its `last`.
 
+pub mod reads;
+
 use std::marker::PhantomData;
 
 use quorate_checker::refinement::{StateRef, Step};
@@ -14,7 +16,8 @@ use quorate_consensus::raft::{
 };
 use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_proofs::{
-    Abstraction, Quorum, Refinement, Specification, Value, View, hashed, pair, specification,
+    Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, pair,
+    specification,
 };
 use quorate_values::keyspace::Keyspace;
 
@@ -22,6 +25,8 @@ use quorate_values::keyspace::Keyspace;
 pub static FIXED_VOTERS: Specification = specification!("raft");
 /// Raft with changes of the members.
 pub static CHANGING_VOTERS: Specification = specification!("raft-members");
+/// Raft with a fixed set of voters, and its reads by `ReadIndex`: see [`reads`].
+pub static READ_INDEX: Specification = specification!("raft-reads");
 
 /// The choice between the two specifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -375,5 +380,15 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
 
     fn function(&self, name: &str, _: &[Value]) -> Option<Value> {
         (name == "first").then(|| members_value(Membership::of(self.first)))
+    }
+
+    /// The only member of a cluster can win a term and serve many calls in one step. Its vote ends
+    /// as it began, so the search does not see `advance` as progress.
+    fn suggest(&self, step: &Step<'_, M>, suggestions: &mut Suggestions<'_>) {
+        let term = step.after.durable.term;
+        let role = step.after.volatile.map(|it| &M::volatile(it).role);
+        if term > step.before.durable.term && matches!(role, Some(Role::Leader(_))) {
+            suggestions.action("advance", term.0);
+        }
     }
 }

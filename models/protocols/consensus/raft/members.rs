@@ -11,6 +11,7 @@ use quorate_consensus::raft::{
 };
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 
+use super::abstraction::{Voters, reads, refinement};
 use super::bugs::{change_progress, make};
 use super::history::History;
 use super::properties::{self, A_LEADER_COMMITS, SECOND_MAJORITY, SURVIVES, is_leader};
@@ -258,6 +259,7 @@ fn corner_cases() -> Vec<Check> {
                 ..SPARE
             };
             correct("reads-while-adding", cluster, &[&ADD])
+                .refines(refinement::<Raft>(Voters::Changing).and(reads::refinement()))
                 .client(calls(0, &[Get, Get]))
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)

@@ -45,7 +45,7 @@ mod stale;
 mod transfer;
 mod write_behind;
 
-use abstraction::{Voters, refinement};
+use abstraction::{Voters, reads, refinement};
 use bugs::Bug;
 use history::{ClientHistory, History, call_id};
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
@@ -298,8 +298,13 @@ fn serving(
     clients: &[Script],
     make: Make<'_, Raft>,
 ) -> Model<ClientHistory> {
-    world::<ClientHistory>(name, cluster, clients, make)
-        .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable)
+    let world = world::<ClientHistory>(name, cluster, clients, make)
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable);
+    if cluster.reads == Reads::ReadIndex && cluster.changes == MemberChanges::Never {
+        world.refines(refinement::<Raft>(Voters::Fixed).and(reads::refinement()))
+    } else {
+        world
+    }
 }
 
 fn drop_obsolete<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {

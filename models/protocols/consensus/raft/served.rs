@@ -30,12 +30,12 @@ use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_consensus::raft::{
-    self, Flow, Log, MemberChange, NO_WINDOW, Operation, Raft, Role, Snapshots, Volatile,
+    self, Flow, Log, MemberChange, NO_WINDOW, Operation, Raft, Reads, Role, Snapshots, Volatile,
 };
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_values::keyspace::Keyspace;
 
-use super::abstraction::{Voters, refinement};
+use super::abstraction::{Voters, reads, refinement};
 use super::history::{OPERATOR, call_id};
 use super::leases::{self, HasTimers, LeaseHistory, Timeouts};
 use super::members::CHANGED;
@@ -363,8 +363,15 @@ fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str
 }
 
 /// Adds the `sometimes` property that a read returns, which shows that the world exercises reads.
+/// Without leases, the reads must also refine their specification until the voters change.
 fn reading(world: Model) -> Model {
-    world.sometimes(observed(READ), |seen| seen.ghost.clients.calls.has_read())
+    let world = world.sometimes(observed(READ), |seen| seen.ghost.clients.calls.has_read());
+    let member = world.first_machine::<Member>();
+    if member.is_some_and(|member| member.machine().raft.reads == Reads::ReadIndex) {
+        world.refines(refinement::<Server>(Voters::Changing).and(reads::refinement()))
+    } else {
+        world
+    }
 }
 
 fn is_new_reply(event: &Event) -> bool {
