@@ -42,7 +42,8 @@ fn world() -> Model {
         server.0.election_doublings_max = 2;
         Variant::correct(server).within(Bounds { me })
     });
-    let world = World::new("", machines.collect(), History::new(all.len()));
+    let world = World::new("", machines.collect(), History::new(all.len()))
+        .refines(super::refinement::<Server>());
     trials::always(invariants(world, all), TIMERS, has_its_timers)
         // Under one leader, the timeouts shrink back within 11 s.
         .recovers_with(SHRINK, Duration::from_secs(15), has_shrunk, |recovery| {

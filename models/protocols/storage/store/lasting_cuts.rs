@@ -70,7 +70,8 @@ fn world(members: usize, adversary: Adversary) -> Model {
         server.0.election_doublings_max = 0;
         Variant::correct(server).within(Bounds { me, adversary })
     });
-    let world = World::new("", machines.collect(), History::new(members));
+    let world = World::new("", machines.collect(), History::new(members))
+        .refines(super::refinement::<Server>());
     let put = Call::Put {
         call_id: CallId::MAX,
         key: "x".into(),

@@ -13,6 +13,7 @@ use quorate_storage::store::{
     Call, Durable, Event, Operation, RequestId, Role, Store, Term, Timeouts, Timer,
 };
 
+pub mod abstraction;
 mod bounds;
 mod bugs;
 mod forwarding;
@@ -28,6 +29,7 @@ mod served;
 
 use crate::kv::RETRY;
 use crate::prelude::*;
+pub use abstraction::{SPECIFICATION, refinement};
 use bounds::{CrashStop, LastTerm};
 use bugs::{Bug, MemberBug};
 use history::History;
@@ -191,7 +193,7 @@ const ROUNDS: u32 = 7;
 /// A world with all properties.
 fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     let history = History::new(cluster.members);
-    let mut world = World::new("", cluster.machines(make), history);
+    let mut world = World::new("", cluster.machines(make), history).refines(refinement::<Store>());
     let mut call_ids = 0..;
     for (client, ops) in (0..).zip(scripts) {
         world = world.client(script(client, ops, &mut call_ids));
@@ -606,6 +608,7 @@ fn bugs_of_members() -> Vec<Check> {
                 .named("lying-disk")
                 .describe("a disk loses acknowledged writes")
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses acknowledged writes")
         }),
     ]
 }

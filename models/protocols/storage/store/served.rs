@@ -103,6 +103,7 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
         server.within(Bounds { me, cluster })
     });
     let world = World::new("", machines.collect(), History::new(all.len()))
+        .refines(super::refinement::<Server>())
         .recovery_machines(all.iter().map(server).collect());
     let world = trials::always(invariants(world, all), REFUSALS, refuses_exactly);
     let world = trials::always(world, INVALID, ignores_invalid_messages);
