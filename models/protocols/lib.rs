@@ -107,6 +107,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&raft::abstraction::FIXED_VOTERS, &["raft"]),
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),
+        of(&store::SPECIFICATION, &["store", "cap"]),
     ]
 }
 

@@ -12,6 +12,7 @@ use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, pattern
 use quorate_checker::state::Client;
 use quorate_checker::world::AnyWorld;
 
+mod abstraction;
 mod bugs;
 pub(crate) mod during_faults;
 mod history;
@@ -24,6 +25,7 @@ pub(crate) mod script;
 mod sequential;
 mod served;
 
+pub use abstraction::refinement;
 use bugs::Bug;
 use during_faults::{Required, answers};
 use history::Detail;
@@ -111,7 +113,11 @@ fn world(
     detail: Detail,
     make: Make<'_, Cap>,
 ) -> Model {
-    let mut world = World::new("", machines(nodes, setting, make), History::new(detail));
+    let world = World::new("", machines(nodes, setting, make), History::new(detail));
+    let mut world = match setting {
+        Setting::Leader { .. } => world.refines(refinement()),
+        Setting::Leaderless { .. } => world.outside_specification("the setting has no leader"),
+    };
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().copied().zip(call_ids.by_ref());
@@ -622,6 +628,7 @@ fn lying_disks() -> Vec<Check> {
             );
             faulty(of_cp(world), CRASH)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses acknowledged writes")
                 .named("lying-disk")
                 .describe("CP: a disk loses acknowledged writes")
         }),

@@ -140,6 +140,7 @@ fn world(
 /// A world of these nodes that checks linearizability and progress. The caller adds the clients.
 pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>, History> {
     recovering(World::new("", machines, History::default()))
+        .refines(super::refinement())
         .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
