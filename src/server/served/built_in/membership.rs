@@ -63,10 +63,13 @@ impl Calls for Membership {
         &self,
         call_id: CallId,
         (): &mut (),
-        _: &State<Self>,
+        state: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
         match command {
+            Command::Set { .. } if state.volatile.singleton.role == Role::Aside => {
+                Err(Answer::NotLeader(runner(self.swim.me, state)))
+            }
             Command::Set { key, value } => {
                 let value = format!("{key}={value}");
                 Ok(Call::Write { call_id, value })
@@ -97,14 +100,15 @@ impl Calls for Membership {
         }
     }
 
-    fn answer(event: Event, (): &mut (), state: &State<Self>) -> Answer {
+    fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
         let Event::Singleton(singleton::Event::Lease(lease::Event::Done { outcome, .. })) = event
         else {
             return Answer::Unknown;
         };
         match outcome {
             Outcome::Written => Answer::Done,
-            Outcome::NotHolding => Answer::NotLeader(runner(state)),
+            // This worker is the chosen one, and waits for the lease.
+            Outcome::NotHolding => Answer::NotLeader(None),
             Outcome::Busy => Answer::Busy,
             Outcome::TooLong => Answer::Refused(format!(
                 "key and value have at most {} bytes together",
@@ -262,14 +266,13 @@ impl Members<Self> for Membership {
 }
 
 /// Returns the worker that runs the service, as far as this node knows: the live worker with the
-/// lowest id, leaving out those whose links are down (`passed_over`). Returns `None` if this node
-/// runs the service or is next in line for it.
-fn runner(state: &State<Membership>) -> Option<NodeId> {
+/// lowest id, leaving out those whose links are down (`passed_over`). Returns `None` if that is
+/// `me`, because a client that is referred to the member it has asked would never try another.
+fn runner(me: NodeId, state: &State<Membership>) -> Option<NodeId> {
     let view = state.volatile.swim.view.iter();
     let passed_over = state.volatile.singleton.links.passed_over;
     let mut seen =
         view.filter(|(node, member_state)| member_state.is_live() && !passed_over.contains(**node));
     let lowest = seen.next().map(|(node, _)| *node);
-    let is_aside = state.volatile.singleton.role == Role::Aside;
-    lowest.filter(|_| is_aside)
+    lowest.filter(|node| *node != me)
 }
