@@ -133,7 +133,13 @@ impl Simulation {
     /// Reads all keys at each member, until the members agree or their time is over. The last round
     /// of reads counts as final.
     fn await_convergence(&mut self) -> Result<(), Violation> {
-        for seconds in CONVERGENCE_WAITS {
+        let mut waits = CONVERGENCE_WAITS.to_vec();
+        if self.setup.has_long_timeouts {
+            // A timeout paces anti-entropy, so the whole time grows by the same factor.
+            let usual: u64 = CONVERGENCE_WAITS.iter().sum();
+            waits.push(usual * u64::from(TIMEOUT_FACTOR_MAX - 1));
+        }
+        for seconds in waits {
             self.wait(Duration::from_secs(seconds))?;
             self.history.iter_mut().for_each(|it| it.is_final = false);
             let first = self.history.len();
