@@ -89,6 +89,24 @@ fn plan(protocol: BuiltIn, seed: u64) -> Plan {
     }
 }
 
+/// Seeds that once ended in a violation. A change of the workload may give them other runs.
+#[test]
+fn seeds_that_once_failed_pass() {
+    let seeds = [
+        // A lengthened timeout paces the anti-entropy of many long values.
+        (BuiltIn::CapAp, 873),
+        (BuiltIn::CapAp, 992),
+        // When the load begins, a batcher has not talked to the server since the server's restart.
+        (BuiltIn::Log, 3_201),
+        // The worker that runs the service keeps restarting, and a client is referred to it.
+        (BuiltIn::Membership, 1_185),
+    ];
+    for (protocol, seed) in seeds {
+        let violation = run(plan(protocol, seed)).violation;
+        assert_eq!(violation, None, "seed {seed} of {}", protocol.name());
+    }
+}
+
 #[test]
 fn a_run_is_a_function_of_its_seed() {
     for protocol in BuiltIn::ALL {

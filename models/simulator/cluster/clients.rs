@@ -408,6 +408,9 @@ impl Simulation {
             }
         } else if pending.is_scripted {
             return self.change_node(client);
+        } else if let Some(loading) = &self.loading {
+            // The client may have been referred to the member that is in trouble.
+            self.clients[client].node = loading.home(client);
         }
         if self.phase != Phase::Faults {
             self.schedule(self.time_to_next_call(), Event::ClientCall { client });

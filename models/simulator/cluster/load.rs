@@ -4,7 +4,8 @@
 //! - Every client gets its share of the calls.
 //! - The items that members keep besides live data level off.
 //! - A member that is slow, or keeps restarting, does not take the service from the others. Calls
-//!   may then fail, but each client must succeed with most of its calls.
+//!   may then fail, but each client must succeed with most of its calls. One protocol promises
+//!   less: see `Promises::serves_beside`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,6 +22,8 @@ use crate::lasting_cuts::dispensable;
 
 /// The time that a cluster gets after its recovery, for catching up and for its leader to settle.
 const REST: Duration = Duration::from_secs(5);
+/// The time after which the transport ends an unused session.
+const SESSION_IDLE_MAX: Duration = Duration::from_secs(30);
 /// The length of a load, unless it reaches [`CALLS_MAX`] first.
 const LENGTH: Duration = Duration::from_secs(6);
 const CALLS_MAX: u64 = 1_000;
@@ -40,6 +43,15 @@ const SHARE_SLACK: usize = 20;
 pub(super) struct Loading {
     load: Load,
     calls: u64,
+    /// The members among which the clients are spread.
+    members: Vec<usize>,
+}
+
+impl Loading {
+    /// The member at which a client begins, and to which it returns after a call has failed.
+    pub(super) fn home(&self, client: usize) -> usize {
+        self.members[client % self.members.len()]
+    }
 }
 
 /// The number of items that have yet to be freed, at each sample, by their name.
@@ -49,7 +61,7 @@ impl Simulation {
     pub(super) fn bear(&mut self, load: &Load) -> Result<(), Violation> {
         self.tally.count("steady loads");
         self.latency = load.latency;
-        self.wait(REST)?;
+        self.rest()?;
         self.serves()?;
         let mut rng = self.rng("load");
         let mut members: Vec<usize> =
@@ -63,24 +75,41 @@ impl Simulation {
         let first = self.history.len();
         let clients = load.clients.max(self.clients.len());
         self.clients.resize_with(clients, Client::default);
-        self.loading = Some(Loading {
+        let loading = Loading {
             load: load.clone(),
             calls: 0,
-        });
+            members,
+        };
         for client in 0..load.clients {
-            self.clients[client].node = members[client % members.len()];
+            self.clients[client].node = loading.home(client);
+        }
+        self.loading = Some(loading);
+        for client in 0..load.clients {
             self.schedule(self.time_to_next_call(), Event::ClientCall { client });
         }
         let growing = self.watch_growth(troubled.is_none())?;
         self.loading = None;
         self.finish_scripts(2 * FAILOVER_MAX)?;
         let calls = &self.history[first..];
+        let promises = self.plan.protocol.promises();
         let judged = match troubled {
+            Some((node, nuisance)) if !promises.serves_beside(node, nuisance) => Ok(()),
             Some(_) => is_mostly_served(calls, load),
             None => has_no_errors(calls, load).and_then(|()| is_fair(calls, load)),
         };
         judged.map_err(Violation::Degraded)?;
         growing.map_or(Ok(()), |why| Err(Violation::Uncollected(why)))
+    }
+
+    /// Waits until the faults have no more effects.
+    ///
+    /// Simulated members open their sessions on demand. So a member that had nothing to send may
+    /// still have a session with an earlier boot of its peer, in which its next message is lost.
+    fn rest(&mut self) -> Result<(), Violation> {
+        if self.setup.has_keys && self.nodes.iter().any(|host| host.boots > 1) {
+            self.wait(SESSION_IDLE_MAX)?;
+        }
+        self.wait(REST)
     }
 
     fn trouble(&mut self, node: usize, nuisance: Nuisance) {
@@ -161,7 +190,7 @@ impl Simulation {
     /// Makes a client's next call, if a load is under way.
     pub(super) fn call_for_load(&mut self, client: usize) {
         let mut rng = self.rng(("load", self.operations));
-        let Some(Loading { load, calls }) = &mut self.loading else {
+        let Some(Loading { load, calls, .. }) = &mut self.loading else {
             return;
         };
         if client >= load.clients {

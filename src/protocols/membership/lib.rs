@@ -37,7 +37,9 @@
 //!   still counts towards the majority. Reachability between other workers: a node assumes that
 //!   every worker it believes alive sees the same workers. Where this is wrong two sides may decide
 //!   to run, and the lease then admits only one of them. Replicas of the authority and of the
-//!   resource: the service runs nowhere while no worker of the majority reaches both.
+//!   resource: the service runs nowhere while no worker of the majority reaches both. Standing in
+//!   for a lowest worker that answers pings but is too slow to keep a lease, or that keeps
+//!   restarting and taking the service back.
 //! - **Limits of the check.** The worlds `membership/served-*` have the settings of
 //!   [`Membership::new`] and two or three workers. At most one probe fails in them, and the worlds
 //!   with three workers begin after that failure. No world has a worker that is not a candidate.
