@@ -783,6 +783,44 @@ fn late_batch(name: &str) -> Model {
     )
 }
 
+/// A new primary learns of a stable checkpoint from the view changes, while a request is pending.
+/// The request must not get the sequence number of the batch that the view carries over.
+fn late_checkpoint(name: &str) -> Model {
+    let happens = |me, state: &State<Replica>, input: &Input<Replica>| {
+        let is_first_view = state.durable.view == View(0);
+        match (input, message(input)) {
+            (Input::Timer(Timer::Retry), _) => is_first_view,
+            (Input::Timer(Timer::Suspect { .. }), _) => me != N0 && is_first_view,
+            (_, Some(Message::ViewChange(_))) => me == N1,
+            (_, Some(Message::NewView(_))) => true,
+            _ => false,
+        }
+    };
+    let mut scenario = Scenario::four(happens, None);
+    // Node 1 does not see the checkpoint become stable, and nobody commits the batch after it.
+    scenario.past = Past::of(&scenario.nodes, &three_puts(), |to, message| {
+        is_commit_at(3, message) || matches!(message, Message::Checkpoint(_)) && to == N1
+    });
+    let world = scenario.world(name);
+    without(
+        world.client_at(N1, [since(2, call(2, 1, put("y", "4")))]),
+        &[
+            kind!(deliver Message::PrePrepare),
+            kind!(deliver Message::Prepare),
+            kind!(deliver Message::Request),
+            kind!(fire Timer::Resend),
+        ],
+    )
+    .sometimes("a request is ordered after the carried batch", |now| {
+        now.durable_states()
+            .any(|(_, durable)| durable.slots.contains_key(&Sequence(4)))
+    })
+    .describe(
+        "served settings, 4 correct replicas, 2 views; the new primary has a pending request, \
+             and lacks a stable checkpoint; votes wait for the recovery",
+    )
+}
+
 fn relayed_votes(name: &str) -> Model {
     let mut scenario = Scenario::four(|_, _, _| false, None);
     // The id of the second request is still in the future at sequence number 2, so the request has
@@ -982,6 +1020,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(|| overtaken_transfer("served-overtaken-transfer", None)),
         Check::holds(|| stale_state("served-stale-state")),
         Check::holds(|| late_batch("served-late-batch")),
+        Check::holds(|| late_checkpoint("served-late-checkpoint")),
         Check::holds(|| relayed_votes("served-relayed-votes")),
         Check::holds(|| flood("served-flood")),
         Check::holds(|| batches("served-batches")),

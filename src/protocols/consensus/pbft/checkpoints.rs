@@ -108,11 +108,17 @@ impl<K: Keys> Pbft<K> {
         self.stabilise(state, stable, out);
     }
 
+    /// Adopts a stable checkpoint within a view. The high watermark rises, so a primary may be able
+    /// to order more requests.
+    fn stabilise(&self, state: &mut State<Self>, stable: Stable, out: &mut Outbox<Self>) {
+        Self::adopt_checkpoint(state, stable, out);
+        self.order(state, out);
+    }
+
     /// Adopts a stable checkpoint as the low watermark. As in §4.3, the replica "discards all
     /// pre-prepare, prepare, and commit messages with sequence number less than or equal to n from
     /// its log … all earlier checkpoints".
-    pub(super) fn stabilise(
-        &self,
+    pub(super) fn adopt_checkpoint(
         state: &mut State<Self>,
         stable: Stable,
         out: &mut Outbox<Self>,
@@ -138,8 +144,6 @@ impl<K: Keys> Pbft<K> {
             .retain(|sequence, _| low < *sequence);
         Self::abandon_obsolete_transfer(state);
         out.emit(Event::Stabilised { checkpoint });
-        // The high watermark has risen, so a primary may be able to order more requests.
-        self.order(state, out);
     }
 
     /// True if a quorum signed this checkpoint.
