@@ -108,6 +108,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),
         of(&store::SPECIFICATION, &["store", "cap"]),
+        of(&pbft::SPECIFICATION, &["pbft"]),
     ]
 }
 

@@ -16,7 +16,7 @@ use super::byzantine::Forger;
 use super::history::Clients;
 use super::script::Op::{Get, Increment, Put};
 use super::script::{Op, Script};
-use super::{Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds};
+use super::{Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds, Symbolic, refinement};
 use crate::kv::RETRY;
 
 /// Once faults end, every call must return before more than this many timers have fired.
@@ -120,6 +120,7 @@ pub(super) fn clients(
         .fires_only_in_recovery(|timer| *timer == Timer::Resend)
         .never(kind!(deliver Message::Status))
         .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
+        .refines(refinement::<Symbolic>())
 }
 
 /// A world with one client that uses optimistic reads. The world has sequence numbers only for the

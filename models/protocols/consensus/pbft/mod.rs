@@ -9,6 +9,8 @@
 //! There Byzantine replicas send invalid messages that must be refused ([`forgeries`]), and every
 //! step is [audited](audit).
 //!
+//! In every world, each step of a correct node must also refine [`SPECIFICATION`].
+//!
 //! A world has a last view, in which nobody suspects the primary, and a few sequence numbers
 //! ([`bounds`]).
 //!
@@ -33,6 +35,7 @@ use quorate_consensus::pbft::{
 use quorate_machine::{NodeId, NodeSet};
 use quorate_values::kv::{Operation, Reply, RequestId};
 
+mod abstraction;
 mod audit;
 mod bounds;
 mod bugs;
@@ -49,6 +52,7 @@ mod symbolic;
 mod validity;
 mod violations;
 
+pub use abstraction::{PbftAbstraction, SPECIFICATION, refinement};
 use bounds::{Bounds, Scope};
 use bugs::Bug;
 use byzantine::Forger;

@@ -9,10 +9,12 @@ use quorate_checker::world::{World, kind};
 use quorate_consensus::pbft::{Durable, Message, Sequence, View, ViewStatus};
 use quorate_machine::NodeSet;
 
+use super::abstraction::refinement_with_keys;
 use super::bounds::Scope;
 use super::history::History;
 use super::{
-    AGREEMENT, BOUNDED, Cluster, IN_ORDER, ONE_STATE, REPLACED, Replica, STABLE, UNIQUE, VALIDITY,
+    AGREEMENT, BOUNDED, Cluster, IN_ORDER, ONE_STATE, REPLACED, Replica, STABLE, Symbolic, UNIQUE,
+    VALIDITY,
 };
 
 type Model = World<Variant<Replica>, History>;
@@ -83,7 +85,9 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
     if 0 < cluster.crashes {
         world = world.crashes(sizes.replicas.difference(byzantine), cluster.crashes);
     }
-    cluster.recovering(world, Scope::Safety)
+    cluster
+        .recovering(world, Scope::Safety)
+        .refines(refinement_with_keys(|keys: &Symbolic| keys.verifying()))
 }
 
 /// A [`safety`] world with reductions: obsolete messages are dropped, and correct replicas that are

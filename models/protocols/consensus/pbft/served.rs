@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 
 use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost as _;
+use quorate_checker::refinement::{Judge, StateRef, Step};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{FailureKind, NodeState, Snapshot as Now, nobody_waits};
 use quorate_checker::variant::{Modification, Variant};
@@ -24,6 +25,7 @@ use quorate_consensus::pbft::{
     Sizes, Snapshot, Timer, View, ViewStatus, Volatile, Watermarks,
 };
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State, handle};
+use quorate_proofs::Refinement;
 
 use super::audit::{self, Audit};
 use super::bugs::Bug;
@@ -32,8 +34,9 @@ use super::history::History;
 use super::properties::{have_one_state, is_bounded, is_supported};
 use super::validity::digest;
 use super::{
-    AGREEMENT, BOUNDED, EXECUTED, IN_ORDER, LINEARIZABLE, ONE_STATE, PROMPT, REASONS, REFUSES,
-    REPAIRS, Replica, SENDS_VALID, SERVES, STABLE, Symbolic, TIDY, TIMERS, UNIQUE, VALIDITY,
+    AGREEMENT, BOUNDED, EXECUTED, IN_ORDER, LINEARIZABLE, ONE_STATE, PROMPT, PbftAbstraction,
+    REASONS, REFUSES, REPAIRS, Replica, SENDS_VALID, SERVES, STABLE, Symbolic, TIDY, TIMERS,
+    UNIQUE, VALIDITY, refinement,
 };
 use crate::kv::RETRY;
 
@@ -156,6 +159,46 @@ impl Past {
             service.unwrap_or_default(),
             replica.page_bytes_max,
         )
+    }
+
+    /// The judge of refinement for a world that follows this run.
+    fn judge(&self) -> AfterPast {
+        AfterPast {
+            disks: self.disks.clone(),
+            refinement: refinement(),
+        }
+    }
+}
+
+/// Judges the steps of a world that follows a [`Past`]. To the checker, a node's first boot turns
+/// an empty disk into the disk of that run. This judge lets the boot begin with the latter. The
+/// steps of the earlier run are not judged.
+struct AfterPast {
+    disks: Vec<Durable>,
+    refinement: Refinement<PbftAbstraction<Symbolic>>,
+}
+
+impl Judge<Replica> for AfterPast {
+    fn specification(&self) -> &str {
+        self.refinement.specification()
+    }
+
+    fn judge(&self, step: &Step<'_, Replica>) -> Result<(), String> {
+        let is_first = step.before.volatile.is_none() && *step.before.durable == Durable::default();
+        let index = usize::try_from(step.node.0).expect("a node of the world");
+        let Some(durable) = self.disks.get(index).filter(|_| is_first) else {
+            return self.refinement.judge(step);
+        };
+        self.refinement.judge(&Step {
+            before: StateRef {
+                durable,
+                volatile: None,
+            },
+            after: StateRef { ..step.after },
+            sent: step.sent.clone(),
+            events: step.events.clone(),
+            ..*step
+        })
     }
 }
 
@@ -287,6 +330,7 @@ impl Scenario {
             )
         };
         with_history_and_audit(world)
+            .refines(self.past.judge())
             .always(observed(LINEARIZABLE), |seen| {
                 seen.ghost.clients.0.linearizable
             })

@@ -24,6 +24,16 @@ pub enum Symbolic {
     Of(NodeId),
 }
 
+impl Symbolic {
+    /// The keys that tell which signatures are genuine, in a world whose replicas have these keys.
+    pub(super) fn verifying(self) -> Self {
+        match self {
+            Self::Checked | Self::Ignored => Self::Checked,
+            Self::Of(_) => self,
+        }
+    }
+}
+
 /// The keys of [`Symbolic::Of`]. They are a separate type so that they can use the default methods
 /// of [`Keys`], which [`Symbolic`] overrides.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -153,6 +153,7 @@ fn sending(
     let machines = bounded.chain(clients.clone()).collect();
     let world = World::new(name, machines, scenario.past.history.clone())
         .byzantine(ADVERSARY.into(), picks)
+        .refines(scenario.past.judge())
         .recovery_machines(unbounded.chain(clients).collect());
     let world = with_history_and_audit(world).recovers_with(
         NOT_DEPOSED,
