@@ -78,6 +78,13 @@ impl<'a> Context<'a> {
     pub(super) fn meaning(&self, name: &Name<'_>) -> Result<Meaning, Mistake> {
         let found = self.meanings.iter().find(|known| known.0 == name.it);
         found.map(|known| known.1).ok_or_else(|| {
+            if self.variable(name.it).is_some() {
+                let message = format!(
+                    "`{}` is a parameter or a variable: name something that is declared",
+                    name.it
+                );
+                return name.span.mistake(message);
+            }
             let variables = &self.system.vocabulary.variables;
             let parameters = self.scope.iter().map(|it| variables[*it].name.as_str());
             let known = self.meanings.iter().map(|known| known.0.as_str());

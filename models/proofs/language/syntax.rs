@@ -4,6 +4,7 @@
 //! capital letter is a logical variable, and means "for all" unless a quantifier binds it.
 
 use std::cell::Cell;
+use std::ops::Range;
 
 use crate::logic::{Extent, Kind};
 use crate::source::{File, Mistake, Span};
@@ -436,24 +437,69 @@ fn any_node<'a>(span: Span) -> (Bound<'a>, Formula<'a>) {
 pub(super) fn parse(text: &str, file: File) -> Result<Vec<At<Declaration<'_>>>, Mistake> {
     let depth = Cell::new(0);
     grammar::file(text, &Cursor { file, depth }).map_err(|error| {
-        let start = error.location.offset;
-        let rest = &text[start..];
-        let is_letter = |letter: char| letter.is_alphanumeric() || letter == '_';
-        let word = rest.split(|letter| !is_letter(letter)).next();
-        let length = match word.map_or(0, str::len) {
-            0 => rest.chars().next().map_or(0, char::len_utf8),
-            length => length,
-        };
-        let end = start + length;
-        let message = unexpected(&rest[..length], error.expected.tokens().collect());
+        let tried: Vec<&str> = error.expected.tokens().collect();
+        let found = token_at(text, error.location.offset);
+        // The parser takes a word of another language for a name, and stops only after it.
+        let last = text[..found.start]
+            .trim_end_matches(' ')
+            .char_indices()
+            .next_back();
+        let previous = token_at(text, last.map_or(found.start, |(offset, _)| offset));
+        let foreign = [&found, &previous].into_iter().find_map(|token| {
+            let word = &text[token.clone()];
+            let (_, remedy) = HABITS.iter().find(|it| it.0.contains(&word))?;
+            let is_prefix = !found.is_empty() && ["not", "assume"].contains(&word);
+            let is_likely = *token == found || is_prefix;
+            is_likely.then(|| (token.clone(), format!("found `{word}`: {remedy}")))
+        });
+        let (Range { start, end }, message) =
+            foreign.unwrap_or_else(|| (found.clone(), unexpected(&text[found], tried)));
         Span { file, start, end }.mistake(message)
     })
+}
+
+/// Tokens of other languages, and what to write for them.
+const HABITS: [(&[&str], &str); 11] = [
+    (&["&&", "and"], "write `&`"),
+    (&["||", "or"], "write `|`"),
+    (&["not"], "write `!`"),
+    (&["=>", "==>"], "write `->`"),
+    (&["<=>"], "write `<->`"),
+    (&["=="], "write `=`"),
+    (
+        &["+", "-"],
+        "there is no arithmetic, so write `next(a, b)` for b = a + 1",
+    ),
+    (&["//", "/"], "begin a comment with `#`"),
+    (&["assume"], "write `require`"),
+    (&["type"], "write `sort`"),
+    (&["mutable"], "write `local` or `ghost`"),
+];
+
+/// The place of the word, the operator or the single character that includes an offset.
+fn token_at(text: &str, offset: usize) -> Range<usize> {
+    let (before, rest) = text.split_at(offset);
+    let Some(first) = rest.chars().next() else {
+        return offset..offset;
+    };
+    let is_letter = |it: char| it.is_alphanumeric() || it == '_';
+    let is_operator = |it: char| "&|<=>-+:/".contains(it);
+    let belongs =
+        |it: char| is_letter(first) && is_letter(it) || is_operator(first) && is_operator(it);
+    let length = rest.len() - rest.trim_start_matches(belongs).len();
+    before.trim_end_matches(belongs).len()..offset + length.max(first.len_utf8())
 }
 
 /// Words the error for the token `found`, in whose place the parser has tried the tokens `tried`.
 fn unexpected(found: &str, mut tried: Vec<&str>) -> String {
     if tried.contains(&TOO_DEEP) {
         return format!("expected {TOO_DEEP}");
+    }
+    if ["relation", "function", "constant"].contains(&found) && tried.contains(&"local") {
+        return format!("found `{found}`: write `local`, `ghost` or `immutable` before it");
+    }
+    if ["<", "<=", ">", ">=", "=", "!=", "<->"].contains(&found) && tried.contains(&"&") {
+        return format!("`{found}` cannot continue a chain: use `&` or parentheses");
     }
     // Each group is all that can begin its construct. Naming the construct is clearer.
     let groups = [
@@ -481,6 +527,7 @@ fn unexpected(found: &str, mut tried: Vec<&str>) -> String {
     expected.extend(tried.iter().filter_map(|token| match *token {
         "" => None,
         _ if token.starts_with("a ") => (!is_grouped).then(|| (*token).to_owned()),
+        "[" => Some("a name in brackets, such as `[one_leader]`,".to_owned()),
         _ if token.starts_with(['"', '[']) => Some("a text in double quotes".to_owned()),
         _ => Some(format!("`{token}`")),
     }));
