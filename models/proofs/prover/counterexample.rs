@@ -53,6 +53,7 @@ impl Counterexample {
             sizes: sorts.zip(model.sizes.iter().copied()).collect(),
             text: [
                 page.heading(source, obligation),
+                page.legend(),
                 page.tables(),
                 advice(obligation).into(),
             ]
@@ -118,6 +119,19 @@ impl Page<'_> {
             claim.name,
             source.quote(claim.span)
         )
+    }
+
+    /// Lists the members of the sorts, which the tables need not all mention.
+    fn legend(&self) -> String {
+        let own = self.theory.quorums.first().map(|first| first.sort);
+        let sorts = self.theory.vocabulary.sorts.iter().enumerate();
+        let sorts = sorts.take(own.unwrap_or(usize::MAX)).map(|(id, sort)| {
+            let members = (0..self.model.sizes[id]).map(|number| self.member(id, number));
+            let members = members.collect::<Vec<_>>().join(",");
+            format!("{} = {{{members}}}", sort.name)
+        });
+        let sorts = sorts.collect::<Vec<_>>().join(", ");
+        format!("The sorts are {sorts}.\nA relation is false except where a table lists it.")
     }
 
     fn bindings(&self, constants: &[VariableId]) -> String {
