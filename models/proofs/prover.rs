@@ -24,6 +24,7 @@ pub use counterexample::Counterexample;
 use lowering::Theory;
 use obligations::Obligation;
 use solver::Answer;
+pub(crate) use solver::Effort;
 use structure::Structure;
 
 /// The result of a proof.
@@ -165,15 +166,17 @@ pub(crate) struct Prover<'a> {
     source: &'a Source,
     system: &'a System,
     theory: Theory,
+    effort: Effort,
 }
 
 impl<'a> Prover<'a> {
-    pub(crate) fn new(source: &'a Source, system: &'a System) -> Self {
+    pub(crate) fn new(source: &'a Source, system: &'a System, effort: Effort) -> Self {
         let theory = Theory::new(system);
         Self {
             source,
             system,
             theory,
+            effort,
         }
     }
 
@@ -181,7 +184,8 @@ impl<'a> Prover<'a> {
         let obligations = obligations::all(self.system, &mut self.theory);
         let mut failures = Vec::from_iter(self.try_axioms());
         for obligation in &obligations {
-            let shrink = |model| solver::shrink(&self.theory, &obligation.formulas, model);
+            let shrink =
+                |model| solver::shrink(&self.theory, &obligation.formulas, model, self.effort);
             failures.extend(self.attempt(obligation, shrink));
         }
         let safety = self.system.invariants.iter().filter(|it| it.is_safety);
@@ -229,7 +233,7 @@ impl<'a> Prover<'a> {
 
     fn try_axioms(&mut self) -> Option<Failure> {
         let formulas = obligations::assumptions(self.system, &mut self.theory);
-        let cause = match solver::decide(&self.theory, &formulas) {
+        let cause = match solver::decide(&self.theory, &formulas, self.effort) {
             Answer::Model(_) => return None,
             Answer::Contradiction => Cause::Contradiction,
             Answer::GaveUp(_) => Cause::GaveUp(
@@ -251,7 +255,7 @@ impl<'a> Prover<'a> {
         obligation: &Obligation<'_>,
         prepare: impl FnOnce(Structure) -> Structure,
     ) -> Option<Failure> {
-        let cause = match solver::decide(&self.theory, &obligation.formulas) {
+        let cause = match solver::decide(&self.theory, &obligation.formulas, self.effort) {
             Answer::Contradiction => return None,
             Answer::Model(model) => {
                 let model = prepare(model);

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use crate::language;
 use crate::logic::System;
-use crate::prover::{GuardReport, Prover, Report};
+use crate::prover::{Effort, GuardReport, Prover, Report};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
 use crate::source::{Source, SpecificationError};
@@ -135,6 +135,17 @@ impl Specification {
         Ok(self.prover()?.prove())
     }
 
+    /// As [`Specification::prove`], but gives up much sooner. Public for this repository's tests,
+    /// which try thousands of random specifications.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    #[doc(hidden)]
+    pub fn prove_briefly(&self) -> Result<Report, SpecificationError> {
+        Ok(Prover::new(&self.source, self.system()?, Effort::BRIEF).prove())
+    }
+
     /// Removes each guard in turn, and reports whether the proof then fails. Each conjunct of a
     /// `require` is one guard. The result means something only if the whole proof succeeds.
     ///
@@ -156,7 +167,7 @@ impl Specification {
     }
 
     fn prover(&self) -> Result<Prover<'_>, SpecificationError> {
-        Ok(Prover::new(&self.source, self.system()?))
+        Ok(Prover::new(&self.source, self.system()?, Effort::FULL))
     }
 
     pub(crate) fn system(&self) -> Result<&System, SpecificationError> {

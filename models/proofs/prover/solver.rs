@@ -28,8 +28,26 @@ const ELEMENTS_MAX: usize = 200;
 const CLAUSES_MAX: u64 = 500_000;
 const ROUNDS_MAX: usize = 5_000;
 const ASSIGNMENTS_MAX: u64 = 30_000_000;
-/// The largest size of a sort in the search for a small counterexample.
-const SMALL: usize = 5;
+
+/// The limits that a caller can choose.
+#[derive(Clone, Copy)]
+pub(crate) struct Effort {
+    /// A search gives up once it has more elements than this.
+    elements_max: usize,
+    /// The largest size of a sort in the search for a small counterexample.
+    small: usize,
+}
+
+impl Effort {
+    pub(crate) const FULL: Self = Self {
+        elements_max: ELEMENTS_MAX,
+        small: 5,
+    };
+    pub(crate) const BRIEF: Self = Self {
+        elements_max: 40,
+        small: 3,
+    };
+}
 
 pub(super) enum Answer {
     /// The formulas have no model of any size.
@@ -40,34 +58,47 @@ pub(super) enum Answer {
 }
 
 /// Decides whether the formulas have a model in which every function is total.
-pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>]) -> Answer {
-    let partial = search(theory, formulas);
+pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>], effort: Effort) -> Answer {
+    let partial = search(theory, formulas, effort.elements_max);
     if matches!(partial, Answer::Contradiction) {
         return partial;
     }
     // With total functions, a search may ask for new elements forever. A search among small
     // structures always ends, and most counterexamples are small.
     let sorts = theory.vocabulary.sorts.len();
-    if let Some(model) = (2..=SMALL).find_map(|size| within(theory, formulas, &vec![size; sorts])) {
+    let mut sizes = 2..=effort.small;
+    if let Some(model) = sizes.find_map(|size| within(theory, formulas, &vec![size; sorts], effort))
+    {
         return Answer::Model(model);
     }
     match partial {
-        Answer::Model(_) => search(theory, &[formulas, &theory.totality].concat()),
+        Answer::Model(_) => {
+            let total = [formulas, &theory.totality].concat();
+            search(theory, &total, effort.elements_max)
+        }
         Answer::Contradiction | Answer::GaveUp(_) => partial,
     }
 }
 
 pub(super) fn is_contradictory_without_totality(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
-    matches!(search(theory, formulas), Answer::Contradiction)
+    matches!(
+        search(theory, formulas, ELEMENTS_MAX),
+        Answer::Contradiction
+    )
 }
 
 /// Makes each sort of a model as small as it can be, one sort after the other.
-pub(super) fn shrink(theory: &Theory, formulas: &[Rc<Flat>], mut model: Structure) -> Structure {
+pub(super) fn shrink(
+    theory: &Theory,
+    formulas: &[Rc<Flat>],
+    mut model: Structure,
+    effort: Effort,
+) -> Structure {
     for sort in 0..model.sizes.len() {
         let smaller = (1..model.sizes[sort]).find_map(|size| {
             let mut sizes = model.sizes.clone();
             sizes[sort] = size;
-            within(theory, formulas, &sizes)
+            within(theory, formulas, &sizes, effort)
         });
         model = smaller.unwrap_or(model);
     }
@@ -75,13 +106,18 @@ pub(super) fn shrink(theory: &Theory, formulas: &[Rc<Flat>], mut model: Structur
 }
 
 /// Looks for a model with total functions whose sorts have at most these sizes.
-fn within(theory: &Theory, formulas: &[Rc<Flat>], sizes: &[usize]) -> Option<Structure> {
+fn within(
+    theory: &Theory,
+    formulas: &[Rc<Flat>],
+    sizes: &[usize],
+    effort: Effort,
+) -> Option<Structure> {
     let mut theory = theory.clone();
     let mut formulas = [formulas, &theory.totality].concat();
     for (sort, size) in sizes.iter().enumerate() {
         formulas.push(Rc::new(at_most(&mut theory, sort, *size)));
     }
-    match search(&theory, &formulas) {
+    match search(&theory, &formulas, effort.elements_max) {
         Answer::Model(model) => Some(model),
         Answer::Contradiction | Answer::GaveUp(_) => None,
     }
@@ -94,7 +130,7 @@ fn at_most(theory: &mut Theory, sort: SortId, size: usize) -> Flat {
     Flat::Or(choices.collect()).for_all(vec![any])
 }
 
-fn search(theory: &Theory, formulas: &[Rc<Flat>]) -> Answer {
+fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> Answer {
     let problem = Problem::new(&theory.vocabulary, formulas);
     let mut all: Vec<VariableId> = theory.zeros.iter().flatten().copied().collect();
     let others = constants(formulas).into_iter();
@@ -107,6 +143,7 @@ fn search(theory: &Theory, formulas: &[Rc<Flat>]) -> Answer {
     let mut search = Search {
         grounding: Grounding::new(&problem, &all),
         added: HashSet::default(),
+        elements_max,
     };
     for _ in 0..ROUNDS_MAX {
         match search.grounding.solve() {
@@ -130,11 +167,13 @@ struct Search<'a> {
     grounding: Grounding<'a>,
     /// The instances that are clauses already: the index of a "for all", and values for it.
     added: HashSet<(usize, Vec<Element>), FixedState>,
+    elements_max: usize,
 }
 
 impl Search<'_> {
     fn is_too_large(&self) -> bool {
-        self.grounding.sorts.len() > ELEMENTS_MAX || self.grounding.clause_count() > CLAUSES_MAX
+        self.grounding.sorts.len() > self.elements_max
+            || self.grounding.clause_count() > CLAUSES_MAX
     }
 
     /// Adds clauses that rule out the candidate. Returns false if it is a model.
