@@ -1,0 +1,131 @@
+//! The prover agrees with a brute-force search, on each obligation of random specifications.
+//!
+//! Where the prover has a proof, the search must find no counterexample of any small size. Where
+//! the prover has a counterexample that is small enough, the search must find one of exactly that
+//! size. The prover runs with low limits here, and must give up only rarely.
+
+use std::ops::Range;
+
+use quorate_proofs::{Cause, Report, Specification};
+
+use crate::brute_force::{Goal, Sizes, Space};
+use crate::generator::generate;
+use crate::tree::Tree;
+
+/// The most states of one size that are tried against a proof.
+const STATES_MAX: usize = 1_100;
+/// The most states that are tried to confirm a counterexample. That search usually ends early.
+const CONFIRMING_MAX: usize = 100_000;
+
+/// The rules of the language that the generator may break.
+const REFUSALS: [&str; 3] = [
+    "after a statement that changes it",
+    "has been assigned already",
+    "nothing shows the sort",
+];
+
+#[derive(Debug, Default)]
+struct Tally {
+    specifications: usize,
+    /// Obligations that the prover has proved. Those of an action that cannot change the invariant
+    /// are compared too, but not counted.
+    proved: usize,
+    /// Counterexamples that the search has confirmed.
+    confirmed: usize,
+    /// Counterexamples that are too large for the search, and obligations that were left undecided.
+    open: usize,
+    /// Obligations that were left undecided, although they have a small counterexample.
+    missed: usize,
+}
+
+/// Every goal, with the names of its step and of its claim.
+fn goals(tree: &Tree) -> Vec<(Goal, String, String)> {
+    let mut goals = vec![(Goal::Contradiction, "axioms".into(), "satisfiable".into())];
+    for invariant in 0..tree.invariants.len() {
+        let name = format!("i{invariant}");
+        goals.push((Goal::Initially { invariant }, "init".into(), name.clone()));
+        for action in 0..tree.actions.len() {
+            let goal = Goal::Kept { action, invariant };
+            goals.push((goal, format!("a{action}"), name.clone()));
+        }
+    }
+    for action in 0..tree.actions.len() {
+        for lemma in 0..tree.actions[action].lemmas.len() {
+            let goal = Goal::Lemma { action, lemma };
+            goals.push((goal, format!("a{action}"), format!("l{lemma}")));
+        }
+    }
+    goals
+}
+
+/// Returns the first disagreement.
+fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String> {
+    let sizes = (1..=3).flat_map(|nodes| (1..=3).map(move |terms| Sizes { nodes, terms }));
+    let spaces = sizes.filter_map(|it| Some((it, Space::new(tree, it, STATES_MAX)?)));
+    let spaces: Vec<_> = spaces.collect();
+    for (goal, step, claim) in goals(tree) {
+        let mut failures = report.failures.iter();
+        let failure = failures.find(|it| it.step == step && it.claim == claim);
+        match (failure.map(|it| &it.cause), goal) {
+            // The report does not say how large the model of the axioms is.
+            (None, Goal::Contradiction) => {}
+            (Some(Cause::Counterexample(shown)), _) => {
+                let (nodes, terms) = (shown.sizes[0].1, shown.sizes[1].1);
+                match Space::new(tree, Sizes { nodes, terms }, CONFIRMING_MAX) {
+                    Some(space) if space.refutes(goal) => tally.confirmed += 1,
+                    Some(_) => return Err(format!("there is no such counterexample:\n{shown}")),
+                    None => tally.open += 1,
+                }
+            }
+            (Some(Cause::GaveUp(_)), _) if spaces.iter().any(|it| it.1.refutes(goal)) => {
+                tally.missed += 1;
+            }
+            (Some(Cause::GaveUp(_)), _) => tally.open += 1,
+            (None | Some(Cause::Contradiction), _) => {
+                if let Some((sizes, _)) = spaces.iter().find(|(_, space)| space.refutes(goal)) {
+                    return Err(format!("{step} and {claim} have a model with {sizes:?}"));
+                }
+            }
+        }
+    }
+    let failed = report.failures.iter().filter(|it| it.step != "axioms");
+    tally.proved += report.obligations - failed.count();
+    tally.specifications += 1;
+    Ok(())
+}
+
+fn agrees_on(seeds: Range<u64>) {
+    let mut tally = Tally::default();
+    for seed in seeds {
+        let tree = generate(seed);
+        if Space::new(&tree, Sizes { nodes: 2, terms: 2 }, STATES_MAX).is_none() {
+            continue;
+        }
+        let [text, proof] = tree.texts();
+        let verdict = match Specification::from_text("random", &text, &proof).prove_briefly() {
+            Ok(report) => compare(&tree, &report, &mut tally),
+            Err(error) if REFUSALS.iter().any(|it| error.message.contains(it)) => Ok(()),
+            Err(error) => Err(error.to_string()),
+        };
+        if let Err(words) = verdict {
+            panic!("seed {seed}:\n{text}\n{proof}\n\nThe prover is wrong: {words}");
+        }
+    }
+    println!("{tally:?}");
+    assert!(tally.specifications > 500, "{tally:?}");
+    assert!(tally.proved > 2 * tally.specifications, "{tally:?}");
+    assert!(tally.confirmed > tally.specifications, "{tally:?}");
+    assert!(tally.open * 20 < tally.confirmed, "{tally:?}");
+    assert!(tally.missed * 100 < tally.confirmed, "{tally:?}");
+}
+
+#[test]
+fn the_prover_agrees_with_brute_force() {
+    agrees_on(1_000..2_500);
+}
+
+#[test]
+#[ignore = "takes about a minute"]
+fn the_prover_agrees_with_brute_force_on_many_more() {
+    agrees_on(2_500..8_000);
+}
