@@ -1,1 +1,35 @@
-//! x
+//! Reasons to trust the check that a machine refines a specification.
+//!
+//! - `worlds.rs` checks the small protocol of `election.rs`, and seeded bugs in it.
+//! - `steps.rs` judges single steps that are written down as rows, by means of `literal.rs`.
+//! - `agreement.rs` compares verdicts on random steps with a brute-force search.
+//! - `quorums.rs` does the same for the test whether quorums meet.
+
+mod agreement;
+#[expect(dead_code, reason = "only the prover's tests refute claims")]
+#[path = "../prover/brute_force.rs"]
+mod brute_force;
+mod election;
+#[path = "../prover/generator.rs"]
+mod generator;
+mod literal;
+mod quorums;
+mod steps;
+#[path = "../prover/tree.rs"]
+mod tree;
+mod worlds;
+
+use quorate_proofs::Specification;
+
+/// A specification without a proof, for a `Refinement`, which needs one that lives forever.
+fn leaked(text: &str) -> &'static Specification {
+    Box::leak(Box::new(Specification::from_text("small", text, "")))
+}
+
+/// Compares texts word by word, so that line breaks and indentation do not matter.
+#[track_caller]
+fn assert_says(text: &str, expected: &str) {
+    let one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let is_there = one_line(text).contains(&one_line(expected));
+    assert!(is_there, "expected\n{expected}\nin\n{text}");
+}

@@ -1,0 +1,168 @@
+//! Verdicts on single steps, and the messages about mistakes in an abstraction.
+
+use crate::literal::{Literal, Row};
+use crate::{assert_says, leaked};
+
+const TEXT: &str = "\
+sort node
+sort coin
+ordered sort term
+local function now(node): term
+local relation holds(node, coin)
+fact reached(node, ..term)
+fact paid(node)
+safety [nothing] true
+action tick(n: node, t: term) { require next(now(n), t)  now(n) := t }
+action tell(n: node) { emit reached(n, now(n)) }
+action earn(n: node, c: coin) { require reached(M, now(n))  holds(n, c) := true }
+action pay(n: node, c: coin) { require holds(n, c)  holds(n, c) := false  emit paid(n) }
+";
+
+/// Reads rows such as `now 1, fact reached 0 1`.
+fn rows(text: &str) -> Vec<Row> {
+    let rows = text.split_terminator(',').map(|row| {
+        let mut words = row.split_whitespace().peekable();
+        Row {
+            is_fact: words.next_if_eq(&"fact").is_some(),
+            name: words.next().unwrap().into(),
+            arguments: words.map(|word| word.parse().unwrap()).collect(),
+        }
+    });
+    rows.collect()
+}
+
+fn judge_by(text: &str, [before, after]: [&str; 2], suggested: &str) -> Result<(), String> {
+    let literal = Literal {
+        suggested: rows(suggested),
+        ..Literal::default()
+    };
+    literal.judge(leaked(text), [&rows(before), &rows(after)], &[])
+}
+
+fn judge(before: &str, after: &str) -> Result<(), String> {
+    judge_by(TEXT, [before, after], "")
+}
+
+#[track_caller]
+fn assert_fails(verdict: Result<(), String>, expected: &str) {
+    assert_says(&verdict.expect_err("the step is wrong"), expected);
+}
+
+#[test]
+fn a_step_may_be_any_number_of_actions() {
+    assert_eq!(judge("now 3", "now 3"), Ok(()));
+    assert_eq!(judge("now 3", "now 9, fact reached 0 9"), Ok(()));
+    // `pay` also emits a fact, which the node need not tell anyone.
+    assert_eq!(judge("now 3, holds 7", "now 4"), Ok(()));
+}
+
+#[test]
+fn a_fact_may_be_forgotten_or_weakened_but_not_invented() {
+    assert_eq!(judge("fact reached 1 5", ""), Ok(()));
+    assert_eq!(judge("fact reached 1 5", "fact reached 1 4"), Ok(()));
+    let text = TEXT.replace("require next(now(n), t)", "require false");
+    let verdict = judge_by(&text, ["fact reached 1 5", "fact reached 1 6"], "");
+    assert_fails(verdict, "no actions of small.spec claim reached(n1, 6).");
+}
+
+#[test]
+fn an_action_that_counts_upward_does_not_make_the_search_endless() {
+    assert_fails(
+        judge("now 3", "now 2"),
+        "no actions of small.spec set now(n0) = 2.",
+    );
+    let verdict = judge("now 3, fact reached 1 1000000", "now 2");
+    assert_fails(
+        verdict,
+        "cut short. If the step is right, `suggest` its actions",
+    );
+}
+
+/// The coin is earned and paid in one step, so neither state mentions it.
+#[test]
+fn a_suggestion_explains_a_step_but_cannot_hide_a_bug() {
+    let text = TEXT.replace("require next(now(n), t)", "require false");
+    let right = ["fact reached 1 0", "fact paid 0"];
+    assert_fails(judge_by(&text, right, ""), "claim paid(n0)");
+    assert_eq!(judge_by(&text, right, "earn 7, pay 7"), Ok(()));
+    assert_fails(judge_by(&text, right, "pay 7"), "claim paid(n0)");
+    // Without the fact about n1, the guard of `earn` is false.
+    let wrong = ["", "fact paid 0"];
+    assert_fails(judge_by(&text, wrong, "earn 7, pay 7"), "claim paid(n0)");
+}
+
+#[test]
+fn a_suggestion_that_leads_astray_is_dropped() {
+    let step = ["holds 7", "holds 7, now 1"];
+    assert_eq!(judge_by(TEXT, step, "pay 7, tick 5"), Ok(()));
+}
+
+#[test]
+fn a_wrong_name_or_number_of_arguments_is_explained() {
+    for (after, expected) in [
+        (
+            "nwo 1",
+            "adds `nwo`, which the specification does not declare as `local`",
+        ),
+        (
+            "fact now 1",
+            "adds `now`, which the specification does not declare as `fact`",
+        ),
+        (
+            "now 0 1",
+            "gives `now` 2 arguments, but must give it (term)",
+        ),
+        ("fact reached 1", "but must give it (node, term)"),
+        ("now 1, now 2", "gives the function `now` two results"),
+    ] {
+        assert_fails(judge("", after), expected);
+    }
+    let verdict = judge_by(TEXT, ["", "now 1"], "tick 0 1");
+    assert_fails(verdict, "suggests `tick` with 2 arguments after the node");
+    let verdict = Literal::default().judge(leaked(TEXT), [&rows(""); 2], &rows("now 1"));
+    assert_fails(verdict, "adds the local `now` for a message or an event");
+}
+
+#[test]
+fn an_immutable_symbol_that_the_abstraction_lacks_is_named() {
+    for (declaration, guard, method) in [
+        ("quorum some", "some M. true", "quorum"),
+        ("immutable relation some(node)", "!some(n)", "relation"),
+        ("immutable constant some: term", "some = 0", "function"),
+    ] {
+        let action = format!("action gift(n: node) {{ require {guard}  emit paid(n) }}");
+        let verdict = judge_by(
+            &format!("{TEXT}{declaration} {action}"),
+            ["", "fact paid 0"],
+            "",
+        );
+        assert_fails(
+            verdict,
+            &format!("does not know `some`: add it to `{method}`"),
+        );
+    }
+}
+
+#[test]
+fn a_statement_about_infinitely_many_values_is_refused_with_its_line() {
+    for statement in [
+        "require T <= now(n) -> reached(n, T)",
+        "require !exists T. now(n) < T & T < t",
+        "if exists T. now(n) < T & T < t { emit paid(n) }",
+        "holds(n, T) := true",
+    ] {
+        let line = format!("action all(n: node, t: term) {{ {statement} }}");
+        let words = judge_by(&format!("{TEXT}{line}"), ["", ""], "").unwrap_err();
+        assert_says(
+            &words,
+            "would have to try infinitely many values of `T` here",
+        );
+        assert_says(&words, &format!("13 | {line}"));
+    }
+}
+
+#[test]
+fn a_mistake_in_the_specification_fails_every_step() {
+    let verdict = judge_by(&format!("{TEXT}sort Coin"), ["", ""], "");
+    assert_fails(verdict, "--> small.spec:13:6");
+}
