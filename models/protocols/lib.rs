@@ -104,6 +104,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&register::SPECIFICATION, &["register"]),
         of(&two_phase_commit::SPECIFICATION, &["commit"]),
         of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
+        of(&database::SPECIFICATION, &["database", "rebalance"]),
         of(&raft::abstraction::FIXED_VOTERS, &["raft"]),
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),

@@ -49,23 +49,7 @@ fact told(node, call, answer)
 fact applied(node, call)
 fact unapplied(node, call)                # the call has changed nothing, and never will
 
-action begin(n: node, c: call) {
-    require !active(n) & call(n) < c
-    call(n) := c;  active(n) := true;  attempt(n, P) := false;  proposing(n) := false
-}
-
-# Phase 1 (Lamport, §2.2). A fence is a promise too.
-definition allows(n: node, b: stamp) = promised(n) <= b & fence(n) <= b
-
-action prepare(n: node, b: stamp) {
-    require replica(n) & allows(n, b)
-    emit promise(n, b, voted(n));  emit as_of(cell(n), b)
-    if open(n) = 0 { emit settled(b, voted(n), cell(n), swept(n)) }
-    else { emit unfinished(b, voted(n), open(n)) }
-    promised(n) := b
-}
-
-# Phase 2. In the majority that has promised the ballot b, the latest ballot accepted is a.
+# A coordinator (phase 2a). The majority that has promised b has accepted no ballot later than a.
 definition leads(n: node, b, a: stamp) =
     active(n) & owner(b) = n & spent(n) < b & majority M. promise(M, b, a)
 # Nothing is left to finish, and s is the newest version. If there is none, then no attempt of the
@@ -74,6 +58,10 @@ definition finds(n: node, b, a, s: stamp) = (s = 0 | as_of(s, b))
     & ((exists V. unfinished(b, a, V) & V <= s) | exists W. settled(b, a, s, W)
         & (s != 0 | has_id(call(n)) | forall P. attempt(n, P) -> W <= P))
 
+action begin(n: node, c: call) {
+    require !active(n) & call(n) < c
+    call(n) := c;  active(n) := true;  attempt(n, P) := false;  proposing(n) := false
+}
 action change(n: node, b, a, s: stamp, x: content) {
     require leads(n, b, a) & finds(n, b, a, s) & s < b & yields(s, b)
     require attempt(n, P) -> s < P | has_id(call(n))
@@ -88,17 +76,28 @@ action finish(n: node, b, a, v: stamp) {
     require leads(n, b, a) & unfinished(b, a, v)
     emit proposed(b, v);  spent(n) := b;  proposing(n) := true
 }
+
+# A replica (phases 1b and 2b). Its fence is a promise too.
+definition allows(n: node, b: stamp) = promised(n) <= b & fence(n) <= b
+
+action prepare(n: node, b: stamp) {
+    require replica(n) & allows(n, b)
+    emit promise(n, b, voted(n));  emit as_of(cell(n), b)
+    if open(n) = 0 { emit settled(b, voted(n), cell(n), swept(n)) }
+    else { emit unfinished(b, voted(n), open(n)) }
+    promised(n) := b
+}
 action accept(n: node, b, v: stamp) {
     require replica(n) & allows(n, b) & proposed(b, v)
     emit vote(n, b);  promised(n) := b;  voted(n) := b
     if cell(n) < v { open(n) := v } else { open(n) := 0 }
 }
+
+# A chosen version spreads by commits, by read repair and by anti-entropy.
 action decide(n: node, b, v: stamp) {
     require proposed(b, v) & majority M. vote(M, b)
     emit decided(b, v);  emit as_of(v, b)
 }
-
-# A chosen version spreads by commits, by read repair and by anti-entropy.
 action offer(n: node) { require replica(n);  emit as_of(cell(n), fence(n)) }
 action store(n: node, v: stamp) {
     require cell(n) < v

@@ -4,6 +4,7 @@
 //! modules `repair`, `transactions`, `request_ids` and `sessions`.
 
 use quorate_checker::bounded::Bound;
+use quorate_checker::refinement::REFINES;
 use quorate_storage::database::{
     Call, Conflicts, Database, Durable, Event, Hints, Level, Limits, Placement, Promises,
     QuorumMode, ReadRepair, Timeouts, Timer, Token, Tombstones, Turns, Volatile,
@@ -11,6 +12,7 @@ use quorate_storage::database::{
 use quorate_values::kv;
 use quorate_values::merkle::keyed::Shape;
 
+pub(crate) mod abstraction;
 mod bugs;
 mod history;
 pub(crate) mod obsolete;
@@ -21,6 +23,7 @@ pub(crate) mod script;
 mod sessions;
 pub(crate) mod transactions;
 
+pub use abstraction::{HasDatabase, KeyAbstraction, SPECIFICATION, refinement};
 use bugs::{Bug, CoordinatorNotRepaired};
 pub(crate) use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
@@ -338,7 +341,7 @@ fn clients<G: Ghost<Variant<Database>>>(
     ghost: G,
     make: Make<'_, Database>,
 ) -> Model<G> {
-    let world = World::new(name, cluster.variants(make), ghost);
+    let world = World::new(name, cluster.variants(make), ghost).refines(refinement::<Database>());
     let scripts = scripts(ops, cluster).into_iter();
     let world = scripts.fold(world, World::client);
     serving(world.contacts(cluster.contacts()), cluster, new_write())
@@ -680,7 +683,7 @@ fn bugs() -> Vec<Check> {
         }),
         Check::violates(SERVES_UNDER_CUTS, || {
             under_cuts("writes-wait-for-all", &with(Bug::WritesWaitForAll))
-                .only(&[SERVES_UNDER_CUTS])
+                .only(&[SERVES_UNDER_CUTS, REFINES])
                 .describe("a write at QUORUM waits for all replicas")
         }),
         Check::violates(CALLS_RETURN, || {
@@ -740,6 +743,7 @@ fn weakened() -> Vec<Check> {
                 .describe("a disk loses what it acknowledged")
                 .crashes(ONE_COORDINATOR.nodes(), 1)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses what it acknowledged")
         }),
         Check::violates(NEWER_WINS, move || {
             weak(
@@ -771,7 +775,9 @@ fn obligations() -> Vec<Obligation> {
     };
     let obsolete = |name, ops: &'static [Script], bug| {
         Obligation::obsolete(name, move || {
-            buggy(two(QUORUM), ops, bug).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            buggy(two(QUORUM), ops, bug)
+                .except(REFINES)
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![

@@ -19,7 +19,7 @@ use super::properties::{
 };
 use super::repair::COLLECTED;
 use super::transactions::{ONE_BALLOT, TWO_BALLOTS};
-use super::{Cluster, KEY, NEW_CALL, ROUNDS, answered_call, call_id, serving};
+use super::{Cluster, KEY, NEW_CALL, ROUNDS, answered_call, call_id, refinement, serving};
 use crate::kv::{CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, operation_id};
 use crate::prelude::*;
 
@@ -218,6 +218,7 @@ fn world(
     };
     serving(scripts.fold(world, World::client), cluster, increment)
         .contacts(contacts)
+        .refines(refinement::<Database>())
         .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable)
         .always(observed(ONCE), |seen| seen.ghost.is_once)
         .always(of_nodes(ONE_MOMENT), commands_have_one_moment)

@@ -287,7 +287,8 @@ fn with_tokens(name: &str, cluster: Cluster, ops: &[Script]) -> World<WithTokens
         contacts,
         sessions: sessions.clone(),
     });
-    let world = World::new(name, machines, History::default());
+    let world = World::new(name, machines, History::default())
+        .outside_specification("all writes are plain");
     let world = scripts.into_iter().fold(world, World::client);
     guaranteed(serving_in(
         world.contacts(contacts),

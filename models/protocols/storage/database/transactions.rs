@@ -11,7 +11,7 @@ use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{LINEARIZABLE, RETURN_ONCE, SETTLED};
 use super::script::TransactionOp::{PlainRead, PlainWrite, SerialRead, SetIfAbsent};
 use super::script::{TransactionOp, TransactionScript};
-use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, serving};
+use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, refinement, serving};
 use crate::prelude::*;
 
 /// A cluster in which a transaction gives up after two ballots.
@@ -359,6 +359,7 @@ fn world(
         new_transaction(),
     )
     .contacts(cluster.contacts())
+    .refines(refinement::<Database>())
     .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable)
     .always(observed(SETTLED), |seen| seen.ghost.is_settled)
     .always(observed(RETURN_ONCE), |seen| seen.ghost.is_once)
@@ -487,6 +488,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 &Variant::correct,
             )
             .describe("one client sets the key by a transaction, another writes it plainly")
+            .outside_specification("a key of transactions gets a plain write")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
     ]

@@ -37,6 +37,7 @@ macro_rules! database {
 }
 
 pub mod ablation;
+mod abstraction;
 mod bugs;
 mod history;
 mod log;
@@ -46,6 +47,7 @@ mod served;
 mod transactions;
 mod worlds;
 
+pub use abstraction::refinement;
 use bugs::Bug;
 use history::History;
 use obsolete::Droppable;
@@ -59,6 +61,9 @@ const IN_ORDER: &str = "steps are learned in order";
 const ENDS: &str = "a change ends";
 /// Once faults end, every call at a live node returns.
 const CALLS_RETURN: &str = "calls return";
+
+/// The reason why `database.spec` does not apply to a world.
+const RING_CHANGES: &str = "the replicas of a key change";
 
 /// A world of ring changes. `G` is the history variable that records the calls to the database.
 type Model<G> = World<Variant<Rebalance>, History<G>>;
@@ -327,6 +332,7 @@ fn changing<G: Ghost<Variant<Database>>>(
         Some(_) | None => new_write(),
     };
     let mut world = World::new(name, scenario.machines(make), history)
+        .outside_specification(RING_CHANGES)
         .contacts(scenario.contacts)
         .crashes(scenario.can_crash, scenario.crashes)
         // A poll only asks for messages that may arrive anyway, so polls are left out until faults

@@ -15,6 +15,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Mutex;
 
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
+use quorate_checker::refinement::REFINES;
 use quorate_storage::database::{
     self, Database, Failure, Hints, KEY_BYTES_MAX, Level, Limits, Phase, Seen, Task, Token,
     VALUE_BYTES_MAX, WRITE_KEYS_MAX,
@@ -26,9 +27,10 @@ use quorate_values::kv::Operation;
 use quorate_values::merkle::keyed::Shape;
 use quorate_values::ring::Rack;
 
+use super::abstraction::refinement_after_first_boot;
 use super::history::History;
 use super::log::{AGREE, TRUE, agree};
-use super::{IN_ORDER, Model, State, is_quiet, stage_on};
+use super::{IN_ORDER, Model, RING_CHANGES, State, is_quiet, stage_on};
 use crate::database::properties::{
     CONVERGE, LINEARIZABLE, MONOTONIC, REGULAR, RETURN_ONCE, SERVED, SERVES_UNDER_CUTS, SETTLED,
     VISIBLE,
@@ -119,6 +121,10 @@ fn world<G: Ghost<Variant<Database>>>(
     let all = deployment.nodes();
     let history = History::new(all.len(), true, ghost);
     let mut world = World::new(name, deployment.machines(make), history);
+    world = match deployment.spares {
+        0 => world.refines(refinement_after_first_boot()),
+        _ => world.outside_specification(RING_CHANGES),
+    };
     let mut call_ids = 1..;
     for Client { contacts, calls } in clients {
         let calls = calls.into_iter().zip(&mut call_ids);
@@ -1116,9 +1122,10 @@ fn seeded<G: Ghost<Variant<Database>>>(
     world: fn(&str, Make<'_, Rebalance>) -> Model<G>,
 ) -> Check {
     Check::violates(property, move || {
-        world(&name_of(bug), &with(bug))
-            .only(&[property])
-            .describe(bug.description())
+        let world = world(&name_of(bug), &with(bug));
+        let refines = world.refined_specification().map(|_| REFINES);
+        let kept: Vec<&str> = refines.into_iter().chain([property]).collect();
+        world.only(&kept).describe(bug.description())
     })
 }
 

@@ -1,0 +1,591 @@
+//! The meaning of the real database's states and messages in the terms of `database.spec`.
+//!
+//! Each key is one instance of the specification. `instances.rs` finds the keys of a step.
+//!
+//! No node can know whether a key ever gets a plain write. So all keys are judged, and the version
+//! of a plain write is taken as if it had been chosen. Such a key must follow the same rules, but
+//! the safety properties of the specification say nothing about it.
+
+use std::collections::BTreeSet;
+use std::hash::{Hash, Hasher};
+use std::marker::PhantomData;
+
+use quorate_checker::refinement::{StateRef, Step};
+use quorate_machine::{Machine, NodeId, NodeSet};
+use quorate_proofs::{
+    Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, pair,
+    specification,
+};
+use quorate_storage::database::{
+    self, Accepted, Call, Cell, Collection, Database, Durable, Event, Failure, Key, Level, Message,
+    OperationId, Outcome, Phase, Request, Stamp, Task, Transaction, Version, Volatile,
+};
+use quorate_values::clock::HybridTime;
+use quorate_values::kv::{Digest, Reply};
+
+pub(crate) mod instances;
+
+use instances::{Ended, active};
+
+/// Paxos for one key, with the collection of its tombstones.
+pub static SPECIFICATION: Specification = specification!("database");
+
+/// The judge of the steps of a [`Database`], or of the `Rebalance` that is served. It judges a node
+/// only until that node learns of a change of the ring.
+pub fn refinement<M: HasDatabase>() -> Refinement<KeyAbstraction<M>> {
+    Refinement::new(&SPECIFICATION, instances::of_step)
+}
+
+/// A [`Database`], or a machine that contains one. Each method returns the database's part, if
+/// there is one.
+pub trait HasDatabase: Machine {
+    /// The settings, or `None` if the ring on this disk is not the first one.
+    fn database(&self, durable: &Self::Durable) -> Option<&Database>;
+    fn state<'a>(state: &StateRef<'a, Self>) -> StateRef<'a, Database>;
+    fn call(call: &Self::Call) -> Option<&Call>;
+    fn message(message: &Self::Message) -> Option<&Message>;
+    fn event(event: &Self::Event) -> Option<&Event>;
+}
+
+impl HasDatabase for Database {
+    fn database(&self, _: &Durable) -> Option<&Database> {
+        Some(self)
+    }
+
+    fn state<'a>(&StateRef { durable, volatile }: &StateRef<'a, Self>) -> StateRef<'a, Database> {
+        StateRef { durable, volatile }
+    }
+
+    fn call(call: &Call) -> Option<&Call> {
+        Some(call)
+    }
+
+    fn message(message: &Message) -> Option<&Message> {
+        Some(message)
+    }
+
+    fn event(event: &Event) -> Option<&Event> {
+        Some(event)
+    }
+}
+
+/// The abstraction of one key, in one step of one node.
+#[derive(Debug)]
+pub struct KeyAbstraction<M> {
+    key: OneKey,
+    machine: PhantomData<M>,
+}
+
+/// The part of a [`KeyAbstraction`] that does not depend on the machine.
+#[derive(Debug)]
+struct OneKey {
+    me: NodeId,
+    /// `None` stands for all keys of the `replicas` that the step does not mention.
+    name: Option<Key>,
+    replicas: NodeSet,
+    /// The operations on this key, with their coordinators. An answer names only its operation.
+    operations: Vec<(NodeId, OperationId)>,
+    /// The versions of the key that occur in the step.
+    versions: Vec<Version>,
+    /// The requests of the transactions that run in the step.
+    requests: Vec<Request>,
+    /// The calls that the step answers.
+    ended: Vec<Ended>,
+}
+
+/// The other fields only decide what the views contain.
+impl<M> Hash for KeyAbstraction<M> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        (self.key.replicas, &self.key.versions, &self.key.requests).hash(hasher);
+    }
+}
+
+/// The value of a stamp, or 0 for none.
+fn stamp(stamp: impl Into<Option<Stamp>>) -> Value {
+    let value = |it: Stamp| pair(it.moment(), it.writer.0 + 1);
+    stamp.into().map_or(0, value)
+}
+
+fn name_of(version: Option<&Version>) -> Value {
+    stamp(version.map(|it| it.stamp))
+}
+
+/// The value of a transaction's call. The lowest bit is set if the call has a request id.
+fn call(operation: OperationId, request: &Request) -> Value {
+    let has_id = matches!(request, Request::Command { .. });
+    let place = 2 * (operation.number + 1) - u64::from(has_id);
+    pair(operation.incarnation - 1, place)
+}
+
+/// A value that no earlier call of the node exceeds, and that every later call does.
+fn latest_call(state: &StateRef<'_, Database>) -> Value {
+    let incarnation = state.durable.incarnation;
+    match state.volatile {
+        Some(volatile) => pair(incarnation - 1, 2 * volatile.next),
+        None => pair(incarnation, 0),
+    }
+}
+
+fn value_answer(value: Option<&String>) -> Value {
+    hashed(&value)
+}
+
+/// The answer that a client's command, with this serial number and digest, has got this reply.
+fn record_answer(client: u64, serial: u64, digest: Digest, reply: &Reply) -> Value {
+    hashed(&(client, serial, digest, reply))
+}
+
+/// A plain write carries no completion records, and every version of a transaction does.
+fn is_plain(version: &Version) -> bool {
+    version.completions.is_none()
+}
+
+fn add_content(version: Option<&Version>, view: &mut View<'_>) {
+    if let Some(version) = version.filter(|it| !is_plain(it)) {
+        view.fact("holds", (stamp(version.stamp), hashed(version)));
+    }
+}
+
+/// Adds a version that travels. That it is as of its own stamp goes without saying.
+fn add_as_of(version: Option<&Version>, as_of: Option<Stamp>, view: &mut View<'_>) {
+    if let Some(version) = version {
+        let as_of = as_of.filter(|it| *it > version.stamp);
+        view.fact("as_of", (stamp(version.stamp), stamp(as_of)));
+    }
+    add_content(version, view);
+}
+
+fn add_proposal(ballot: Stamp, version: Option<&Version>, view: &mut View<'_>) {
+    view.fact("proposed", (stamp(ballot), name_of(version)));
+    add_content(version, view);
+}
+
+/// Adds what these replicas have said in their promises. Of each part, only the latest is given.
+fn add_promises(
+    replicas: NodeSet,
+    ballot: Stamp,
+    (accepted, version, swept): (Option<&Accepted>, Option<&Version>, Option<Stamp>),
+    view: &mut View<'_>,
+) {
+    let ballot = stamp(ballot);
+    let voted = stamp(accepted.map(|it| it.ballot));
+    for replica in replicas {
+        view.fact("promise", (replica, ballot, voted));
+    }
+    let open = accepted.and_then(|it| it.version.as_ref());
+    if open.is_some() {
+        view.fact("unfinished", (ballot, voted, name_of(open)));
+    } else if !replicas.is_empty() {
+        view.fact("settled", (ballot, voted, name_of(version), stamp(swept)));
+    }
+    if version.is_some() {
+        view.fact("as_of", (name_of(version), ballot));
+    }
+    add_content(open, view);
+    add_content(version, view);
+}
+
+fn add_transaction(operation: OperationId, transaction: &Transaction, view: &mut View<'_>) {
+    let ballot = transaction.ballot;
+    view.local("call", call(operation, &transaction.request));
+    view.local("active", ());
+    for attempt in &transaction.proposed {
+        view.local("attempt", stamp(*attempt));
+    }
+    let has_proposed = match &transaction.phase {
+        Phase::Wait => false,
+        Phase::Prepare {
+            promised,
+            accepted,
+            version,
+            swept,
+        } => {
+            let found = (accepted.as_ref(), version.as_ref(), *swept);
+            add_promises(*promised, ballot, found, view);
+            false
+        }
+        Phase::Propose { version, accepted } => {
+            add_proposal(ballot, version.as_ref(), view);
+            for replica in *accepted {
+                view.fact("vote", (replica, stamp(ballot)));
+            }
+            true
+        }
+        Phase::Commit { version, .. } => {
+            view.fact("decided", (stamp(ballot), stamp(version.stamp)));
+            add_as_of(Some(version), Some(ballot), view);
+            true
+        }
+    };
+    view.local("spent", stamp(ballot) - Value::from(!has_proposed));
+    if has_proposed {
+        view.local("proposing", ());
+    }
+}
+
+impl OneKey {
+    fn is(&self, key: &str) -> bool {
+        self.name.as_deref() == Some(key)
+    }
+
+    /// The entry of this key in a list.
+    fn find<'a, T>(&self, list: &'a [(Key, T)]) -> Option<&'a T> {
+        let found = list.iter().find(|(key, _)| self.is(key));
+        found.map(|(_, it)| it)
+    }
+
+    fn state(&self, state: &StateRef<'_, Database>, view: &mut View<'_>) {
+        for version in self.versions.iter().filter(|it| is_plain(it)) {
+            view.fact("as_of", (stamp(version.stamp), stamp(None)));
+        }
+        self.add_replica(state.durable, view);
+        if let Some(volatile) = state.volatile {
+            self.add_reads(volatile, view);
+            if let Some(collection) = volatile.collections.get(&self.replicas) {
+                self.add_collection(collection, view);
+            }
+        }
+        if let Some((operation, transaction)) = active(state, self.name.as_deref()) {
+            return add_transaction(operation, transaction, view);
+        }
+        let (time, writer) = (state.durable.time, self.me);
+        let issued = (time != HybridTime::default()).then_some(Stamp { time, writer });
+        view.local("spent", stamp(issued));
+        view.local("call", latest_call(state));
+    }
+
+    fn add_replica(&self, durable: &Durable, view: &mut View<'_>) {
+        if let Some(fence) = durable.fences.get(&self.replicas) {
+            view.local("fence", stamp(fence.upto));
+            view.local("swept", stamp(fence.swept));
+        }
+        let Some(key) = &self.name else {
+            return;
+        };
+        let version = durable.table.cells.get(key).and_then(Cell::version);
+        view.local("cell", name_of(version));
+        add_content(version, view);
+        let Some(promise) = durable.promises.get(key) else {
+            return;
+        };
+        view.local("promised", stamp(promise.promised));
+        if let Some(Accepted { ballot, version }) = &promise.accepted {
+            view.local("voted", stamp(*ballot));
+            view.local("open", name_of(version.as_ref()));
+            add_content(version.as_ref(), view);
+        }
+    }
+
+    /// Adds the versions that plain reads have found, and may write back.
+    fn add_reads(&self, volatile: &Volatile, view: &mut View<'_>) {
+        for pending in volatile.pending.values() {
+            if let Task::Read {
+                key, cell, as_of, ..
+            }
+            | Task::Repair {
+                key, cell, as_of, ..
+            } = &pending.task
+                && self.is(key)
+            {
+                add_as_of(cell.version(), *as_of, view);
+            }
+        }
+    }
+
+    fn add_collection(&self, collection: &Collection, view: &mut View<'_>) {
+        if collection.missing.is_empty() {
+            return; // The collection has ended, and only its backlog is left.
+        }
+        self.add_fence(collection.upto, &collection.cells, view);
+        if self.find(&collection.cells).is_some() {
+            view.local("collecting", stamp(collection.upto));
+            for replica in self.replicas.difference(collection.missing) {
+                view.fact("idle", (replica, stamp(collection.upto)));
+            }
+        }
+    }
+
+    /// Adds the request of a collection for these cells.
+    fn add_fence(&self, upto: Stamp, cells: &[(Key, Cell)], view: &mut View<'_>) {
+        let Some(cell) = self.find(cells) else {
+            return view.fact("spares", stamp(upto));
+        };
+        view.fact("asks", (stamp(upto), stamp(cell.stamp())));
+        add_as_of(cell.version(), Some(upto), view);
+    }
+
+    fn message(&self, from: NodeId, to: NodeId, message: &Message, view: &mut View<'_>) {
+        let is_ours = |operation: &OperationId| self.operations.contains(&(to, *operation));
+        match message {
+            Message::Promised {
+                operation,
+                ballot,
+                accepted,
+                version,
+                swept,
+            } if is_ours(operation) => {
+                let found = (accepted.as_ref(), version.as_ref(), *swept);
+                add_promises(NodeSet::from_iter([from]), *ballot, found, view);
+            }
+            Message::Propose {
+                key,
+                ballot,
+                version,
+                ..
+            } if self.is(key) => add_proposal(*ballot, version.as_ref(), view),
+            Message::Accepted { operation, ballot } if is_ours(operation) => {
+                view.fact("vote", (from, stamp(*ballot)));
+            }
+            Message::Commit {
+                key,
+                ballot,
+                version,
+                ..
+            } if self.is(key) => add_as_of(Some(version), Some(*ballot), view),
+            Message::Data {
+                operation,
+                cell,
+                fence,
+            } if is_ours(operation) => add_as_of(cell.version(), fence.map(|it| it.upto), view),
+            Message::Write { writes, as_of, .. } => {
+                add_as_of(self.find(writes).and_then(Cell::version), *as_of, view);
+            }
+            Message::Entries { cells, as_of, .. } => {
+                let as_of = as_of.get(&self.replicas).copied();
+                add_as_of(self.find(cells).and_then(Cell::version), as_of, view);
+            }
+            Message::Fence { group, upto, cells } if *group == self.replicas => {
+                self.add_fence(*upto, cells, view);
+            }
+            Message::Fenced {
+                group,
+                asked,
+                upto,
+                in_use,
+            } if *group == self.replicas => {
+                if asked == upto && !in_use.iter().any(|key| self.is(key)) {
+                    view.fact("idle", (from, stamp(*asked)));
+                }
+            }
+            Message::Swept { upto, keys, .. } => {
+                if let Some(tombstone) = self.find(keys) {
+                    view.fact("collected", (stamp(*upto), stamp(*tombstone)));
+                }
+            }
+            // These concern another key.
+            Message::Promised { .. }
+            | Message::Propose { .. }
+            | Message::Accepted { .. }
+            | Message::Commit { .. }
+            | Message::Data { .. }
+            | Message::Fence { .. }
+            | Message::Fenced { .. }
+            // These claim nothing on which the safety of transactions depends.
+            | Message::Prepare { .. }
+            | Message::Preempted { .. }
+            | Message::Committed { .. }
+            | Message::Reserve { .. }
+            | Message::Release { .. }
+            | Message::Read { .. }
+            | Message::Written { .. }
+            | Message::TooOld { .. }
+            | Message::Compare { .. }
+            | Message::Children { .. } => {}
+        }
+    }
+
+    fn event(&self, event: &Event, view: &mut View<'_>) {
+        let call_id = super::answered_call(event);
+        let Some(ended) = self.ended.iter().find(|it| it.call_id == call_id) else {
+            return;
+        };
+        let call = call(ended.operation, &ended.request);
+        if let Event::Transacted { outcome, .. } = event {
+            match outcome {
+                Outcome::Applied => view.fact("applied", (self.me, call)),
+                Outcome::Found(value) | Outcome::Unexpected(value) => {
+                    view.fact("told", (self.me, call, value_answer(value.as_ref())));
+                }
+            }
+        }
+        if let Event::Replied { reply, .. } = event
+            && let Request::Command {
+                request_id: id,
+                operation,
+                ..
+            } = &ended.request
+            && ![Reply::Forgotten, Reply::Conflict].contains(reply)
+        {
+            let answer = record_answer(id.client, id.serial, operation.digest(), reply);
+            view.fact("told", (self.me, call, answer));
+        }
+        if is_denial(event) {
+            view.fact("unapplied", (self.me, call));
+        }
+    }
+
+    fn version(&self, name: Value) -> Option<&Version> {
+        self.versions.iter().find(|it| stamp(it.stamp) == name)
+    }
+
+    fn says(&self, name: Value, answer: Value) -> bool {
+        let Some(version) = self.version(name) else {
+            return name == 0 && answer == value_answer(None);
+        };
+        let mut records = version.completions.iter().flat_map(|it| it.range(..));
+        answer == value_answer(version.value.as_ref())
+            || records.any(|(client, it)| {
+                answer == record_answer(*client, it.serial, it.digest, &it.reply)
+            })
+    }
+
+    fn yields(&self, old: Value, new: Value) -> bool {
+        let before = self.version(old).map(|it| it.value.as_ref());
+        let before = before.or((old == 0).then_some(None));
+        let (Some(before), Some(after)) = (before, self.version(new)) else {
+            return false;
+        };
+        self.requests.iter().any(|request| match request {
+            Request::CompareAndSet(database::CompareAndSet { expected, new }) => {
+                expected.as_ref() == before && *new == after.value
+            }
+            Request::Command { operation, .. } => operation.apply(before).0 == after.value,
+            Request::Read | Request::Finish => false,
+        })
+    }
+
+    /// Suggests the actions of a replica that answers delayed ballots. The search would take the
+    /// latest ballot first, and could then no longer promise the others.
+    fn suggest_turns(&self, step: &Step<'_, Database>, suggestions: &mut Suggestions<'_>) {
+        // Each ballot has the version that is accepted in it, or `None` for its promise.
+        let mut ballots = BTreeSet::new();
+        for (to, message) in &step.sent {
+            if let Message::Promised {
+                operation, ballot, ..
+            } = message
+                && self.operations.contains(&(*to, *operation))
+            {
+                ballots.insert((*ballot, None));
+            }
+        }
+        let (Some(key), Some(&(latest, _))) = (&self.name, ballots.last()) else {
+            return;
+        };
+        let (before, after) = (step.before.durable, step.after.durable);
+        let promised = before.promises.get(key).map(|it| it.promised);
+        let earliest = promised.max(before.fences.get(&self.replicas).map(|it| it.upto));
+        let accepted = after.promises.get(key).and_then(|it| it.accepted.as_ref());
+        let is_accepted = |ballot| accepted.is_some_and(|it| it.ballot == ballot);
+        if let Some((
+            _,
+            Message::Propose {
+                ballot, version, ..
+            },
+        )) = step.received
+            && is_accepted(*ballot)
+        {
+            ballots.insert((*ballot, Some(name_of(version.as_ref()))));
+        }
+        // The answers to this node's own ballots are no messages.
+        let own = [&step.before, &step.after].map(|state| active(state, Some(key)));
+        for (_, own) in own.into_iter().flatten() {
+            ballots.insert((own.ballot, None));
+            if let Phase::Propose { version, .. } = &own.phase
+                && is_accepted(own.ballot)
+            {
+                ballots.insert((own.ballot, Some(name_of(version.as_ref()))));
+            }
+        }
+        ballots.retain(|(ballot, _)| earliest <= Some(*ballot) && *ballot <= latest);
+        let [old, new] = [before, after].map(|it| it.table.cells.get(key).and_then(Cell::stamp));
+        if old < new {
+            suggestions.action("store", stamp(new));
+        }
+        for (ballot, version) in ballots {
+            match version {
+                Some(version) => suggestions.action("accept", (stamp(ballot), version)),
+                None => suggestions.action("prepare", stamp(ballot)),
+            }
+        }
+    }
+
+    /// Suggests where one call ends and the next begins, which the search cannot tell by itself.
+    fn suggest_calls(&self, step: &Step<'_, Database>, suggestions: &mut Suggestions<'_>) {
+        let running = |state| active(state, self.name.as_deref()).map(|(operation, _)| operation);
+        let (first, last) = (running(&step.before), running(&step.after));
+        // The sole replica of a key runs a whole transaction in one step.
+        if let (None, Some(key), [ended]) = (first, &self.name, self.ended.as_slice()) {
+            let durable = step.after.durable;
+            let ballot = durable.promises.get(key).map(|it| it.promised);
+            let version = durable.table.cells.get(key).and_then(Cell::stamp);
+            suggestions.action("begin", call(ended.operation, &ended.request));
+            suggestions.action("accept", (stamp(ballot), stamp(version)));
+        }
+        if first.is_some() && last.is_some() && first != last {
+            let is_denied = step.events.iter().any(|event| is_denial(event));
+            suggestions.action(if is_denied { "deny" } else { "end" }, ());
+        }
+    }
+}
+
+/// True if an event tells a client that its call has changed nothing, and never will.
+fn is_denial(event: &Event) -> bool {
+    match event {
+        Event::Transacted { outcome, .. } => matches!(outcome, Outcome::Unexpected(_)),
+        Event::Replied { reply, .. } => *reply == Reply::Forgotten,
+        Event::Failed { failure, .. } => *failure == Failure::NoEffect,
+        Event::Wrote { .. } | Event::Read { .. } | Event::Refused { .. } => false,
+    }
+}
+
+impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
+    type Machine = M;
+
+    fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {
+        self.key.state(&M::state(state), view);
+    }
+
+    fn message(&self, from: NodeId, to: NodeId, message: &M::Message, view: &mut View<'_>) {
+        if let Some(message) = M::message(message) {
+            self.key.message(from, to, message, view);
+        }
+    }
+
+    fn event(&self, event: &M::Event, _: &Step<'_, M>, view: &mut View<'_>) {
+        if let Some(event) = M::event(event) {
+            self.key.event(event, view);
+        }
+    }
+
+    fn quorum(&self, name: &str, _: &[Value]) -> Option<Quorum> {
+        let replicas = self.key.replicas;
+        let needed = Level::Quorum.needed(replicas.len());
+        (name == "majority").then(|| Quorum::at_least(needed, replicas))
+    }
+
+    fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
+        let mut replicas = self.key.replicas.iter();
+        match (name, arguments) {
+            ("replica", &[node]) => Some(replicas.any(|it| Value::from(it.0) == node)),
+            ("has_id", &[call]) => Some(call & 1 == 1),
+            ("says", &[version, answer]) => Some(self.key.says(version, answer)),
+            ("yields", &[old, new]) => Some(self.key.yields(old, new)),
+            _ => None,
+        }
+    }
+
+    fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
+        match (name, arguments) {
+            ("owner", &[stamp]) => Some((stamp & Value::from(u64::MAX)).saturating_sub(1)),
+            ("nothing", []) => Some(value_answer(None)),
+            _ => None,
+        }
+    }
+
+    fn suggest(&self, step: &Step<'_, M>, suggestions: &mut Suggestions<'_>) {
+        if let Some(step) = instances::of_database(step) {
+            self.key.suggest_turns(&step, suggestions);
+            self.key.suggest_calls(&step, suggestions);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Ties the served machine to `database.spec`, which applies as long as the ring has not changed.
+
+use quorate_checker::refinement::{StateRef, Step};
+use quorate_proofs::Refinement;
+use quorate_storage::database::{self, Database};
+use quorate_storage::rebalance::{Call, Durable, Event, Message, Rebalance};
+
+use crate::database::abstraction::instances;
+use crate::database::{HasDatabase, KeyAbstraction, SPECIFICATION};
+
+/// The judge of the steps of the served database. It judges a node only until that node learns of
+/// a change of the ring.
+pub fn refinement() -> Refinement<KeyAbstraction<Rebalance>> {
+    crate::database::refinement()
+}
+
+/// The same judge, for a world that fills the disks at the first boot. It takes for granted that
+/// earlier calls could have left those disks.
+pub(super) fn refinement_after_first_boot() -> Refinement<KeyAbstraction<Rebalance>> {
+    Refinement::new(&SPECIFICATION, |step: &Step<'_, Rebalance>| {
+        match step.before.durable.database.incarnation {
+            0 => Vec::new(),
+            _ => instances::of_step(step),
+        }
+    })
+}
+
+impl HasDatabase for Rebalance {
+    fn database(&self, durable: &Durable) -> Option<&Database> {
+        durable.view.is_none().then_some(&self.database)
+    }
+
+    fn state<'a>(state: &StateRef<'a, Self>) -> StateRef<'a, Database> {
+        StateRef {
+            durable: &state.durable.database,
+            volatile: state.volatile.map(|volatile| &volatile.database),
+        }
+    }
+
+    fn call(call: &Call) -> Option<&database::Call> {
+        match call {
+            Call::Database(call) => Some(call),
+            Call::Change { .. } => None,
+        }
+    }
+
+    fn message(message: &Message) -> Option<&database::Message> {
+        let Message::Database { message, .. } = message else {
+            return None;
+        };
+        Some(message)
+    }
+
+    fn event(event: &Event) -> Option<&database::Event> {
+        let Event::Database(event) = event else {
+            return None;
+        };
+        Some(event)
+    }
+}
