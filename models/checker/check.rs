@@ -570,10 +570,12 @@ impl Check {
                 Expected::Unpinned | Expected::Holds { .. },
                 Verdict::Bounded { cut_off, waiting },
             ) => Some(if *waiting > 0 {
-                format!("nothing is proved: the search was stopped while {waiting} states waited")
+                format!(
+                    "the check is incomplete: the search was stopped while {waiting} states waited"
+                )
             } else {
                 format!(
-                    "nothing is proved beyond the boundary, which cut {cut_off} transitions off"
+                    "nothing is checked beyond the boundary, which cut {cut_off} transitions off"
                 )
             }),
             (Expected::Unpinned | Expected::Holds { .. }, Verdict::Refuted { property }) => {
@@ -858,7 +860,7 @@ impl Count {
     }
 }
 
-/// A named claim that is proved by running a function, rather than by searching a world for
+/// A named claim that is checked by running a function, rather than by searching a world for
 /// violations. Most such claims say that a reduction is sound in some small world.
 pub struct Obligation {
     /// The name, unique within a protocol.
@@ -867,7 +869,7 @@ pub struct Obligation {
 }
 
 impl Obligation {
-    /// Creates an obligation that the function `discharge` proves. Any error that the function
+    /// Creates an obligation that the function `discharge` checks. Any error that the function
     /// returns counts as a refutation. The function should also fail if its claim holds vacuously.
     ///
     /// ```
@@ -899,11 +901,11 @@ impl Obligation {
         Self { name, discharge }
     }
 
-    /// Proves by [`obsolete::obligations`] that dropping obsolete messages is sound in this world.
+    /// Checks by [`obsolete::obligations`] that dropping obsolete messages is sound in this world.
     ///
     /// Large worlds rely on the cheaper [audit](Check::audit) instead, so the obligation also
-    /// requires the audit to agree with the proof. The audit is stricter in one case: it fails if a
-    /// dropped message would have let a Byzantine node forge some message, even one that has no
+    /// requires the audit to agree with that check. The audit is stricter in one case: it fails if
+    /// a dropped message would have let a Byzantine node forge some message, even one that has no
     /// effect.
     pub fn obsolete<W: Into<AnyWorld>>(
         name: &'static str,
@@ -918,35 +920,35 @@ impl Obligation {
                 )));
             }
             let done = done?;
-            let is_proven = 0 < done.inert && 0 < done.stays && done.reduced < done.states;
-            proven(is_proven, &done)
+            let is_meaningful = 0 < done.inert && 0 < done.stays && done.reduced < done.states;
+            unless_vacuous(is_meaningful, &done)
         })
     }
 
-    /// Proves by [`symmetry::obligations`] that the symmetry reduction is sound in this world.
+    /// Checks by [`symmetry::obligations`] that the symmetry reduction is sound in this world.
     pub fn symmetric<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::of(name, move || {
             let done = symmetry::obligations(&make)?;
-            proven(0 < done.permuted && done.reduced < done.states, &done)
+            unless_vacuous(0 < done.permuted && done.reduced < done.states, &done)
         })
     }
 
-    /// Proves by [`fusion::obligations`] that fusing invisible steps is sound in this world.
+    /// Checks by [`fusion::obligations`] that fusing invisible steps is sound in this world.
     pub fn fused<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::of(name, move || {
             let done = fusion::obligations(&make)?;
-            proven(0 < done.deferred && done.reduced < done.states, &done)
+            unless_vacuous(0 < done.deferred && done.reduced < done.states, &done)
         })
     }
 
     /// Inverts the obligation, so that it passes only if the original one is refuted. Use this with
-    /// a reduction that is wrong on purpose, to show that the proof can fail.
+    /// a reduction that is wrong on purpose, to show that the check can fail.
     #[must_use]
     pub fn refuted(self) -> Self {
         let Self { name, discharge } = self;
@@ -957,7 +959,7 @@ impl Obligation {
         })
     }
 
-    /// Proves the obligation.
+    /// Checks the obligation.
     ///
     /// # Errors
     ///
@@ -967,9 +969,9 @@ impl Obligation {
     }
 }
 
-fn proven(is_proven: bool, done: &dyn fmt::Debug) -> Result<(), ObligationError> {
-    let vacuous = || ObligationError::Vacuous(format!("nothing was proven: {done:?}"));
-    is_proven.then_some(()).ok_or_else(vacuous)
+fn unless_vacuous(is_meaningful: bool, done: &dyn fmt::Debug) -> Result<(), ObligationError> {
+    let vacuous = || ObligationError::Vacuous(format!("nothing was checked: {done:?}"));
+    is_meaningful.then_some(()).ok_or_else(vacuous)
 }
 
 /// The error of a protocol whose worlds all assume a more reliable network than the runtime
@@ -998,7 +1000,7 @@ pub struct Suite {
     /// The checks that expect a violation: seeded bugs, and worlds in which an assumption of the
     /// protocol is false.
     pub bugs: Vec<Check>,
-    /// The proofs that the reductions which the worlds use are sound.
+    /// The checks that the reductions which the worlds use are sound.
     pub obligations: Vec<Obligation>,
 }
 

@@ -182,7 +182,7 @@ pub enum ObligationError {
     /// the mistake.
     #[error("{0}")]
     Refuted(String),
-    /// Nothing was proved: the reduction never applied, or two methods of proof disagree.
+    /// Nothing was checked: the reduction never applied, or two ways to check it disagree.
     #[error("{0}")]
     Vacuous(String),
 }

@@ -150,7 +150,7 @@ impl Abstraction for Meaning {
         if let Some(volatile) = state.volatile
             && self.slip != Some(Slip::ForgetsVoters)
         {
-            for voter in volatile.voters.iter() {
+            for voter in volatile.voters {
                 view.fact("vote", (voter, me));
             }
         }

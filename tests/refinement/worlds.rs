@@ -61,9 +61,9 @@ fn violation(world: impl Into<AnyWorld>) -> String {
 /// The reason why the first boot of a node does not refine.
 #[track_caller]
 fn violation_at_boot(world: impl Into<AnyWorld>) -> String {
-    let world: AnyWorld = world.into();
-    assert_says(&violation(world.clone()), "is violated; 0 steps");
-    format!("{:?}", world.initial().environment.failure)
+    let trace = violation(world);
+    assert_says(&trace, "is violated; 0 steps");
+    trace
 }
 
 #[test]

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::report::narration::sentence_in;
 use crate::world::action::Action;
 pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
-use crate::world::node::Effect;
+use crate::world::node::{Effect, FailureKind};
 use crate::world::state::AnyEnvelope;
 use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, DiskModel};
@@ -167,7 +167,10 @@ fn deliver(sent: &AnyEnvelope) -> Instruction {
 /// The expected outcome of a step, and its messages to the other nodes among the world's `count`.
 /// Returns `None` if the machine fails.
 fn expected(node: NodeId, count: usize, effect: &Effect) -> Option<(Outcome, Vec<(usize, Bytes)>)> {
-    let [_, state] = effect.after.encode().filter(|_| effect.failure.is_none())?;
+    // A process knows no specification, so it takes a step that does not refine like any other.
+    let failure = effect.failure.as_ref().map(|it| &it.kind);
+    let goes_on = matches!(failure, None | Some(FailureKind::Refinement(_)));
+    let [_, state] = effect.after.encode().filter(|_| goes_on)?;
     let (own, sent): (Vec<_>, Vec<_>) = (effect.sent.iter()).partition(|sent| sent.to == node);
     let outcome = Outcome {
         emitted: effect.events.iter().map(AnyValue::encode).collect(),

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use similar::{Algorithm, ChangeTag, capture_diff_slices};
 
-use crate::report::narration::{consequences, deviation, sentence_in};
+use crate::report::narration::{consequences, deviation, failure, sentence_in};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::property::{Kind, Property, Within};
@@ -173,6 +173,12 @@ pub fn page(
         source,
         cycle,
     );
+    // A failure in a node's first boot belongs to no step of the path.
+    if let Some(failed) = &steps[0].0.environment.failure {
+        for line in failure(failed).lines() {
+            page.line("      ", line);
+        }
+    }
     let mut deviates = false;
     for (number, pair) in (1..).zip(steps.windows(2)) {
         let [(last, Some(action)), (next, _)] = pair else {

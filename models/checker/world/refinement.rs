@@ -9,8 +9,10 @@
 
 use std::any::Any;
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::rules::guard::quietly;
@@ -169,6 +171,7 @@ impl<W: Machine, G: Ghost<W>> World<W, G> {
     {
         let judge = Typed::<W, M> {
             judge: Box::new(judge),
+            crashes: Mutex::default(),
             wrapper: PhantomData,
         };
         self.except(REFINES).with(|world| {
@@ -212,6 +215,8 @@ pub(crate) trait AnyJudge: Send + Sync {
 /// A judge of `M` in a world of the wrapper `W`.
 struct Typed<W, M: Machine> {
     judge: Box<dyn Judge<M>>,
+    /// The hashes of the states of nodes in which a crash was judged and accepted.
+    crashes: Mutex<HashSet<(NodeId, u64), FixedState>>,
     wrapper: PhantomData<fn(W)>,
 }
 
@@ -251,6 +256,10 @@ impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
             W::message(envelope.message.typed()).map(|message| (envelope.to, message))
         });
         let events = effect.events.iter().map(AnyValue::typed);
+        // Many steps lead to the same state, and a crash in that state needs only one verdict.
+        let crashes = || self.crashes.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = (node, effect.after.fingerprint());
+        let may_crash = !crashes().contains(&state);
         self.judge.judge(&Step {
             machine: machine.machine(),
             node,
@@ -262,9 +271,10 @@ impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
             received,
             sent: sent.collect(),
             events: events.filter_map(W::event).collect(),
-            // Otherwise the same crash was judged when the node reached this state.
-            may_crash: effect.after != *before,
-        })
+            may_crash,
+        })?;
+        crashes().insert(state);
+        Ok(())
     }
 }
 
