@@ -15,8 +15,8 @@ use crate::specification::{ReadError, Specification};
 The exit status is 0 if everything is PROVED, 1 if something is NOT PROVED, 2 for a mistake in the
 arguments or in a file, and 3 if the prover GAVE UP.")]
 pub struct Prove {
-    /// Protocols, specifications, or files NAME.spec with an optional NAME.proof beside them
-    /// [default: all protocols]
+    /// Files NAME.spec, each with an optional NAME.proof beside it; or the names of specifications
+    /// or protocols that this program has built in [default: all that it has]
     #[arg(value_name = "NAME|FILE")]
     targets: Vec<String>,
     /// Print every counterexample, and not only the first.
@@ -26,8 +26,8 @@ pub struct Prove {
     /// guard as `unneeded`.
     #[arg(long)]
     guards: bool,
-    /// Print the proof obligations in SMT-LIB instead. Another solver, such as `z3 -in`, must answer
-    /// `unsat` to each.
+    /// Print the proof obligations in SMT-LIB instead. Another solver, such as `z3 -in`, must
+    /// answer `unsat` to each.
     #[arg(long, conflicts_with_all = ["all", "guards"])]
     smtlib: bool,
 }
@@ -75,7 +75,7 @@ impl Prove {
         let mut chosen: Vec<&Specification> = Vec::new();
         for target in &self.targets {
             let is_named = |it: &&BuiltIn| names(it).any(|name| name == target);
-            let found = Vec::from_iter(built_in.iter().filter(is_named));
+            let found = built_in.iter().filter(is_named).collect::<Vec<_>>();
             if found.is_empty() {
                 files.push(read(target, built_in)?);
             }
@@ -158,6 +158,9 @@ fn read(target: &str, built_in: &[BuiltIn]) -> Result<Specification, Error> {
 
 fn describe(guard: &GuardReport) -> String {
     match (&guard.failure, &guard.excuse) {
+        (Some(failure), None) if failure.is_undecided() => {
+            format!("needed by this proof: without it, {}", failure.headline())
+        }
         (Some(failure), None) => format!("needed: without it, {}", failure.headline()),
         (None, Some(reason)) => format!("unneeded, and kept because {reason}"),
         (Some(failure), Some(_)) => format!(

@@ -38,9 +38,9 @@
 //!     invariant [one_vote] vote(N, C) & vote(N, D) -> C = D
 //!     invariant [counted] elected(N) -> majority M. vote(M, N)";
 //!
-//! let verdict = |proof| Specification::new("election", ELECTION, proof).prove().unwrap().verdict();
-//! assert_eq!(verdict(PROOF), Verdict::Proved);
-//! assert_eq!(verdict(""), Verdict::NotProved);
+//! let prove = |proof| Specification::new("election", ELECTION, proof).prove().unwrap();
+//! assert_eq!(prove(PROOF).verdict(), Verdict::Proved);
+//! assert_eq!(prove("").verdict(), Verdict::NotProved);
 //! ```
 //!
 //! The book describes the language, lists what a proof trusts, and has a tutorial. To read this

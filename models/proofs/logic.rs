@@ -97,11 +97,11 @@ pub(crate) struct Column {
 /// The values of one argument for which a fact holds, once it was emitted with some value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// That value alone.
+    /// The value alone.
     Exact,
-    /// That value and all smaller ones: `..index`.
+    /// The value and all smaller ones: `..index`.
     UpTo,
-    /// That value and all larger ones: `index..`.
+    /// The value and all larger ones: `index..`.
     From,
 }
 

@@ -98,7 +98,7 @@ impl Report {
 }
 
 impl Failure {
-    fn is_undecided(&self) -> bool {
+    pub(crate) fn is_undecided(&self) -> bool {
         matches!(self.cause, Cause::GaveUp(_))
     }
 
@@ -273,8 +273,8 @@ impl<'a> Prover<'a> {
 }
 
 fn advice(cycle: Option<&str>) -> String {
-    let remedy = "Mark invariants with `exists` as `hidden`, or split the step by a `lemma` that is \
-                  `using only` a few invariants.";
+    let remedy = "Mark invariants with `exists` as `hidden`, or split the step by a `lemma` that \
+                  is `using only` a few invariants.";
     match cycle {
         Some(cycle) => format!("The search need not end, because {cycle}.\n{remedy}"),
         None => format!("The search would end, but it is too large.\n{remedy}"),

@@ -54,8 +54,8 @@ pub trait Abstraction: Hash + 'static {
     /// tells which nodes those are. Otherwise every step in a world with a Byzantine node fails.
     const MODELS_LIES: bool = false;
 
-    /// Adds the local state of a node, and the facts that the node holds to be true. A relation that
-    /// is not added is false, and a function is 0.
+    /// Adds the local state of a node, and the facts that the node holds to be true. A relation
+    /// that is not added is false, and a function is 0.
     fn state(&self, state: &StateRef<'_, Self::Machine>, view: &mut View<'_>);
 
     /// Adds the facts that a message says. Its sender must justify them, and its receiver may use
@@ -120,11 +120,12 @@ pub struct Refinement<A: Abstraction> {
 }
 
 impl<A: Abstraction> Refinement<A> {
-    /// Ties a machine to a specification. `instances` returns the abstraction for a step, usually as
-    /// an array of one.
+    /// Ties a machine to a specification. `instances` returns the abstraction for a step, usually
+    /// as an array of one.
     ///
     /// If the machine runs many instances of the specification, `instances` returns one abstraction
-    /// for each instance that the step could concern. It is trusted to leave none out.
+    /// for each instance that the step could concern. It is trusted to leave none out, and to
+    /// give an instance the same meaning at every step.
     pub fn new<I: IntoIterator<Item = A>>(
         specification: &'static Specification,
         instances: impl Fn(&Step<'_, A::Machine>) -> I + Send + Sync + 'static,

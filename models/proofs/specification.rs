@@ -15,7 +15,7 @@ use crate::source::{Source, SpecificationError};
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in the
 /// folder of the source file that uses the macro, and the second may be empty.
 ///
-/// ```ignore
+/// ```text
 /// static RAFT: Specification = specification!("raft");
 /// ```
 #[macro_export]

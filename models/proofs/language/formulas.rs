@@ -159,7 +159,7 @@ impl Context<'_> {
                 let sorts = parameters
                     .iter()
                     .map(|it| self.system.vocabulary.sort_of(*it));
-                let arguments = self.arguments(application, &Vec::from_iter(sorts))?;
+                let arguments = self.arguments(application, &sorts.collect::<Vec<_>>())?;
                 let body = self.definitions[index].body.clone();
                 Ok(self.substitute(&body, &mut parameters.into_iter().zip(arguments).collect()))
             }
@@ -229,7 +229,7 @@ impl Context<'_> {
                 .map(|it| &*self.system.vocabulary.sorts[*it].name);
             return Err(name
                 .span
-                .mistake(match Vec::from_iter(names).join(", ").as_str() {
+                .mistake(match names.collect::<Vec<_>>().join(", ").as_str() {
                     "" => format!("`{}` takes no arguments: remove them", name.it),
                     names => format!("`{}` takes these arguments: ({names})", name.it),
                 }));

@@ -222,7 +222,7 @@ impl Context<'_> {
         };
         let reader = block.reader_of_effects();
         check_reads(vocabulary, reader, &block.written, span, |it| {
-            update.mentions(it)
+            update.mentions(it);
         })?;
         if block.updates.len() == UPDATES_MAX {
             return Err(span.mistake("this block has too many statements: split the action"));
@@ -356,7 +356,7 @@ impl Context<'_> {
         reason: &Name<'_>,
         block: &mut Block,
     ) -> Result<(), Mistake> {
-        let one_line = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
+        let one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         let texts = block.guards.iter().map(|it| self.source.quote(it.span));
         let texts: Vec<String> = texts.collect();
         let Some(place) = texts.iter().position(|text| *text == one_line(guard.it)) else {

@@ -131,7 +131,13 @@ impl Page<'_> {
             format!("{} = {{{members}}}", sort.name)
         });
         let sorts = sorts.collect::<Vec<_>>().join(", ");
-        format!("The sorts are {sorts}.\nA relation is false except where a table lists it.")
+        let quorums = own.map_or(
+            "",
+            |_| "\nA quorum is any set of nodes that the axioms allow.",
+        );
+        format!(
+            "The sorts are {sorts}.\nA relation is false except where a table lists it.{quorums}"
+        )
     }
 
     fn bindings(&self, constants: &[VariableId]) -> String {
@@ -140,7 +146,7 @@ impl Page<'_> {
             let value = self.model.constants.get(constant).copied().unwrap_or(0);
             format!("{} = {}", variable.name, self.member(variable.sort, value))
         });
-        Vec::from_iter(bindings).join(", ")
+        bindings.collect::<Vec<_>>().join(", ")
     }
 
     fn member(&self, sort: SortId, number: usize) -> String {
@@ -168,7 +174,7 @@ impl Page<'_> {
         let tables = tables
             .iter()
             .map(|(title, lines)| table(title, lines, width));
-        Vec::from_iter(tables).join("\n\n")
+        tables.collect::<Vec<_>>().join("\n\n")
     }
 
     /// A line for each symbol of a kind, with its rows that begin with `prefix`. A relation that is
@@ -182,7 +188,8 @@ impl Page<'_> {
             .filter_map(|(id, symbol)| {
                 let [before, after] = [self.before, self.after].map(|rows| {
                     let rows = rows[id].iter().filter(|row| row.starts_with(prefix));
-                    Vec::from_iter(rows.map(|row| self.row(id, row, prefix.len())))
+                    rows.map(|row| self.row(id, row, prefix.len()))
+                        .collect::<Vec<_>>()
                 });
                 let or_false = |words: Vec<String>| {
                     if words.is_empty() {
@@ -193,6 +200,11 @@ impl Page<'_> {
                 };
                 let cells = if before == after {
                     (!before.is_empty()).then_some([before, Vec::new()])?
+                } else if kind == Kind::Fact && !before.is_empty() {
+                    // A fact stays true, so only the new ones are worth showing again.
+                    let new = after.into_iter().filter(|row| !before.contains(row));
+                    let new = ["also".to_owned()].into_iter().chain(new).collect();
+                    [before, new]
                 } else {
                     [before, after].map(or_false)
                 };
@@ -226,13 +238,16 @@ impl Page<'_> {
                 let members = self.model.rows[quorum.member]
                     .iter()
                     .filter(|it| it[1] == row[0]);
-                let members = Vec::from_iter(members.map(|it| self.member(NODE, it[0]))).join(",");
+                let members = members
+                    .map(|it| self.member(NODE, it[0]))
+                    .collect::<Vec<_>>()
+                    .join(",");
                 match row.len() {
                     1 => format!("{{{members}}}"),
                     _ => format!("{}:{{{members}}}", self.row(quorum.of, row, 1)),
                 }
             });
-            let sets = Vec::from_iter(BTreeSet::from_iter(sets));
+            let sets = Vec::from_iter(sets.collect::<BTreeSet<_>>());
             (
                 vocabulary.sorts[quorum.sort].name.clone(),
                 [sets, Vec::new()],

@@ -114,12 +114,13 @@ impl Universal {
     /// New constants for the variables, and the body for these constants.
     fn instance(&self, theory: &mut Theory) -> (Vec<VariableId>, Flat) {
         let variables = &mut theory.vocabulary.variables;
-        let constants = Vec::from_iter(variables.len()..variables.len() + self.variables.len());
+        let constants =
+            (variables.len()..variables.len() + self.variables.len()).collect::<Vec<_>>();
         for variable in &self.variables {
             variables.push(variables[*variable].clone());
         }
         let pairs = self.variables.iter().copied().zip(constants.clone());
-        (constants, self.body.renamed(&Vec::from_iter(pairs)))
+        (constants, self.body.renamed(&pairs.collect::<Vec<_>>()))
     }
 }
 

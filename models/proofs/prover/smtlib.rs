@@ -17,7 +17,7 @@ pub(super) fn script(theory: &Theory, title: &str, formulas: &[Rc<Flat>]) -> Str
     }
     for symbol in &vocabulary.symbols {
         let sorts = symbol.columns.iter().map(|it| sort_name(theory, it.sort));
-        let sorts = Vec::from_iter(sorts).join(" ");
+        let sorts = sorts.collect::<Vec<_>>().join(" ");
         lines.push(format!("(declare-fun is.{} ({sorts}) Bool)", symbol.name));
     }
     let mut constants = constants(formulas);
@@ -72,7 +72,7 @@ fn formula(theory: &Theory, flat: &Flat) -> String {
             .map(|it| format!("({})", declaration(theory, *it)));
         format!(
             "({word} ({}) {})",
-            String::from_iter(bound),
+            bound.collect::<String>(),
             formula(theory, body)
         )
     };

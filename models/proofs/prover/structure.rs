@@ -23,7 +23,7 @@ impl Structure {
         let holds = |part: &Flat| self.holds(vocabulary, part, values);
         match formula {
             Flat::Atom(symbol, row) => {
-                self.rows[*symbol].contains(&Vec::from_iter(row.iter().map(value)))
+                self.rows[*symbol].contains(&row.iter().map(value).collect::<Vec<_>>())
             }
             Flat::Equal(left, right) => value(left) == value(right),
             Flat::AtMost(left, right) => value(left) <= value(right),

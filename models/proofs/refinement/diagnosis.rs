@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::evaluation::Evaluator;
 use super::program::{Program, plan_calls};
 use super::search::{DeadEnd, Point, Score, Search};
-use super::values::Value;
+use super::values::{Value, show};
 use super::view::Call;
 use crate::logic::{Formula, VariableId};
 use crate::source::Source;
@@ -48,13 +48,9 @@ fn bindings(
 ) -> String {
     let bindings = variables.iter().zip(values).map(|(variable, value)| {
         let variable = &evaluator.system.vocabulary.variables[*variable];
-        format!(
-            "{} = {}",
-            variable.name,
-            evaluator.show(variable.sort, value)
-        )
+        format!("{} = {}", variable.name, show(variable.sort, value))
     });
-    Vec::from_iter(bindings).join(", ")
+    bindings.collect::<Vec<_>>().join(", ")
 }
 
 fn list(clauses: &[String]) -> String {

@@ -8,7 +8,7 @@ use quorate_machine::{NodeId, NodeSet};
 use super::program::{Effect, PlannedUpdate};
 use super::query::{Cell, Operation, Test};
 use super::table::{Table, columns, covers};
-use super::values::{Argument, Quorum, Value, show};
+use super::values::{Argument, Quorum, Value};
 use crate::logic::{self, COLUMNS_MAX, Comparison, Kind, NODE, SortId, SymbolId, System, Term};
 
 /// The state of a node: one table for each symbol. States share the tables in which they agree.
@@ -99,14 +99,6 @@ impl<'a> Evaluator<'a> {
             self.unknown.get_or_init(words);
         }
         answer
-    }
-
-    pub(super) fn show(&self, sort: SortId, value: Value) -> String {
-        if sort == NODE {
-            format!("n{value}")
-        } else {
-            show(value)
-        }
     }
 
     /// The values of a sort that a query tries, in ascending order.

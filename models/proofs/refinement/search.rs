@@ -18,7 +18,7 @@ use super::evaluation::{Change, Evaluator, Tables};
 use super::program::{PlannedUpdate, Program};
 use super::query::Operation;
 use super::table::{Table, columns, covers_row};
-use super::values::{Argument, Value};
+use super::values::{Argument, Value, show};
 use super::view::Call;
 use crate::logic::{Kind, Symbol, SymbolId};
 
@@ -496,7 +496,7 @@ impl<'s, 'a> Search<'s, 'a> {
                 match row.split_last().filter(|_| symbol.is_function) {
                     Some((_, key)) if goal.has(key) => {}
                     Some((_, key)) => {
-                        clauses.push(format!("set {}", self.show(id, &[key, &[0]].concat())))
+                        clauses.push(format!("set {}", self.show(id, &[key, &[0]].concat())));
                     }
                     None => clauses.push(format!("drop {}", self.show(id, row))),
                 }
@@ -531,7 +531,7 @@ impl<'s, 'a> Search<'s, 'a> {
             columns(symbol)
                 .iter()
                 .zip(row)
-                .map(|(it, value)| self.evaluator.show(it.sort, *value)),
+                .map(|(it, value)| show(it.sort, *value)),
         );
         let result = cells
             .pop_if(|_| symbol.is_function)

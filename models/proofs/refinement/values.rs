@@ -5,6 +5,8 @@ use std::hash::Hash;
 use quorate_checker::value::fingerprint;
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::logic::{NODE, SortId};
+
 /// A member of any sort. A node is its id. In an ordered sort, values compare as numbers, and
 /// `next(a, b)` means `b = a + 1`. In any other sort, only equality matters.
 pub type Value = u128;
@@ -27,9 +29,10 @@ pub fn hashed(content: &(impl Hash + ?Sized)) -> Value {
     pair(u64::MAX, fingerprint(content))
 }
 
-/// Prints a value of a sort other than `node`.
-pub(super) fn show(value: Value) -> String {
+/// Prints a value: a node, a number, a hash or a pair.
+pub(super) fn show(sort: SortId, value: Value) -> String {
     match (value >> 64, value & Value::from(u64::MAX)) {
+        _ if sort == NODE => format!("n{value}"),
         (0, number) => number.to_string(),
         (high, hash) if high == u64::MAX.into() => format!("#{:04x}", hash >> 48),
         (high, low) => format!("{high}.{low}"),

@@ -59,7 +59,10 @@ impl<'a> View<'a> {
         };
         let columns = columns(symbol);
         if columns.len() != row.len() {
-            let sorts = Vec::from_iter(columns.iter().map(|it| &*vocabulary.sorts[it.sort].name));
+            let sorts = columns
+                .iter()
+                .map(|it| &*vocabulary.sorts[it.sort].name)
+                .collect::<Vec<_>>();
             let (count, sorts) = (row.len(), sorts.join(", "));
             return Err(format!(
                 "gives `{name}` {count} arguments, but must give it ({sorts})"
@@ -133,8 +136,8 @@ impl<'a> Suggestions<'a> {
         }
     }
 
-    /// Suggests an action, such as `suggestions.action("advance", term)`. The first parameter, which
-    /// is the node itself, is left out.
+    /// Suggests an action, such as `suggestions.action("advance", term)`. The first parameter,
+    /// which is the node itself, is left out.
     pub fn action(&mut self, name: &str, arguments: impl Arguments) {
         arguments.with_values(|arguments| self.add(name, arguments));
     }
