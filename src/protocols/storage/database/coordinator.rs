@@ -261,7 +261,9 @@ impl Database {
         state.durable.time = state.durable.time.max(fence.time);
         match &mut pending.task {
             Task::Write { .. } => self.fail(state, operation.number, Failure::TooOld, out),
-            Task::Transact(_) => Self::on_commit_rejected(state, operation.number),
+            // If the other replicas have not formed a majority by the time the retry timer fires, a
+            // new ballot finds out what has become of the key.
+            Task::Transact(transaction) => transaction.is_preempted = true,
             // The other replicas may still suffice. If they do not, the next retry reads again.
             Task::Repair { is_rejected, .. } => *is_rejected = true,
             Task::Read { .. } => {}

@@ -258,15 +258,6 @@ impl Database {
         }
     }
 
-    /// Handles a replica's refusal to store the chosen version. If the other replicas have not
-    /// formed a majority by the time the retry timer fires, a new ballot finds out what has become
-    /// of the key.
-    pub(super) fn on_commit_rejected(state: &mut State<Self>, number: u64) {
-        if let Some(transaction) = transaction(state, number) {
-            transaction.is_preempted = true;
-        }
-    }
-
     /// Phase 1, at the coordinator: counts a promise, and ends the phase at a majority.
     pub(super) fn on_promised(
         &self,

@@ -112,11 +112,11 @@ impl Database {
         let mut own = queue
             .iter()
             .filter(|it| it.bid.coordinator == bid.coordinator);
-        // A delayed or repeated message would keep a place for a ballot that never comes.
-        if own.next().is_some_and(|current| {
-            current.bid.ballot < bid.ballot && current.answer != Answer::Reserved
-        }) && own.next().is_none()
-        {
+        // The coordinator must have exactly one ticket, of an earlier ballot that is under way.
+        // Otherwise a delayed or repeated message would keep a place for a ballot that never comes.
+        let is_under_way =
+            |it: &Ticket| it.bid.ballot < bid.ballot && it.answer != Answer::Reserved;
+        if own.next().is_some_and(is_under_way) && own.next().is_none() {
             queue.push(Ticket {
                 rank: bid.ballot,
                 answer: Answer::Reserved,
@@ -140,7 +140,9 @@ impl Database {
         self.serve_queue(state, key, queue, out);
     }
 
-    /// Removes the ticket of a transaction that has failed.
+    /// Removes the ticket of a transaction that has failed. Unlike [`Self::end_turn`], this leaves
+    /// the coordinator's earlier ballots alone: the failed transaction may have been waiting behind
+    /// one that still runs.
     pub(super) fn on_release(
         &self,
         state: &mut State<Self>,
