@@ -167,7 +167,8 @@ impl<'a> Fields<'a> {
     }
 
     /// Renders a node's state as a list of its parts, and marks the differences from `before`.
-    /// Quiet fields, which never change in the trace, get the CSS class `q`.
+    /// Quiet fields, which never change in the trace, get the CSS class `q`, and within a line the
+    /// element `small`. A `span` is a line of its own. Both are frequent, so their markup is short.
     pub(crate) fn html(&self, node: &Value, before: &Value) -> String {
         let mut html = String::new();
         for part in PARTS.into_iter().filter(|part| node[part].is_string()) {
@@ -211,7 +212,7 @@ impl<'a> Fields<'a> {
             let (html, shown) = self.value(&path(child), child, old.counterpart(new, at));
             let comma = match &new.children[at + 1..] {
                 [] => "",
-                rest if !is_quiet(child) && rest.iter().all(is_quiet) => "<span class=q>, </span>",
+                rest if !is_quiet(child) && rest.iter().all(is_quiet) => "<small>, </small>",
                 _ => ", ",
             };
             children.push((is_quiet(child), child.label() + &html + comma));
@@ -228,8 +229,8 @@ impl<'a> Fields<'a> {
         let children = runs.map(|run| {
             let html: String = run.iter().map(|(_, html)| html.as_str()).collect();
             match (run[0].0, is_long) {
-                (true, _) => format!("<span class=q>{html}</span>"),
-                (false, true) => format!("<span class=line>{html}</span>"),
+                (true, _) => format!("<small>{html}</small>"),
+                (false, true) => format!("<span>{html}</span>"),
                 (false, false) => html,
             }
         });
