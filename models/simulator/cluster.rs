@@ -402,6 +402,7 @@ impl Simulation {
     fn follow(&mut self, schedule: &Schedule) -> Result<(), Violation> {
         self.log(|| format!("the run has {}", schedule.setup));
         rare_events::expect(&mut self.tally, &self.plan.protocol, &self.repertoire);
+        self.verdicts.lock().is_open = true;
         if self.setup.starts_apart {
             self.drift_apart()?;
         }
@@ -419,8 +420,7 @@ impl Simulation {
         self.check()?;
         let checked = self.history.len();
         let is_whole = self.damaged_node().is_none();
-        // Judging a step takes time in proportion to the member's state, which a load makes large.
-        self.verdicts.lock().is_closed |= matches!(schedule.ending, Ending::Load(_));
+        self.verdicts.lock().is_open &= !matches!(schedule.ending, Ending::Load(_));
         match &schedule.ending {
             Ending::Cleanup if is_whole => return self.clean_up(),
             Ending::Load(load) if is_whole => self.bear(load)?,

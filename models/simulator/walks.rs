@@ -76,7 +76,8 @@ impl WalkArguments {
                     return Ok(ExitCode::FAILURE);
                 }
                 println!(
-                    "{title}: {} steps refine {}, in {:.1} s; {} answers, {} crashes, {} old messages",
+                    "{title}: {} steps refine {}, in {:.1} s; {} answers, {} crashes, \
+                     {} old messages",
                     walked.steps,
                     walked.specification,
                     began.elapsed().as_secs_f64(),

@@ -140,13 +140,12 @@ fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
         Bug::ReplyBeforeFlush => (BuiltIn::CapAp, 0..200),
         Bug::DamageCut => (BuiltIn::Register, 0..1_000),
         Bug::ClientIdsReused => (BuiltIn::Raft, 0..100),
-        // No seed is known that finds this bug. Only its world catches it.
-        Bug::PromiseAcrossCollection => return None,
-        Bug::OwnProposalForgotten => known(104_214),
+        // Refinement finds these two at the step that makes the mistake.
+        Bug::PromiseAcrossCollection | Bug::OwnProposalForgotten => (BuiltIn::Database, 0..100),
+        // This bug needs a message that is many terms late: see `walk.rs`.
+        Bug::StaleAcknowledgement => return None,
         Bug::AbsentTakenForDeleted => known(124),
         Bug::TrustsEveryStamp => known(299),
-        // This bug needs a message that is many terms late. See `walk.rs`.
-        Bug::StaleAcknowledgement => return None,
     })
 }
 

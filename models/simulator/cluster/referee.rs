@@ -14,8 +14,9 @@ pub(super) struct Verdicts {
     pub(super) steps: u64,
     /// The first step that does not refine, and why.
     pub(super) refusal: Option<String>,
-    /// True if further steps are not to be judged.
-    pub(super) is_closed: bool,
+    /// True while steps are to be judged. Judging a step takes time in proportion to the member's
+    /// state, which a load makes large.
+    pub(super) is_open: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -29,22 +30,35 @@ impl SharedVerdicts {
 
 /// The judge of a served machine, if its protocol has a specification.
 #[cfg(feature = "built-in")]
-fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
+fn judge_of<M: Machine>(protocol: &str) -> Option<Box<dyn Judge<M>>> {
     use std::any::Any;
 
     use quorate_models::raft::abstraction::{self as raft, Voters};
-    use quorate_protocols::consensus::raft::server::Server;
+    use quorate_models::{cap, pbft, rebalance, register, store};
+    use quorate_protocols::consensus::raft::server::Server as RaftServer;
+    use quorate_protocols::storage::store::server::Server as StoreServer;
 
     fn erased<M: Machine>(judge: impl Judge<M>) -> Box<dyn Any> {
         Box::new(Box::new(judge) as Box<dyn Judge<M>>)
     }
-    let all = [erased(raft::refinement::<Server>(Voters::Changing))];
+    // This protocol has the same machine as `cap-cp`, with other settings.
+    if protocol == quorate_server::served::BuiltIn::CapAp.name() {
+        return None;
+    }
+    let all = [
+        erased(register::refinement()),
+        erased(raft::refinement::<RaftServer>(Voters::Changing).and(raft::reads::refinement())),
+        erased(pbft::refinement::<super::keys::HashKeys>()),
+        erased(store::refinement::<StoreServer>()),
+        erased(rebalance::refinement()),
+        erased(cap::refinement()),
+    ];
     let mut found = all.into_iter().filter_map(|it| it.downcast().ok());
     found.next().map(|judge| *judge)
 }
 
 #[cfg(not(feature = "built-in"))]
-fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
+fn judge_of<M: Machine>(_: &str) -> Option<Box<dyn Judge<M>>> {
     None
 }
 
@@ -70,10 +84,15 @@ fn running<M: Machine>(state: &State<M>) -> StateRef<'_, M> {
 }
 
 impl<M: Machine> Referee<M> {
-    /// The referee of a node in a cluster of `nodes`, or `None` if `M` has no specification.
-    pub(super) fn new(node: NodeId, nodes: NodeSet, verdicts: &SharedVerdicts) -> Option<Self> {
+    /// The referee of a node in a cluster of `nodes`, or `None` if the protocol has no specification.
+    pub(super) fn new(
+        protocol: &str,
+        node: NodeId,
+        nodes: NodeSet,
+        verdicts: &SharedVerdicts,
+    ) -> Option<Self> {
         Some(Self {
-            judge: judge_of()?,
+            judge: judge_of(protocol)?,
             node,
             nodes,
             verdicts: verdicts.clone(),
@@ -88,7 +107,7 @@ impl<M: Machine> Referee<M> {
     pub(super) fn boot(&self, machine: &M, disk: &M::Durable) -> (State<M>, Vec<Output<M>>) {
         let (mut durable, mut out) = (disk.clone(), Outbox::default());
         let volatile = machine.boot(&mut durable, &mut out);
-        let (state, outputs) = (State { durable, volatile }, Vec::from_iter(out.drain()));
+        let (state, outputs) = (State { durable, volatile }, out.drain().collect::<Vec<_>>());
         let before = StateRef {
             durable: disk,
             volatile: None,
@@ -106,7 +125,7 @@ impl<M: Machine> Referee<M> {
         out: &mut Outbox<M>,
         handler: impl FnOnce(&mut State<M>, Input<M>, &mut Outbox<M>),
     ) {
-        if self.verdicts.lock().is_closed {
+        if !self.verdicts.lock().is_open {
             return handler(state, input, out);
         }
         let (before, mut own) = (state.clone(), Outbox::default());
@@ -158,7 +177,7 @@ impl<M: Machine> Referee<M> {
         };
         let mut verdicts = self.verdicts.lock();
         verdicts.steps += 1;
-        if let (Err(reason), false) = (verdict, verdicts.is_closed) {
+        if let (Err(reason), true) = (verdict, verdicts.is_open) {
             let cause = match input {
                 Some(Input::Call(call)) => format!("is called with {call:?}"),
                 Some(Input::Message { from, message }) => {
@@ -168,7 +187,7 @@ impl<M: Machine> Referee<M> {
                 None => "starts".into(),
             };
             verdicts.refusal = Some(format!("when {} {cause}, {reason}", self.node));
-            verdicts.is_closed = true;
+            verdicts.is_open = false;
         }
     }
 }

@@ -136,10 +136,16 @@ struct Walker<M: Served> {
 impl<M: Served> Walker<M> {
     fn new(plan: Walk, factory: &Factory<M>, cluster: &Cluster) -> Result<Self, WalkError> {
         let verdicts = SharedVerdicts::default();
+        verdicts.lock().is_open = true;
         let node = |me: NodeId| {
             Some(Node {
                 machine: factory.machine(cluster, me),
-                referee: Referee::new(me, NodeSet::first(plan.members), &verdicts)?,
+                referee: Referee::new(
+                    plan.protocol.name(),
+                    me,
+                    NodeSet::first(plan.members),
+                    &verdicts,
+                )?,
                 state: None,
                 timers: BTreeMap::new(),
                 old_messages: Vec::new(),
@@ -175,25 +181,27 @@ impl<M: Served> Walker<M> {
         self.rng.usize(..count) == 0
     }
 
-    /// Faults and calls become rarer with more members, since each then causes more steps.
     fn take_turn(&mut self) {
         let size = self.nodes.len();
+        // Faults, calls and timeouts become rarer with more members and with more messages in
+        // flight. Otherwise a protocol that needs many messages for a call would never finish one.
+        let pace = size + self.network.len();
         let any = self.rng.usize(..size);
-        if self.one_in(200 * size) {
+        if self.one_in(200 * pace) {
             let all = NodeSet::first(size).iter();
             self.isolated = all.filter(|_| self.rng.usize(..3) == 0).collect();
-        } else if self.one_in(100 * size) {
+        } else if self.one_in(100 * pace) {
             self.walked.crashes += 1;
             let node = if self.rng.bool() { any } else { self.busy };
             self.boot(node);
-        } else if self.one_in(100 * size) {
+        } else if self.one_in(80 * pace) {
             let timer = self.rng.choice(self.nodes[any].timers.keys()).cloned();
             timer.into_iter().for_each(|timer| self.fire(any, timer));
-        } else if self.one_in(10 * size) {
+        } else if self.one_in(10 * pace) {
             self.call(any);
         } else if self.one_in(10) {
             self.deliver_old_message();
-        } else if self.network.is_empty() || self.one_in(50) {
+        } else if self.network.is_empty() || self.one_in(10 * pace + 1) {
             self.fire_next_timer();
         } else {
             let place = self.rng.usize(..self.network.len());
@@ -290,7 +298,7 @@ impl<M: Served> Walker<M> {
                 }
                 Output::CancelTimer(timer) => _ = node.timers.remove(&timer),
                 Output::Event(event) => {
-                    self.walked.answers += u64::from(M::call_id(&event).is_some())
+                    self.walked.answers += u64::from(M::call_id(&event).is_some());
                 }
             }
         }
