@@ -16,6 +16,10 @@ use quorate_checker::engine::{Options, Subsumption, Verdict, ignore_progress, se
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
 
+/// The allocator of `cargo model`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const RATIO_MAX: f64 = 1.6;
 
 /// The CPU time of this process, where the system tells it in hundredths of a second.

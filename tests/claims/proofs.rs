@@ -200,14 +200,17 @@ pub(super) fn evidence(
             caught.len(),
             protocol.bugs.len()
         )?;
-        text += "| the property that the bug violates | refused (step/steps) | not refused |\n|---|---|---|\n";
+        text += "| the property that the bug violates | refused (step/steps) | not refused |\n";
+        text += "|---|---|---|\n";
         let mut properties = Vec::new();
         for (property, _) in caught.iter().chain(&missed) {
             if !properties.contains(property) {
                 properties.push(*property);
                 let cell = |bugs: &[(&str, String)]| {
                     let own = bugs.iter().filter(|it| it.0 == *property);
-                    Vec::from_iter(own.map(|it| format!("`{}", it.1))).join(", ")
+                    own.map(|it| format!("`{}", it.1))
+                        .collect::<Vec<_>>()
+                        .join(", ")
                 };
                 writeln!(
                     text,

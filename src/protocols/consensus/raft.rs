@@ -15,6 +15,8 @@
 //! - **Guarantees.** Figure 3 of the paper: *Election Safety*, over the whole history: at most one
 //!   leader per term. *Leader Append-Only*. *Log Matching*. *Leader Completeness*. *State Machine
 //!   Safety*.
+//!   - For any size, State Machine Safety is proved of a specification, and the worlds check that
+//!     *each step refines the specification*: see `cargo model prove raft`.
 //!   - Replication: *committed entries survive* on a majority of disks. *match index is sound*: a
 //!     follower has all entries that its leader believes it to have. *only entries of its own term
 //!     are counted* when a leader commits. *a leader commits*: once a majority is up and the

@@ -222,7 +222,11 @@ impl<K: Keys> Facts<'_, '_, K> {
                 self.vote("commit", by, &assignment);
             }
         }
-        for vote in volatile.checkpoints.values().flat_map(|it| it.values()) {
+        for vote in volatile
+            .checkpoints
+            .values()
+            .flat_map(quorate_machine::Map::values)
+        {
             self.checkpoint(vote);
         }
         for change in volatile.view_changes.values() {

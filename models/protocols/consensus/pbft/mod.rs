@@ -700,7 +700,7 @@ fn obsolete_in_one_view<W: Into<AnyWorld>>(
         if 0 < done.inert && 0 < done.stays {
             return Ok(());
         }
-        Err(format!("nothing was proven: {done:?}").into())
+        Err(format!("nothing was checked: {done:?}").into())
     })
 }
 

@@ -253,7 +253,7 @@ impl<M: HasRaft> RaftAbstraction<M> {
         for position in unwritten.filter_map(|index| proposed.position(Index(index))) {
             view.fact("entry", (term.0, position.index.0, position.term.0));
         }
-        for (follower, progress) in leader.progress.iter() {
+        for (follower, progress) in &leader.progress {
             if progress.matching > Index(0) {
                 view.fact("stored", (*follower, term.0, progress.matching.0));
             }

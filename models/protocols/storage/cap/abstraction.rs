@@ -42,7 +42,7 @@ impl KeyPaxos for Cap {
 
     fn keys(step: &Step<'_, Self>) -> BTreeSet<String> {
         let (old, new) = (&step.before.durable.versions, &step.after.durable.versions);
-        let mut keys = BTreeSet::from_iter(differences(old, new));
+        let mut keys = differences(old, new).collect::<BTreeSet<_>>();
         let none = Map::new();
         let [old, new] =
             [&step.before, &step.after].map(|it| it.volatile.map_or(&none, |it| &it.pending));
@@ -80,7 +80,9 @@ impl KeyPaxos for Cap {
                 Some(volatile) => id(volatile.next) - 1,
                 None => pair(durable.incarnation, 0),
             },
-            rounds: Vec::from_iter(pending.map(|(number, it)| round(id(*number), it))),
+            rounds: pending
+                .map(|(number, it)| round(id(*number), it))
+                .collect::<Vec<_>>(),
         }
     }
 

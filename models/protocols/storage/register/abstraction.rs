@@ -28,7 +28,7 @@ const IDS_PER_BOOT: u64 = 1_000_000_000_000;
 pub fn refinement() -> Refinement<OneKey> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Register>| {
         let keys = keys(step).into_iter();
-        Vec::from_iter(keys.map(|key| OneKey::new(key, step)))
+        keys.map(|key| OneKey::new(key, step)).collect::<Vec<_>>()
     })
 }
 

@@ -225,7 +225,10 @@ impl<M: KeyPaxos> Key<M> {
             names.insert(String::new());
         }
         let mut answers = M::answers(step);
-        let mut keys = Vec::from_iter(names.into_iter().map(|name| Self::new(step, name)));
+        let mut keys = names
+            .into_iter()
+            .map(|name| Self::new(step, name))
+            .collect::<Vec<_>>();
         for key in &mut keys {
             key.take_answers(&mut answers);
         }

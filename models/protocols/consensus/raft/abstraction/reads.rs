@@ -74,7 +74,7 @@ struct Answer {
     reply: Value,
 }
 
-/// What a member knows of a call that it answers.
+/// A member's knowledge of a call that it answers.
 enum Known<'a, M: HasRaft> {
     Read(&'a Query<M>),
     Command,

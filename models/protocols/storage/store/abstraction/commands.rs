@@ -59,7 +59,10 @@ impl Dictionary {
             let results = possible
                 .iter()
                 .map(|it| request.operation.apply(it.as_ref()));
-            let executed = Vec::from_iter(results.filter(|it| it.1 == *reply).map(|it| it.0));
+            let executed = results
+                .filter(|it| it.1 == *reply)
+                .map(|it| it.0)
+                .collect::<Vec<_>>();
             if !request.has_id {
                 possible.clear();
             }
