@@ -179,6 +179,11 @@ impl SimulatedDisk {
         self.0.borrow_mut().next_write_fails = true;
     }
 
+    /// Withdraws the failure of the next write, if that write has not come yet.
+    pub(super) fn spare_next_write(&self) {
+        self.0.borrow_mut().next_write_fails = false;
+    }
+
     /// Flips a bit of a record in the journal. Returns false if the chosen file has no record yet.
     pub(super) fn flip_bit(&self, rng: &mut Rng) -> bool {
         let mut content = self.0.borrow_mut();

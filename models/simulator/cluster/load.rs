@@ -106,6 +106,10 @@ impl Simulation {
     /// Simulated members open their sessions on demand. So a member that had nothing to send may
     /// still have a session with an earlier boot of its peer, in which its next message is lost.
     fn rest(&mut self) -> Result<(), Violation> {
+        // A member that has written nothing since its disk was to fail would stop during the load.
+        for host in &self.nodes {
+            host.disk.spare_next_write();
+        }
         if self.setup.has_keys && self.nodes.iter().any(|host| host.boots > 1) {
             self.wait(SESSION_IDLE_MAX)?;
         }
