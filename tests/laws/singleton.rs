@@ -66,6 +66,30 @@ fn by_a_majority_the_smaller_side_does_not_run_at_all() {
 }
 
 #[test]
+fn a_worker_follows_the_line_that_the_authority_reports() {
+    let runs = |me, front, unable| {
+        let message = Message::Pong {
+            number: 1,
+            unable,
+            front: NodeId(front),
+            is_holder: false,
+        };
+        let from = AUTHORITY;
+        let inputs = [
+            Input::Call(sees(&[0, 1])),
+            Input::Timer(Timer::Ping),
+            Input::Message { from, message },
+            Input::Timer(Timer::Settle),
+        ];
+        events_of(&node(me, Rules::KeepMajority), inputs).contains(&Event::Decided(Role::Runs))
+    };
+    assert!(runs(1, 1, NodeSet::EMPTY));
+    assert!(!runs(0, 1, NodeSet::EMPTY));
+    assert!(runs(0, 2, NodeSet::EMPTY), "the line is cyclic");
+    assert!(runs(0, 1, NodeId(1).into()), "no other worker is able");
+}
+
+#[test]
 fn requests_of_the_node_itself_return_no_reply() {
     let granted = lease::Message::Granted {
         request: RequestId {
@@ -127,9 +151,11 @@ fn one_move() -> impl Strategy<Value = Move<Singleton>> {
     };
     let ping =
         (0..8_u64, any::<bool>()).prop_map(|(number, is_able)| Message::Ping { number, is_able });
-    let pong = (0..8_u64, 0..3_usize).prop_map(|(number, count)| Message::Pong {
+    let pong = (0..8_u64, 0..3_usize, 0..4_u64).prop_map(|(number, count, front)| Message::Pong {
         number,
         unable: NodeSet::first(count),
+        front: NodeId(front),
+        is_holder: front == 0,
     });
     let message = prop_oneof![
         4 => crate::lease::some_message().prop_map(Message::Lease),

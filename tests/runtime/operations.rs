@@ -459,13 +459,17 @@ fn a_large_membership_cluster_detects_deaths_and_replaces_a_worker() {
             .iter()
             .all(|it| view.contains(&format!("n{it} {status}")))
     };
-    eventually("a write", || members.ask(0, "SET colour green") == "OK");
+    eventually("a write", || {
+        (0..last).any(|id| members.ask(id, "SET colour green") == "OK")
+    });
     members.kill(0);
     members.kill(last);
     everywhere(&members, &workers, "two deaths", |id| {
         holds(&members, id, "dead")
     });
-    eventually("a successor", || members.ask(1, "SET colour blue") == "OK");
+    eventually("a write at a survivor", || {
+        (1..last).any(|id| members.ask(id, "SET colour blue") == "OK")
+    });
     assert_eq!(members.info(count - 1, "written"), "colour=blue");
     fs::remove_dir_all(journal(&members, last)).unwrap();
     members.serve(0, "");

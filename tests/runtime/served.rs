@@ -217,13 +217,17 @@ fn gossip_serves_both_sides_of_a_partition_and_keeps_both_writes() {
 }
 
 #[test]
-fn the_lowest_live_member_runs_the_singleton_service() {
+fn one_worker_runs_the_singleton_service() {
     let mut members = Members::start("membership", 4, "--chaos");
-    eventually("a service", || members.ask(0, "SET colour green") == "OK");
-    assert_ne!(members.info(0, "token"), "none");
+    eventually("a service, to which the other worker refers", || {
+        (0..2).any(|id| {
+            let referral = format!("NOTLEADER n{id} {}", members.addresses()[id]);
+            members.ask(id, "SET colour green") == "OK"
+                && members.info(id, "token") != "none"
+                && members.ask(1 - id, "SET colour green") == referral
+        })
+    });
     assert_eq!(members.info(3, "written"), "colour=green");
-    let elsewhere = format!("NOTLEADER n0 {}", members.addresses()[0]);
-    assert_eq!(members.ask(1, "SET colour red"), elsewhere);
     let refusal = members.ask(0, "GET colour");
     let expected = "REFUSED membership has no get: ";
     assert!(refusal.starts_with(expected), "{refusal}");
@@ -241,7 +245,9 @@ fn the_lowest_live_member_runs_the_singleton_service() {
     eventually("a detected failure", || sees(&members, "n1 dead "));
     members.serve(1, "");
     eventually("a new incarnation", || sees(&members, "n1 alive "));
-    eventually("the service", || members.ask(0, "SET colour blue") == "OK");
+    eventually("the service", || {
+        (0..2).any(|id| members.ask(id, "SET colour blue") == "OK")
+    });
     assert_eq!(members.info(3, "written"), "colour=blue");
 }
 

@@ -4,8 +4,7 @@
 //! - Every client gets its share of the calls.
 //! - The items that members keep besides live data level off.
 //! - A member that is slow, or keeps restarting, does not take the service from the others. Calls
-//!   may then fail, but each client must succeed with most of its calls. One protocol promises
-//!   less: see `Promises::serves_beside`.
+//!   may then fail, but each client must succeed with most of its calls.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -91,9 +90,7 @@ impl Simulation {
         self.loading = None;
         self.finish_scripts(2 * FAILOVER_MAX)?;
         let calls = &self.history[first..];
-        let promises = self.plan.protocol.promises();
         let judged = match troubled {
-            Some((node, nuisance)) if !promises.serves_beside(node, nuisance) => Ok(()),
             Some(_) => is_mostly_served(calls, load),
             None => has_no_errors(calls, load).and_then(|()| is_fair(calls, load)),
         };

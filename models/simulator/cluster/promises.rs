@@ -3,16 +3,7 @@
 //! The workload names no protocol. It learns the commands from the machine, and the rest from the
 //! protocol's profile and from this table.
 
-use std::time::Duration;
-
 use quorate_server::served::BuiltIn;
-
-use super::schedule::Nuisance;
-
-/// A quarter of the default `term_ms` of `membership`. A longer round trip lets a lease lapse.
-const LEASE_ROUND_TRIP_MAX: Duration = Duration::from_millis(250);
-/// The default `settle_ms` of `membership`. A worker that stays up for longer may take the service.
-const SETTLE: Duration = Duration::from_millis(400);
 
 /// The consistency guarantee of a protocol, against which the history of all its clients is
 /// checked.
@@ -140,20 +131,6 @@ impl Promises {
                 concurrency: Concurrency::OneClient,
                 ..usual
             },
-        }
-    }
-
-    /// True if most calls must succeed while this member is in this trouble.
-    ///
-    /// A single service belongs to its lowest worker whenever that worker answers pings. No other
-    /// worker stands in for one that is too slow to keep a lease, or that keeps taking it back.
-    pub(super) fn serves_beside(self, node: usize, nuisance: Nuisance) -> bool {
-        if self.guarantee != Guarantee::SingleService || node != 0 {
-            return true;
-        }
-        match nuisance {
-            Nuisance::Slow(delay) => 2 * delay <= LEASE_ROUND_TRIP_MAX,
-            Nuisance::Restarts(interval) => interval <= SETTLE,
         }
     }
 }

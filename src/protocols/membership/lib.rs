@@ -4,11 +4,14 @@
 //! module combines the other membership protocols into the machine that is deployed. Each *worker*
 //! runs [SWIM](swim) and, on top of it, the [singleton service](singleton). Whenever SWIM's view of
 //! the live members changes, the service gets the new view. A [resolver](split_brain) decides which
-//! side of a partition stays active, the worker with the lowest id on that side acquires a
+//! side of a partition stays active, and the worker that is first in *line* on that side acquires a
 //! [`lease`], whose fencing token each write carries. Two further nodes do not take part in SWIM:
 //! the *authority*, which grants leases, and the *resource*, which the service writes to. A worker
-//! that cannot reach both of them *gives way*: it leaves the service to the worker with the next
-//! higher id.
+//! that cannot reach both of them *gives way*: it leaves the service to the next worker in line.
+//!
+//! The line has the cyclic order of the ids, and at first begins at the lowest. A worker that takes
+//! over the lease moves to the front, and a worker that loses a lease moves to the back. So a
+//! worker that is too slow to renew, or that keeps restarting, leaves the service to a healthy one.
 //!
 //! SWIM supports up to 1,000 workers. Those with the ids 0 to 63 are *candidates*: only they may
 //! run the service, and only they count when the resolver compares sides. The other workers only
@@ -21,30 +24,29 @@
 //!   singleton.
 //! - **Guarantees.** *one writer per epoch* and *accepted tokens never decrease*, whatever SWIM
 //!   believes. *the service has the view of SWIM*: the service gets each new view in the step in
-//!   which SWIM's view changes. *the service runs again*: once faults end and every node is up, the
-//!   lowest worker runs and holds the lease, whichever nodes had crashed or were believed dead.
-//!   With the settings of [`Membership::new`], *the majority runs the service*: once its view has
-//!   settled, a worker runs the service if and only if it has the lowest id on a side that has more
+//!   which SWIM's view changes. *the service runs again*: once faults end and every node is up, one
+//!   worker runs and holds the lease, whichever nodes had crashed or were believed dead. With the
+//!   settings of [`Membership::new`], *the majority runs the service*: once its view has settled, a
+//!   worker runs the service if and only if it is the first in line on a side that has more
 //!   than half of the candidates, or exactly half including the first candidate. Workers that give
 //!   way count towards that majority, but are never chosen. *serves while a cut lasts*: while one
 //!   link is down in one direction or both, or one worker cannot receive, cannot send or is
 //!   isolated, a worker of the majority runs the service and keeps it. *a pending write is freed*,
 //!   even if no worker reaches the resource. *a healthy cluster is stable*: without a fault, the
-//!   first lease is renewed and no worker is suspected. *only workers take part in SWIM*.
+//!   first lease is renewed and no worker is suspected. *only workers take part in SWIM*. *a
+//!   successor keeps the service* when the worker that gave way to it returns.
 //! - **Assumes.** The assumptions of the parts. The first two guarantees assume only that disks
 //!   keep what they acknowledged.
 //! - **Leaves out.** Workers that join later, and workers that leave permanently: a dead worker
 //!   still counts towards the majority. Reachability between other workers: a node assumes that
 //!   every worker it believes alive sees the same workers. Where this is wrong two sides may decide
 //!   to run, and the lease then admits only one of them. Replicas of the authority and of the
-//!   resource: the service runs nowhere while no worker of the majority reaches both. Standing in
-//!   for a lowest worker that answers pings but is too slow to keep a lease, or that keeps
-//!   restarting and taking the service back.
+//!   resource: the service runs nowhere while no worker of the majority reaches both.
 //! - **Limits of the check.** The worlds `membership/served-*` have the settings of
 //!   [`Membership::new`] and two or three workers. At most one probe fails in them, and the worlds
 //!   with three workers begin after that failure. No world has a worker that is not a candidate.
 //!   Only in `membership/served-giving-way` do workers ping the authority and the resource before
-//!   faults have ended.
+//!   faults have ended. Only the simulator has slow workers, and workers that keep restarting.
 //!
 //! # What is stored, and what frees it
 //!

@@ -6,9 +6,12 @@
 //! it acquires a [`lease`] from an *authority*, and keeps renewing the lease. The node's writes
 //! carry the lease's fencing token, so that the resource refuses writes of earlier holders.
 //!
-//! The node that should run is the one with the lowest id, on its side of a partition, that reaches
-//! both the authority and the resource. Workers test those links by pings: see
-//! [`Singleton::ping_ms`].
+//! The workers stand in a *line*, in the cyclic order of their ids. The node that should run is the
+//! first in line, on its side of a partition, that reaches both the authority and the resource.
+//! Workers test those links by pings: see [`Singleton::ping_ms`]. At first the line begins at the
+//! lowest id. A worker that takes over the lease moves to the front, and so keeps the service while
+//! it renews. A worker that loses a lease, as a slow or restarting one does, moves to the back. The
+//! authority keeps the line, and reports it in its answers to pings. Without pings it never moves.
 //!
 //! There are thus three defences: the resolver, the lease and the fencing token. Each makes it
 //! rarer that the next one is needed. Safety at the resource depends only on the token, so the
@@ -20,9 +23,9 @@
 //! - **Guarantees.** *one writer per epoch*: the resource accepts writes with a given token from
 //!   only one node. *accepted tokens never decrease*. *no service after stepping aside*: a node
 //!   that has decided not to run accepts no writes of its application from then on. *the service
-//!   runs again*: once the detectors see every node, the lowest node runs, whatever they reported
+//!   runs again*: once the detectors see every node, the first in line runs, whatever they reported
 //!   before and whichever node crashed. *a survivor takes over* from a node that stays down. *roles
-//!   follow the view*: a node runs only if it has the lowest id on a side that its [`Strategy`]
+//!   follow the view*: a node runs only if it is the first in line on a side that its [`Strategy`]
 //!   keeps active, not counting the nodes that give way. *only a running node asks for the lease*,
 //!   and it asks until it has used up [`Singleton::requests_max`]. *serves while a cut lasts*: with
 //!   pings, a node that does not reach the authority or the resource in both directions gives way
@@ -41,7 +44,7 @@
 //! | item | what frees or bounds it |
 //! |---|---|
 //! | the detector's last view | the next view replaces it |
-//! | the state of the [links](Links) | three numbers and a set of at most 64 workers |
+//! | the state of the [links](Links) | four numbers, a flag and a set of at most 64 workers |
 //! | the grant and the requests | see [`lease`] |
 //! | the pending write | its answer, or the end of the lease after the node has given way |
 
@@ -81,8 +84,8 @@ pub struct Singleton {
     /// worker gives way to the next one if more than [`UNANSWERED_MAX`] pings in a row are not
     /// answered, so a round trip must take fewer intervals than that.
     ///
-    /// With `None` no worker gives way, and the service runs nowhere while the lowest worker is
-    /// cut off from the authority or from the resource.
+    /// With `None` no worker gives way and the line never moves. The service then runs nowhere
+    /// while the lowest worker is too slow, or is cut off from the authority or from the resource.
     pub ping_ms: Option<u32>,
 }
 
@@ -123,6 +126,10 @@ pub enum Message {
         number: u64,
         /// From the authority: the workers that are unable to run the service.
         unable: NodeSet,
+        /// From the authority: the id at which the line of workers begins.
+        front: NodeId,
+        /// From the authority: true if the lease is granted to the receiver.
+        is_holder: bool,
     },
 }
 
@@ -202,9 +209,10 @@ impl Machine for Singleton {
         let mut inner_out = Outbox::default();
         let lease = self.lease.boot(durable, &mut inner_out);
         forward(&mut inner_out, out);
-        self.watch_links(out);
+        let links = self.watch_links(&durable.authority, out);
         Volatile {
             lease,
+            links,
             ..Volatile::default()
         }
     }
@@ -242,7 +250,12 @@ impl Machine for Singleton {
                 lease.on_message(state, from, message, out);
             }),
             Message::Ping { number, is_able } => self.on_ping(state, from, number, is_able, out),
-            Message::Pong { number, unable } => self.on_pong(state, from, number, unable, out),
+            Message::Pong {
+                number,
+                unable,
+                front,
+                is_holder,
+            } => self.on_pong(state, from, number, (unable, front, is_holder), out),
         }
     }
 
@@ -311,11 +324,10 @@ impl Singleton {
         })
     }
 
-    /// True if this node has the lowest id on its side, ignoring the nodes in `passed_over`. Those
-    /// nodes still count towards the size of the side.
-    fn is_chosen(view: &View, passed_over: NodeSet) -> bool {
-        let side = view.side().unwrap_or_default();
-        side.difference(passed_over).iter().next() == Some(view.me)
+    /// True if this node is the first in line on its side, ignoring the nodes that are passed over.
+    /// Those nodes still count towards the size of the side.
+    fn is_chosen(view: &View, links: &Links) -> bool {
+        links.chosen(view.side().unwrap_or_default()) == Some(view.me)
     }
 
     /// Decides this node's role from the detector's view, which has become stable.
@@ -323,7 +335,7 @@ impl Singleton {
         let Some(view) = self.view(&state.volatile) else {
             return;
         };
-        let is_chosen = Self::is_chosen(&view, state.volatile.links.passed_over);
+        let is_chosen = Self::is_chosen(&view, &state.volatile.links);
         let role = match resolve(&self.strategy, &view) {
             Verdict::Stay | Verdict::Contend(Turn::First) if is_chosen => Role::Runs,
             Verdict::Contend(Turn::Second) if is_chosen => Role::Second,
@@ -365,6 +377,7 @@ impl Singleton {
             &state.volatile.lease.acquiring,
         ) {
             (Some(holding), _) if holding.renewing.is_none() => lease::Call::Renew { call_id },
+            (None, None) if self.awaits_turn(&state.volatile) => return,
             (None, None) => lease::Call::Acquire { call_id },
             (Some(_), _) | (None, Some(_)) => return, // A request is in progress.
         };
@@ -381,6 +394,7 @@ impl Singleton {
         out: &mut Outbox<Self>,
         step: impl FnOnce(&Lease, &mut State<Lease>, &mut Outbox<Lease>),
     ) {
+        let before = links::current_lease(&state.durable.authority);
         let mut inner = State {
             durable: core::mem::take(&mut state.durable),
             volatile: core::mem::take(&mut state.volatile.lease),
@@ -389,6 +403,7 @@ impl Singleton {
         step(&self.lease, &mut inner, &mut inner_out);
         state.durable = inner.durable;
         state.volatile.lease = inner.volatile;
+        self.move_line(state, before);
         forward(&mut inner_out, out);
     }
 }

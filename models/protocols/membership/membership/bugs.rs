@@ -28,9 +28,8 @@ pub(super) enum Bug {
     NeverGivesWay,
     /// A worker counts the authority's answer to a ping as an answer from the resource, too.
     IgnoresResource,
-    /// A worker that has given up the service because its pings went unanswered tries again after a
-    /// while, although there is still no answer.
-    ReturnsUnanswered,
+    /// The line of workers always begins at the lowest id.
+    LowestTakesBack,
 }
 
 impl Modification<Membership> for Bug {
@@ -87,11 +86,8 @@ impl Modification<Membership> for Bug {
                 links.answered_by_resource = links.answered_by_authority;
                 Some(input)
             }
-            (Self::ReturnsUnanswered, input) => {
-                let links = &mut state.volatile.singleton.links;
-                if links.answered_by_resource + 20 < links.pings {
-                    links.answered_by_resource = links.pings;
-                }
+            (Self::LowestTakesBack, input) => {
+                state.volatile.singleton.links.front = NodeId(0);
                 Some(input)
             }
             (_, input) => Some(input),
@@ -120,7 +116,7 @@ impl Modification<Membership> for Bug {
             | Self::NeverRenews
             | Self::NeverGivesWay
             | Self::IgnoresResource
-            | Self::ReturnsUnanswered => false,
+            | Self::LowestTakesBack => false,
         };
         if is_withheld {
             *after = before.clone();

@@ -287,7 +287,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         outcome: Outcome::Written,
     }));
     world
-        .recovers_with(RUNS_AGAIN, ROUNDS, lowest_runs, |recovery| {
+        .recovers_with(RUNS_AGAIN, ROUNDS, first_runs, |recovery| {
             let recovery = recovery
                 .without_history()
                 .without_calls()
@@ -335,16 +335,23 @@ fn writing(name: &str, bounds: Bounds) -> Model {
         })
 }
 
-/// True if every write has returned, and only the lowest running worker runs the service, under the
-/// latest lease.
-fn lowest_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
+/// True if every write has returned, and only the running worker that is first in the authority's
+/// line runs the service, under the latest lease.
+fn first_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
     let count = snapshot.nodes().len() - 2;
     let authority = snapshot.nodes().nth(count);
     let last = authority
         .and_then(NodeState::durable)
         .map(|durable| durable.lease.authority.epoch);
-    let workers = snapshot.nodes().take(count);
-    let mut services = workers.filter_map(|node| Some(&node.up()?.volatile.singleton));
+    let front = authority
+        .and_then(NodeState::up)
+        .map_or(NodeId(0), |node| node.volatile.singleton.links.front);
+    let workers = NodeSet::first(count);
+    let mut line: Vec<_> = (snapshot.running())
+        .filter(|(id, _)| workers.contains(*id))
+        .collect();
+    line.sort_by_key(|(id, _)| *id < front);
+    let mut services = line.iter().map(|(_, node)| &node.volatile.singleton);
     nobody_waits(snapshot.clients)
         && services.next().is_some_and(|service| {
             service.role == Role::Runs

@@ -8,7 +8,7 @@
 //! state, to check progress.
 
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, deliver, fire, pattern};
-use quorate_membership::singleton::{self, Role};
+use quorate_membership::singleton::{self, Links, Role};
 use quorate_membership::split_brain::Roster;
 use quorate_membership::swim::{self, MemberState, Status};
 use quorate_membership::{Call, Event, Membership, Message, Timer, lease};
@@ -16,16 +16,18 @@ use quorate_membership::{Call, Event, Membership, Message, Timer, lease};
 use super::bugs::Bug;
 use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, live_workers};
 use crate::prelude::*;
-use crate::singleton::{SERVES, has_its_timers, linked_workers, role_in};
+use crate::singleton::{SERVES, first_in_line, has_its_timers, linked_workers, role_in};
 use crate::trials::steps::{Inputs, Rule, VariantState, with_rules};
 
-/// Once SWIM's view has been stable for the settling time, the worker with the lowest id in a
-/// majority runs the service, and no other worker does.
+/// Once SWIM's view has been stable for the settling time, the worker that is first in line in a
+/// majority runs the service, and no other worker does. Only leases move the line.
 const MAJORITY: &str = "the majority runs the service";
 /// The authority and the resource neither appear in SWIM's views nor receive SWIM's messages.
 const WORKERS_ONLY: &str = "only workers take part in SWIM";
 /// Without a fault, the lowest worker renews its first lease forever, and nobody is suspected.
 const STABLE: &str = "a healthy cluster is stable";
+/// A worker that has taken over renews its lease forever, although a lower worker is able again.
+const KEEPS: &str = "a successor keeps the service";
 /// Under every cut, a write that waits for the resource is answered.
 const WRITE_FREED: &str = "a pending write is freed";
 
@@ -87,6 +89,23 @@ fn extra_inputs(
     inputs
 }
 
+/// The front of the authority's line after a step.
+fn expected_front(step: &Step<'_>) -> NodeId {
+    let front = step.before.volatile.singleton.links.front;
+    let grant = step.before.durable.lease.authority.grant.as_ref();
+    let of_lease = step.events.iter().find_map(|event| match event {
+        Event::Singleton(singleton::Event::Lease(event)) => Some(event),
+        Event::Singleton(_) | Event::Swim(_) => None,
+    });
+    match (grant, of_lease) {
+        (Some(lost), Some(lease::Event::Expired { .. } | lease::Event::Leased { .. })) => {
+            NodeId(lost.to.0 + 1)
+        }
+        (None, Some(lease::Event::Leased { to, .. })) if to.0 + 1 != front.0 => *to,
+        _ => front,
+    }
+}
+
 fn majority_runs(step: &Step<'_>) -> bool {
     let singleton = &step.machine.singleton;
     let after = &step.after.volatile;
@@ -100,6 +119,7 @@ fn majority_runs(step: &Step<'_>) -> bool {
         if singleton.lease.me == singleton.lease.authority {
             // The authority watches each worker that it does not pass over already.
             expected.links.passed_over = after.singleton.links.passed_over;
+            expected.links.front = expected_front(step);
             let watched = up.difference(expected.links.passed_over).iter();
             timers.extend(watched.map(|it| Timer::Singleton(singleton::Timer::Silence(it))));
         }
@@ -120,13 +140,11 @@ fn majority_runs(step: &Step<'_>) -> bool {
     let keeps_pinging = of_service.remove(&singleton::Timer::Ping);
     let is_settled = !step.timers.contains(&settle);
     let before = &step.before.volatile;
-    let passed_over = after.singleton.links.passed_over;
-    let is_chosen = |passed_over: NodeSet| {
-        seen.difference(passed_over).iter().next() == Some(singleton.lease.me)
-    };
+    let links = &after.singleton.links;
+    let is_chosen = |links: &Links| first_in_line(seen, links) == Some(singleton.lease.me);
     let has_changed = seen != live_workers(&before.swim)
-        || is_chosen(passed_over) != is_chosen(before.singleton.links.passed_over);
-    let role = role_in(singleton, roster, &reports, passed_over);
+        || is_chosen(links) != is_chosen(&before.singleton.links);
+    let role = role_in(singleton, roster, &reports, links);
     // A view that does not change must not postpone the decision.
     step.started.contains(&settle) == has_changed
         && (!is_settled || after.singleton.role == role)
@@ -348,14 +366,34 @@ const UNANSWERED: &[PrefixStep<Message, Timer>] = &[
     deliver(N2, N1, pattern!(_)),
 ];
 
-/// A world that begins after [`UNANSWERED`]. Recoveries must bring the service back.
-fn giving_way(name: &str) -> Model {
+/// The number of the request that began the second worker's term, if that worker holds the second
+/// lease and the authority has not ended it.
+fn successors_term(state: &Snapshot<'_, Variant<Membership>, History>) -> Option<u64> {
+    let authority = &state.node(N2)?.durable()?.lease.authority;
+    let second = &state.node(N1)?.up()?.volatile.singleton;
+    let holding = second.lease.holding.as_ref()?;
+    let is_current = authority.grant.is_some() && authority.epoch == holding.epoch;
+    (is_current && holding.epoch == lease::Epoch(2)).then_some(holding.number)
+}
+
+/// A world that begins after [`UNANSWERED`]. In recoveries the first worker's pings are answered.
+fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
     let bounds = Bounds {
         pings: &[5, 1],
         ..TWO
     };
-    world(name, bounds, &Variant::correct)
+    world(name, bounds, make)
         .begins_after(UNANSWERED)
+        .recovers_with(
+            KEEPS,
+            Duration::from_secs(6),
+            |state| successors_term(state).is_some_and(|number| 10 <= number),
+            |recovery| {
+                recovery
+                    .without_history()
+                    .when(|state| successors_term(state).is_some())
+            },
+        )
         .except(BELIEVED_DEAD)
         .never(PROBE)
         .never(RETRY)
@@ -384,7 +422,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
         }),
         Check::holds(|| {
-            giving_way("served-giving-way").describe(
+            giving_way("served-giving-way", &Variant::correct).describe(
                 "two workers as served; the first holds the lease, and gives way to the second \
                  because its pings are not answered",
             )
@@ -446,11 +484,9 @@ pub(super) fn bugs() -> Vec<Check> {
             serves_despite_cuts(world, vec![Cut::Link(NodeId(0), NodeId(3))])
                 .describe("the lowest worker stays chosen although it cannot reach the authority")
         }),
-        Check::violates(SERVES, || {
-            let world = decided("returns-unanswered", &with(Bug::ReturnsUnanswered));
-            serves_despite_cuts(world, all_cuts()).describe(
-                "a worker that does not reach the resource takes the service back again and again",
-            )
+        Check::violates(KEEPS, || {
+            giving_way("lowest-takes-back", &with(Bug::LowestTakesBack))
+                .describe("the lowest worker takes the service back whenever it answers pings")
         }),
         Check::violates(WRITE_FREED, || {
             frees_writes(decided("ignores-resource", &with(Bug::IgnoresResource))).describe(

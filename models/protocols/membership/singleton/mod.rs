@@ -21,7 +21,7 @@ mod rules;
 use bugs::Bug;
 pub use history::History;
 use rules::{ASKS, ROLES, RULES};
-pub(crate) use rules::{has_its_timers, role_in};
+pub(crate) use rules::{first_in_line, has_its_timers, role_in};
 
 use crate::prelude::*;
 use crate::trials::steps::{Inputs, with_rules};
@@ -33,7 +33,7 @@ pub const ONE_WRITER: &str = "one writer per epoch";
 pub const NEVER_FALL: &str = "accepted tokens never decrease";
 /// A node that has decided not to run the service accepts no write.
 const ASIDE: &str = "no service after stepping aside";
-/// Once the detectors see every node, the node with the lowest id runs the service.
+/// Once the detectors see every node, the node that is first in line runs the service.
 pub const RUNS_AGAIN: &str = "the service runs again";
 /// Once the second node sees that it is alone, it runs the service, unless the first still does.
 const TAKES_OVER: &str = "a survivor takes over";
@@ -256,7 +256,9 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
     let is_served = {
         let lease = lease.clone();
         move |state: &Snapshot<'_, Variant<Singleton>, History>, cut: &Cut| {
-            let chosen = linked_workers(cut, &lease).iter().next();
+            let authority = state.node(lease.authority).and_then(NodeState::up);
+            let linked = linked_workers(cut, &lease);
+            let chosen = authority.and_then(|it| first_in_line(linked, &it.volatile.links));
             chosen.and_then(|id| state.node(id)).is_some_and(runs)
         }
     };

@@ -2,7 +2,7 @@
 
 use quorate_membership::lease::{self, Outcome};
 use quorate_membership::singleton::{
-    Call, Event, REQUESTS_UNBOUNDED, Role, Singleton, Timer, Volatile,
+    Call, Event, Links, REQUESTS_UNBOUNDED, Role, Singleton, Timer, Volatile,
 };
 use quorate_membership::split_brain::{Alone, CHANGES_MAX, Roster, Strategy};
 
@@ -128,13 +128,20 @@ fn stays_active(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     }
 }
 
+/// The first worker of `side` that is not passed over, counting cyclically from the line's front.
+pub(crate) fn first_in_line(side: NodeSet, links: &Links) -> Option<NodeId> {
+    let from_front = side.iter().skip_while(|it| *it < links.front);
+    let mut line = from_front.chain(side);
+    line.find(|it| !links.passed_over.contains(*it))
+}
+
 /// The role that a node must take, given the members (`roster`) and the nodes that each reachable
-/// node reaches (`reports`). The workers in `passed_over` may not run the service.
+/// node reaches (`reports`). Of its side, only the [`first_in_line`] may run the service.
 pub(crate) fn role_in(
     singleton: &Singleton,
     roster: Roster,
     reports: &Reports,
-    passed_over: NodeSet,
+    links: &Links,
 ) -> Role {
     let heard: NodeSet = reports.keys().copied().collect();
     let is_on_side = |node: &NodeId| {
@@ -142,7 +149,7 @@ pub(crate) fn role_in(
     };
     let side: NodeSet = heard.iter().filter(is_on_side).collect();
     let is_direct = reports.values().all(|reached| reached.is_subset(heard));
-    if !is_direct || side.difference(passed_over).iter().next() != Some(singleton.lease.me) {
+    if !is_direct || first_in_line(side, links) != Some(singleton.lease.me) {
         return Role::Aside;
     }
     // Other sides may or may not count the members that are joining or leaving.
@@ -162,7 +169,7 @@ fn roles_follow_the_view(step: &Step<'_>) -> bool {
     let after = &step.after.volatile;
     let role = match (&step.input, &before.view) {
         (Input::Timer(Timer::Settle), Some((roster, reports))) => {
-            role_in(step.machine, *roster, reports, before.links.passed_over)
+            role_in(step.machine, *roster, reports, &before.links)
         }
         (Input::Timer(Timer::Turn), _) => Role::Runs,
         _ => before.role,

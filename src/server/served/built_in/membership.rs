@@ -27,7 +27,7 @@ use quorate_runtime::net::MEMBERS_MAX;
 pub(super) const PROFILE: Profile = Profile::new("membership", 3..=1_000);
 
 impl FromSettings for Membership {
-    const VERSION: &'static str = "membership/2";
+    const VERSION: &'static str = "membership/3";
     type ClusterParameters = MemberIds;
 
     fn cluster_parameters(cluster: &Cluster) -> MemberIds {
@@ -265,14 +265,15 @@ impl Members<Self> for Membership {
     }
 }
 
-/// Returns the worker that runs the service, as far as this node knows: the live worker with the
-/// lowest id, leaving out those whose links are down (`passed_over`). Returns `None` if that is
+/// Returns the worker that runs the service, as far as this node knows: the first live worker in
+/// the line, leaving out those whose links are down (`passed_over`). Returns `None` if that is
 /// `me`, because a client that is referred to the member it has asked would never try another.
 fn runner(me: NodeId, state: &State<Membership>) -> Option<NodeId> {
     let view = state.volatile.swim.view.iter();
-    let passed_over = state.volatile.singleton.links.passed_over;
-    let mut seen =
-        view.filter(|(node, member_state)| member_state.is_live() && !passed_over.contains(**node));
-    let lowest = seen.next().map(|(node, _)| *node);
-    lowest.filter(|node| *node != me)
+    let live = view.filter(|(_, member_state)| member_state.is_live());
+    let candidates = live
+        .map(|(node, _)| *node)
+        .take_while(|node| !NodeSet::from(*node).is_empty());
+    let chosen = state.volatile.singleton.links.chosen(candidates.collect());
+    chosen.filter(|node| *node != me)
 }
