@@ -12,8 +12,8 @@ use crate::prover::{Effort, GuardReport, Prover, Report};
 use crate::refinement::program::Program;
 use crate::source::{Source, SpecificationError};
 
-/// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in the
-/// folder of the source file that uses the macro, and the second may be empty.
+/// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in
+/// the folder of the source file that uses the macro, and the second may be empty.
 ///
 /// ```text
 /// static RAFT: Specification = specification!("raft");
@@ -179,7 +179,8 @@ impl Specification {
 #[cfg(feature = "refinement")]
 impl Specification {
     /// The actions that no step has needed so far, in any [`Refinement`](crate::Refinement) of this
-    /// specification in this process. Such an action describes nothing that the code was seen to do.
+    /// specification in this process. Such an action describes nothing that the code was seen to
+    /// do.
     ///
     /// # Errors
     ///

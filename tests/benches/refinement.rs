@@ -6,7 +6,8 @@
 //!
 //! Each world is searched twice in turn, with all its safety properties: once with refinement, and
 //! once without. The figures are CPU seconds, summed over the worlds of a protocol. The benchmark
-//! fails if the two searches count different states, or if the ratio of all sums exceeds the target.
+//! fails if the two searches count different states, or if the ratio of all sums exceeds the
+//! target.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -84,7 +84,8 @@ fn running<M: Machine>(state: &State<M>) -> StateRef<'_, M> {
 }
 
 impl<M: Machine> Referee<M> {
-    /// The referee of a node in a cluster of `nodes`, or `None` if the protocol has no specification.
+    /// The referee of a node in a cluster of `nodes`, or `None` if the protocol has no
+    /// specification.
     pub(super) fn new(
         protocol: &str,
         node: NodeId,

@@ -314,6 +314,7 @@ impl OneKey {
         add_as_of(cell.version(), Some(upto), view);
     }
 
+    #[expect(clippy::too_many_lines, reason = "an arm for each message")]
     fn message(&self, from: NodeId, to: NodeId, message: &Message, view: &mut View<'_>) {
         let is_ours = |operation: &OperationId| self.operations.contains(&(to, *operation));
         match message {
