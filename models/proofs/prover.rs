@@ -274,7 +274,9 @@ impl<'a> Prover<'a> {
 
 fn advice(cycle: Option<&str>) -> String {
     let remedy = "Mark invariants with `exists` as `hidden`, or split the step by a `lemma` that \
-                  is `using only` a few invariants.";
+                  is `using only` a few invariants.\n\
+                  If an invariant applies a function to the members of a quorum, use a ghost \
+                  relation instead.";
     match cycle {
         Some(cycle) => format!("The search need not end, because {cycle}.\n{remedy}"),
         None => format!("The search would end, but it is too large.\n{remedy}"),

@@ -108,7 +108,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&raft::abstraction::FIXED_VOTERS, &["raft"]),
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),
-        of(&store::SPECIFICATION, &["store", "cap"]),
+        of(&store::SPECIFICATION, &["store", "cap", "cap-cp"]),
         of(&pbft::SPECIFICATION, &["pbft"]),
     ]
 }

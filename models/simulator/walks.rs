@@ -21,12 +21,12 @@ pub struct WalkArguments {
     #[arg(long, default_value_t = 100_000)]
     steps: u64,
     /// The number of seeds.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Seed a bug into its protocol.
+    /// Seed a bug into its protocol. A walk has no runtime, so it refuses the bugs of the runtime.
     #[arg(long, value_enum)]
     bug: Option<Bug>,
 }
@@ -86,6 +86,9 @@ impl WalkArguments {
                     walked.old_messages
                 );
             }
+        }
+        if self.bug.is_some() {
+            println!("the bug was not found: walk further, unless no specification speaks of it");
         }
         Ok(ExitCode::SUCCESS)
     }

@@ -40,17 +40,15 @@ fn small_and_large_clusters_refine_their_specifications() {
 #[test]
 fn the_real_quorums_satisfy_the_axioms_at_every_size() {
     for protocol in SPECIFIED {
-        let mut sizes = 0;
-        for members in 1..=64 {
+        // PBFT is served with 4 to 25 members, and the other protocols with up to 64.
+        let largest = if protocol == BuiltIn::Pbft { 25 } else { 64 };
+        for members in 1..=largest {
+            let title = format!("{} with {members} members", protocol.name());
             match walk(protocol, members, 0).run() {
-                Ok(walked) => {
-                    assert_eq!(walked.refusal, None, "{members} of {}", protocol.name());
-                    sizes += 1;
-                }
-                Err(error) => assert!(members < 4, "{members} of {}: {error}", protocol.name()),
+                Ok(walked) => assert_eq!(walked.refusal, None, "{title}"),
+                Err(error) => assert!(members < 4, "{title}: {error}"),
             }
         }
-        assert!(sizes >= 61);
     }
 }
 

@@ -1,4 +1,4 @@
-# The quorum register is linearizable, for any number of nodes, operations and crashes.
+# The conditions that make the quorum register linearizable, for any number of nodes and crashes.
 # Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in Message-Passing Systems", 1995, with
 # several writers as in Lynch and Shvartsman, "Robust Emulation of Shared Memory", 1997.
 #
