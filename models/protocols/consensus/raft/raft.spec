@@ -70,7 +70,7 @@ action send(n: node, i: index, u: term) {
     require leader(n) & log(n, i, u)
     emit entry(term(n), i, u);  emit decided(term(n), commit(n))
 }
-action store(n: node, j, i: index, w, u: term) {      # replaces a conflicting entry and all after it
+action store(n: node, j, i: index, w, u: term) {   # replaces a conflicting entry and all after it
     require matches(n, j, w) & next(j, i) & entry(term(n), i, u) & !log(n, i, u) & commit(n) < i
     log(n, K, T) := log(n, K, T) & K < i | K = i & T = u
     last(n) := i;  last_term(n) := u
