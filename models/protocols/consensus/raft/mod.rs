@@ -15,6 +15,7 @@ use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
+use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::{Make, Variant};
@@ -780,7 +781,7 @@ fn obligations() -> Vec<Obligation> {
         }),
         Obligation::obsolete("obsolete with commits on conflict", || {
             let world = bugs::buggy(Bug::CommitsOnConflict, "", TWO, &[&[Put("A")]]);
-            drop_obsolete(world, TWO)
+            drop_obsolete(world.except(REFINES), TWO)
         }),
         // A crash loses the commit index, so messages that advance the commit index are not
         // obsolete. This world drops them anyway, and its obligation must be refuted.

@@ -9,6 +9,7 @@ use quorate_storage::cap::{
 };
 
 use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, pattern};
+use quorate_checker::refinement::REFINES;
 use quorate_checker::state::Client;
 use quorate_checker::world::AnyWorld;
 
@@ -649,12 +650,15 @@ fn obligations() -> Vec<Obligation> {
             ap(2, &[&[Put("A"), Delete, Get], &[Put("B")]], CRASH)
         }),
         Obligation::obsolete("obsolete to a seeded bug that rewrites", || {
-            buggy_rewriting(&[&[Put("A")]]).crashes(NodeSet::first(1), 1)
+            buggy_rewriting(&[&[Put("A")]])
+                .except(REFINES)
+                .crashes(NodeSet::first(1), 1)
         }),
         // A node that forgets its epoch may join that epoch again when an old query arrives, so the
         // query is not obsolete.
         Obligation::obsolete("answered queries are obsolete to a forgetful node", || {
             buggy_cp(Bug::ForgetsEpoch, &[&[Put("A")]], CRASH)
+                .except(REFINES)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),

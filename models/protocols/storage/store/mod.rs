@@ -8,6 +8,7 @@
 
 use std::ops::RangeFrom;
 
+use quorate_checker::refinement::REFINES;
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{
     Call, Durable, Event, Operation, RequestId, Role, Store, Term, Timeouts, Timer,
@@ -668,7 +669,9 @@ fn obligations() -> Vec<Obligation> {
             reduced(CRASH_OF_TWO, &[&[Put("A")]], &crash_stop)
         }),
         Obligation::symmetric("symmetric without fencing", || {
-            buggy(Bug::NoFencing, TWO, &[&[Put("A")]]).symmetric(TWO.all())
+            buggy(Bug::NoFencing, TWO, &[&[Put("A")]])
+                .except(REFINES)
+                .symmetric(TWO.all())
         }),
     ]
 }
