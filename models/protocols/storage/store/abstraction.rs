@@ -77,7 +77,8 @@ pub enum Owner {
 /// More than the largest id in a [`NodeSet`].
 const NODES: u64 = 256;
 
-/// The term with this number that only `leader` may lead. Such terms compare by number first.
+/// Packs a number and a leader into one term of the specification, so that no two nodes can lead
+/// the same term. The results are ordered by the number, and then by the leader's id.
 pub fn owned_term(number: u64, leader: NodeId) -> u64 {
     number.saturating_mul(NODES).saturating_add(leader.0)
 }
