@@ -8,6 +8,7 @@
 //! differs only by having more messages in flight; the states that remain are the *maximal* ones.
 //! It groups states by their *core*, which is a state without its messages.
 
+mod assertions;
 mod audit;
 mod counts;
 mod second_opinion;
@@ -162,6 +163,7 @@ enum Compared {
 /// The result of one search.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+#[must_use = "a property may be violated: read `mismatch`, or call `assert_holds`"]
 pub struct Report {
     /// The name of the protocol.
     pub protocol: String,

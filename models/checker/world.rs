@@ -42,6 +42,8 @@ pub mod variant;
 
 // The meaning of a world: its states, its actions and their effects, and its fair schedule.
 pub mod action;
+pub(crate) mod choices;
+mod connections;
 pub(crate) mod network;
 pub mod recovery;
 pub mod state;

@@ -8,20 +8,17 @@ use std::fmt::{self, Debug};
 use std::hash::Hash;
 use std::sync::{Arc, Mutex};
 
-use quorate_checker::check::{Check, Report, Settings};
-use quorate_checker::engine::ignore_progress;
-use quorate_checker::error::CheckError;
 use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::prefix::{Pattern, PrefixStep};
 use quorate_checker::scope::observed;
 use quorate_checker::state::Snapshot;
-use quorate_checker::world::{AnyWorld, World};
+use quorate_checker::world::World;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget};
 use crate::hosted::{Event, Timer};
-use crate::replay::{Cause, Outcome, Replay, Seeded, Step};
-use crate::states::{DRAWS_MAX, States};
+use crate::replay::{Cause, ConnectionBroke, Outcome, Replay, Seeded, Step};
+use crate::states::States;
 use crate::{Hosted, Input, Library, Opaque};
 
 /// A world whose nodes run the library `L`, with the history variable `H`.
@@ -47,8 +44,8 @@ pub struct Observer<H> {
     /// The history variable that was given to [`Cluster::world_with`].
     pub history: H,
     budgets: Vec<u32>,
-    /// True after a step that exceeded a timer's budget, or that interrupted a random draw. The
-    /// world assumes that this is false, so the search discards such steps.
+    /// True after a step that exceeded a timer's budget. The world assumes that this is false, so
+    /// the search discards such steps.
     is_excluded: bool,
 }
 
@@ -75,7 +72,7 @@ impl<L: Library, H: History<L>> Ghost<Hosted<L>> for Observer<H> {
         match *event {
             Event::View(view) => self.history.on_view(node, view.get()),
             Event::Spent(index) if self.budgets[index] > 0 => self.budgets[index] -= 1,
-            Event::Spent(_) | Event::Busy => self.is_excluded = true,
+            Event::Spent(_) => self.is_excluded = true,
         }
     }
 }
@@ -90,6 +87,7 @@ pub struct Cluster<L: Library> {
     bounds: Bounds<L>,
     clients: Vec<(NodeSet, Vec<Opaque>)>,
     prefix: Vec<PrefixStep<L::Message, L::Timer>>,
+    notices_broken_connections: bool,
 }
 
 impl<L: Library> Cluster<L> {
@@ -108,6 +106,7 @@ impl<L: Library> Cluster<L> {
             },
             clients: Vec::new(),
             prefix: Vec::new(),
+            notices_broken_connections: false,
         }
     }
 
@@ -174,6 +173,14 @@ impl<L: Library> Cluster<L> {
         self
     }
 
+    /// Calls [`Library::on_disconnect`] at both ends of a connection that breaks, at any later
+    /// time. The world needs `Network::Ordered`. [`World::notices_broken_connections`] says when a
+    /// connection breaks, and what it loses.
+    pub fn notices_broken_connections(mut self) -> Self {
+        self.notices_broken_connections = true;
+        self
+    }
+
     /// Seeds a bug that changes the disk from which a node restarts, such as a forgotten vote.
     /// A second call replaces the bug of the first.
     pub fn bug_at_restart(mut self, bug: fn(&mut L::Durable)) -> Self {
@@ -195,8 +202,8 @@ impl<L: Library> Cluster<L> {
 
     /// Builds a world whose properties may also read a history variable.
     ///
-    /// A world has only one assumption, and this world needs it for timer budgets and random draws.
-    /// Do not call `assuming` on the result.
+    /// A world has only one assumption, and timer budgets need it. If the cluster has any, do not
+    /// call `assuming` on the result.
     pub fn world_with<H: History<L>>(self, name: &str, history: H) -> LibraryWorld<L, H> {
         let nodes = self.seeded.nodes;
         let library: Arc<dyn Replay> = Arc::new(self.seeded);
@@ -229,13 +236,21 @@ impl<L: Library> Cluster<L> {
             .recovery_machines(unbounded)
             .begins_after_wrapped(
                 &self.prefix,
-                |message| Some(message.get()),
+                |message| message.downcast(),
                 Timer::of_library,
-            )
-            .assuming("steps are atomic", |observer| !observer.is_excluded)
-            .always(observed("`assuming` is not called again"), |it| {
-                !it.ghost.is_excluded
-            });
+            );
+        if !bounds.budgets.is_empty() {
+            world = world
+                .assuming("timers keep to their budgets", |observer| {
+                    !observer.is_excluded
+                })
+                .always(observed("`assuming` is not called again"), |it| {
+                    !it.ghost.is_excluded
+                });
+        }
+        if self.notices_broken_connections {
+            world = world.notices_broken_connections(Opaque::new(ConnectionBroke));
+        }
         for (contacts, calls) in self.clients {
             world = world.client_at(contacts, calls);
         }
@@ -265,7 +280,7 @@ impl<L: Library> Cluster<L> {
 fn has_digest(library: &dyn Replay) -> bool {
     let start = Step {
         cause: Cause::Start(None),
-        draws: vec![0; DRAWS_MAX],
+        draws: vec![0; 16],
     };
     match library.replay(NodeId(0), &[&start]).0 {
         Outcome::Finished(effect) => effect.digest.is_some(),
@@ -280,16 +295,4 @@ pub fn views<'a, L: Library, H: History<L>>(
     state
         .running()
         .filter_map(|(id, node)| Some((id, node.volatile.view?.get())))
-}
-
-/// Searches a world, for use in a test. Every property holds if the report has no `mismatch`.
-///
-/// # Errors
-///
-/// If the world is invalid, the core is not deterministic, or two cores with the same digest behave
-/// differently.
-pub fn check(world: impl Into<AnyWorld>) -> Result<Report, CheckError> {
-    let world = world.into();
-    let name = world.name().to_owned();
-    Check::holds(move || world.clone()).run(&name, &Settings::default(), &mut ignore_progress)
 }

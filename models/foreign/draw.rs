@@ -26,8 +26,8 @@ pub(crate) struct Undecided {
 ///
 /// Call this wherever the library needs randomness, also inside a generator that the library owns.
 /// A `recovers` property is the exception to trying every outcome: it follows a single schedule, in
-/// which the outcomes are pseudo-random. More than 64 outcomes, or more than 16 draws in one step,
-/// end the check without a verdict.
+/// which the outcomes are pseudo-random. More than 16 draws in one step, or more than 1,024
+/// outcomes of them together, end the check without a verdict.
 ///
 /// ```
 /// use quorate_foreign::prelude::*;

@@ -1,12 +1,7 @@
 //! Wraps a *core*, which is one node of a third-party library, as a [`Machine`].
 //!
-//! Timers are a machine's only source of nondeterminism. So a step that reaches a random draw is
-//! suspended, and the node sets one timer for each outcome. The timer that fires resumes the step.
-//! A suspended node answers any other input with [`Event::Busy`], and the search discards every
-//! step that emits this event. So the input waits, and is not lost.
-//!
 //! A *recovery* is the single fair schedule, without faults, by which the checker tests progress.
-//! Draws are not suspended there, but get pseudo-random outcomes at once.
+//! Timers have no limits there, and their delays are pseudo-random.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,18 +20,19 @@ use crate::replay::{Cause, Effect, Outcome, Step};
 use crate::states::{Key, States, UNSTARTED, successor};
 use crate::{Library, Opaque};
 
-/// A timer of the library, or one outcome of a random draw.
+/// A timer of the library, or of its host.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Timer {
-    Draw(usize),
+    /// Reports the panic of the previous step: see [`Volatile::panic`].
+    Panic,
     Library(Opaque, Duration),
 }
 
 impl Timer {
-    /// The library's own timer, which has the type `T`. Returns `None` for a draw.
+    /// The library's own timer, which has the type `T`. Returns `None` for the host's timer.
     pub(crate) fn of_library<T: crate::Plain>(&self) -> Option<&T> {
         match self {
-            Self::Draw(_) => None,
+            Self::Panic => None,
             Self::Library(timer, _) => Some(timer.get()),
         }
     }
@@ -45,7 +41,7 @@ impl Timer {
 impl fmt::Debug for Timer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Draw(outcome) => write!(f, "Draw({outcome})"),
+            Self::Panic => f.write_str("Panic"),
             Self::Library(timer, _) => timer.fmt(f),
         }
     }
@@ -58,8 +54,6 @@ pub enum Event {
     View(Opaque),
     /// A timer has fired that counts against the budget with this index.
     Spent(usize),
-    /// The node cannot take an input, because it waits for the outcome of a draw.
-    Busy,
 }
 
 impl fmt::Debug for Event {
@@ -67,7 +61,6 @@ impl fmt::Debug for Event {
         match self {
             Self::View(view) => view.fmt(f),
             Self::Spent(_) => f.write_str("TimerCounted"),
-            Self::Busy => f.write_str("Busy"),
         }
     }
 }
@@ -81,10 +74,12 @@ pub struct Volatile {
     pub(crate) view: Option<Opaque>,
     /// The delay of each timer that is set.
     timers: BTreeMap<Opaque, Duration>,
-    /// A step that waits for a draw, and the number of outcomes of that draw.
-    suspended: Option<(Step, usize)>,
-    /// The number of draws so far in a recovery, which seeds the next draw.
-    recovery_draws: u8,
+    /// The message of a panic in the step of a timer that has a budget. The step may exceed that
+    /// budget, which only the observer can tell, and a panic would end the run before the observer
+    /// could discard the step. So the node panics at its next input instead.
+    panic: Option<String>,
+    /// The number of random delays so far in a recovery, which seeds the next one.
+    delays_drawn: u8,
 }
 
 impl fmt::Debug for Volatile {
@@ -92,8 +87,8 @@ impl fmt::Debug for Volatile {
         if let Some(view) = self.view {
             view.fmt(f)?;
         }
-        if self.suspended.is_some() {
-            f.write_str(" (draws a random number)")?;
+        if self.panic.is_some() {
+            f.write_str(" (has panicked)")?;
         }
         Ok(())
     }
@@ -103,31 +98,43 @@ impl fmt::Debug for Volatile {
 pub struct Hosted<L: Library> {
     pub(crate) id: NodeId,
     pub(crate) states: Arc<Mutex<States>>,
-    /// The limits on timers. `None` in a recovery, where all timers fire and draws are decided at
-    /// once.
+    /// The limits on timers. `None` in a recovery, where all timers fire.
     pub(crate) bounds: Option<Arc<Bounds<L>>>,
 }
 
 impl<L: Library> Hosted<L> {
     fn handle(&self, state: &mut State<Self>, cause: Cause, out: &mut Outbox<Self>) {
-        if let Some((_, outcomes)) = state.volatile.suspended {
-            if self.bounds.is_some() {
-                return out.emit(Event::Busy);
-            }
-            let outcome = self.generator(&mut state.volatile).usize(..outcomes);
-            self.resume(state, outcome, out);
-        }
+        Self::report_panic(&state.volatile);
         if let Cause::Timer(timer) = cause {
             state.volatile.timers.remove(&timer);
         }
-        self.take(
-            state,
-            Step {
-                cause,
-                draws: Vec::new(),
-            },
-            out,
-        );
+        let mut step = Step {
+            cause,
+            draws: Vec::new(),
+        };
+        loop {
+            let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
+            let outcome = states.step(state.volatile.core, &step);
+            drop(states);
+            match outcome.unwrap_or_else(|error| error.raise()) {
+                Outcome::Draws(outcomes) => step.draws.push(out.choose(outcomes)),
+                Outcome::Finished(effect) => {
+                    state.volatile.core = successor(state.volatile.core, &step, &effect);
+                    return self.apply(state, cause, effect, out);
+                }
+                Outcome::Failed(message) if self.has_budget(cause) => {
+                    state.volatile.panic = Some(message);
+                    return out.set_timer(Timer::Panic);
+                }
+                Outcome::Failed(message) => resume_unwind(Box::new(message)),
+            }
+        }
+    }
+
+    fn report_panic(memory: &Volatile) {
+        if let Some(message) = &memory.panic {
+            resume_unwind(Box::new(message.clone()));
+        }
     }
 
     /// True if the cause is a timer that counts against a budget.
@@ -138,68 +145,21 @@ impl<L: Library> Hosted<L> {
         bounds.budgets_of(timer).next().is_some()
     }
 
-    fn suspend(state: &mut State<Self>, step: Step, outcomes: usize, out: &mut Outbox<Self>) {
-        (0..outcomes).for_each(|outcome| out.set_timer(Timer::Draw(outcome)));
-        state.volatile.suspended = Some((step, outcomes));
-    }
-
-    fn resume(&self, state: &mut State<Self>, outcome: usize, out: &mut Outbox<Self>) {
-        if let Some((mut step, outcomes)) = state.volatile.suspended.take() {
-            (0..outcomes).for_each(|other| out.cancel_timer(Timer::Draw(other)));
-            step.draws.push(outcome);
-            self.take(state, step, out);
-        }
-    }
-
-    /// The generator for the next draw of a recovery. A constant outcome would be unfair: a node
-    /// that picks a random peer would always pick the same one.
-    fn generator(&self, memory: &mut Volatile) -> fastrand::Rng {
-        memory.recovery_draws = memory.recovery_draws.wrapping_add(1);
-        let seed = self.id.0 << 8 | u64::from(memory.recovery_draws);
-        fastrand::Rng::with_seed(seed)
-    }
-
-    fn take(&self, state: &mut State<Self>, mut step: Step, out: &mut Outbox<Self>) {
-        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
-        let outcome = states.step(state.volatile.core, &step);
-        drop(states);
-        match outcome.unwrap_or_else(|error| error.raise()) {
-            Outcome::Finished(effect) => {
-                state.volatile.core = successor(state.volatile.core, &step, &effect);
-                self.apply(state, step.cause, effect, out);
-            }
-            Outcome::Draws(outcomes) if self.bounds.is_some() => {
-                Self::suspend(state, step, outcomes, out);
-            }
-            Outcome::Draws(outcomes) => {
-                step.draws
-                    .push(self.generator(&mut state.volatile).usize(..outcomes));
-                self.take(state, step, out);
-            }
-            // The step panics, but it may exceed its timer's budget, which only the observer can
-            // tell. A panic now would be reported before the observer could discard the step. So
-            // suspend the step on a draw with one outcome, which delays the panic by one action.
-            Outcome::Failed(_) if step.draws.is_empty() && self.has_budget(step.cause) => {
-                Self::suspend(state, step, 1, out);
-            }
-            Outcome::Failed(message) => resume_unwind(Box::new(message)),
-        }
-    }
-
     /// Chooses the delay of a timer that is set in a step with this `cause`.
     fn pick_delay(&self, memory: &mut Volatile, cause: Cause, delays: Range<Duration>) -> Duration {
         // Outside a recovery, delays have no effect, and different ones would only split states.
         if self.bounds.is_some() || delays.is_empty() {
             return delays.start;
         }
-        // Most timers are restarted by heartbeats. If each restart advanced `recovery_draws`, an
+        // Most timers are restarted by heartbeats. If each restart advanced `delays_drawn`, an
         // idle cluster would never repeat a state. So when a message sets a timer, the message's
         // text seeds the delay instead.
         let percent = if let Cause::Message(_, message) = cause {
             let mix = |seed: u64, byte| seed.wrapping_mul(31).wrapping_add(u64::from(byte));
             fastrand::Rng::with_seed(message.text().bytes().fold(self.id.0, mix)).u32(..100)
         } else {
-            self.generator(memory).u32(..100)
+            memory.delays_drawn = memory.delays_drawn.wrapping_add(1);
+            fastrand::Rng::with_seed(self.id.0 << 8 | u64::from(memory.delays_drawn)).u32(..100)
         };
         delays.start + delays.end.saturating_sub(delays.start) / 100 * percent
     }
@@ -244,8 +204,8 @@ impl<L: Library> Machine for Hosted<L> {
             core: UNSTARTED,
             view: None,
             timers: BTreeMap::new(),
-            suspended: None,
-            recovery_draws: 0,
+            panic: None,
+            delays_drawn: 0,
         };
         let mut state = State {
             durable: *durable,
@@ -272,7 +232,7 @@ impl<L: Library> Machine for Hosted<L> {
 
     fn on_timer(&self, state: &mut State<Self>, fired: Timer, out: &mut Outbox<Self>) {
         let timer = match fired {
-            Timer::Draw(outcome) => return self.resume(state, outcome, out),
+            Timer::Panic => return Self::report_panic(&state.volatile),
             Timer::Library(timer, _) => timer,
         };
         if let Some(bounds) = &self.bounds {
@@ -289,7 +249,7 @@ impl<L: Library> Machine for Hosted<L> {
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let delay = match timer {
-            Timer::Draw(_) => Duration::ZERO,
+            Timer::Panic => Duration::ZERO,
             Timer::Library(_, delay) => *delay,
         };
         delay..delay.saturating_add(Duration::from_nanos(1))

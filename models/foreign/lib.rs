@@ -49,11 +49,11 @@
 //!     .world("maximum")
 //!     .always("no number is invented", |state| views(state).all(|(_, it)| *it <= 2))
 //!     .sometimes("all know the highest", |state| views(state).all(|(_, it)| *it == 2));
-//! assert_eq!(check(world)?.mismatch, None);
-//! # Ok::<(), CheckError>(())
+//! world.assert_holds();
 //! ```
 
 mod bounds;
+mod canonical;
 mod cluster;
 mod draw;
 mod hosted;
@@ -63,7 +63,7 @@ mod opaque;
 mod replay;
 mod states;
 
-pub use cluster::{Cluster, History, LibraryWorld, Observer, check, views};
+pub use cluster::{Cluster, History, LibraryWorld, Observer, views};
 pub use draw::choose;
 pub use hosted::Hosted;
 pub use library::{ByDebug, Fallible, Input, Io, Library, Plain};
@@ -81,7 +81,7 @@ pub mod prelude {
     pub use quorate_machine::{NodeId, NodeSet};
 
     pub use crate::{ByDebug, Cluster, Fallible, History, Input, Io, Library, LibraryWorld};
-    pub use crate::{check, choose, log, views};
+    pub use crate::{choose, log, views};
 }
 
 /// Tests the examples of the guide. The file is a symbolic link into the book, so that `cargo

@@ -16,9 +16,10 @@ pub type Fallible<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 /// Data that the search keeps: calls, messages, timers, disks and views.
 ///
-/// Few libraries implement `Hash` and `Ord`, so such a value is identified by its `Debug` output.
-/// If two values print alike but are not equal, the check ends with an error. A clone must not
-/// share mutable state with the original.
+/// Few libraries implement `Hash` and `Ord`, so such a value is identified by its `Debug` output,
+/// in which the order of a set's or a map's elements does not count if `==` ignores it. If two
+/// values print alike but are not equal, the check ends with an error. A clone must not share
+/// mutable state with the original.
 pub trait Plain: Clone + Debug + PartialEq + Send + Sync + 'static {}
 
 impl<T: Clone + Debug + PartialEq + Send + Sync + 'static> Plain for T {}
@@ -73,6 +74,17 @@ pub trait Library: Sized + Send + Sync + 'static {
     ///
     /// If the library reports a failure that no valid input should cause.
     fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible;
+
+    /// Tells the core that its connection to `peer` has broken, in a cluster that
+    /// [notices that](crate::Cluster::notices_broken_connections). The node's next message to that
+    /// peer opens a new connection. By default the core is not told.
+    ///
+    /// # Errors
+    ///
+    /// As [`Library::step`].
+    fn on_disconnect(&self, _core: &mut Self::Core, _peer: NodeId, _io: &mut Io<Self>) -> Fallible {
+        Ok(())
+    }
 
     /// Returns what the core has persisted. Nodes crash only between steps, so a step's writes
     /// count as atomic, and as durable before its messages leave. By default nothing survives.

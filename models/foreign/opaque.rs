@@ -14,6 +14,7 @@ use quorate_machine::Data;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::Plain;
+use crate::canonical::canonical;
 
 /// A hash of 128 bits, so that collisions are negligible beside those of the checker's own hashes.
 pub(crate) fn fingerprint(value: &impl Hash) -> u128 {
@@ -57,17 +58,14 @@ impl Opaque {
 
     pub(crate) fn described<T: Plain>(value: T, description: Option<String>) -> Self {
         let text = format!("{value:?}");
-        let key = fingerprint(&(type_name::<T>(), &text, &description));
-        let known = *table().entry(key).or_insert_with(|| {
-            let value = Box::new(value.clone());
-            Self(Box::leak(Box::new(Interned {
-                key,
-                text,
-                description,
-                value,
-            })))
-        });
-        if *known.get::<T>() != value {
+        let sorted_description = description.as_deref().map(canonical);
+        let sorted = Self::intern(&value, canonical(&text), sorted_description, "sorted");
+        if *sorted.get::<T>() == value {
+            return sorted;
+        }
+        // The order of the elements matters to this type, although it prints like a set.
+        let known = Self::intern(&value, text, description, "as printed");
+        if *known.get::<T>() != value || format!("{:?}", sorted.get::<T>()) == known.text() {
             CheckError::InvalidWorld(format!(
                 "two different values of `{}` both print as {value:?}: use a type whose `Debug` \
                  shows every field, or encode the value as bytes",
@@ -78,9 +76,29 @@ impl Opaque {
         known
     }
 
+    /// Returns the first value of this type that had this text and this description, in this
+    /// `form`.
+    fn intern<T: Plain>(value: &T, text: String, description: Option<String>, form: &str) -> Self {
+        let key = fingerprint(&(type_name::<T>(), form, &text, &description));
+        *table().entry(key).or_insert_with(|| {
+            let value = Box::new(value.clone());
+            Self(Box::leak(Box::new(Interned {
+                key,
+                text,
+                description,
+                value,
+            })))
+        })
+    }
+
+    /// Returns the value, if its type is `T`.
+    pub(crate) fn downcast<T: Plain>(self) -> Option<&'static T> {
+        self.0.value.downcast_ref()
+    }
+
     /// Returns the value. Panics if its type is not `T`.
     pub fn get<T: Plain>(self) -> &'static T {
-        let value = self.0.value.downcast_ref();
+        let value = self.downcast();
         value.unwrap_or_else(|| panic!("{self:?} is not a `{}`", type_name::<T>()))
     }
 

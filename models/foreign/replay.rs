@@ -31,6 +31,10 @@ state! {
     }
 }
 
+/// The message by which the checker tells a node that its connection to the sender has broken.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ConnectionBroke;
+
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.cause)?;
@@ -87,6 +91,11 @@ impl<L: Library> Seeded<L> {
                 return self.library.start(durable, io);
             }
             Cause::Call(call) => Input::Call(call.get::<L::Call>().clone()),
+            Cause::Message(peer, sent) if sent.downcast::<ConnectionBroke>().is_some() => {
+                let mut core = core.expect("the first step is a start");
+                self.library.on_disconnect(&mut core, peer, io)?;
+                return Ok(core);
+            }
             Cause::Message(from, sent) => Input::Message(from, sent.get::<L::Message>().clone()),
             Cause::Timer(timer) => Input::Timer(timer.get::<L::Timer>().clone()),
         };

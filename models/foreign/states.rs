@@ -51,10 +51,6 @@ const LOOPS: usize = 16;
 /// The maximum length of a list of inputs. Each step replays all earlier inputs, so the cost of a
 /// list grows with the square of its length.
 const INPUTS_MAX: usize = 2_000;
-/// The most draws in one step. A loop that draws until it likes the outcome would never end.
-pub(crate) const DRAWS_MAX: usize = 16;
-/// The most outcomes of one draw.
-const OUTCOMES_MAX: usize = 64;
 
 /// Identifies a state of a core.
 pub(crate) type Key = u128;
@@ -189,12 +185,6 @@ impl States {
         outcome: &Outcome,
     ) -> Result<(), CheckError> {
         let problem = match outcome {
-            Outcome::Draws(outcomes) if *outcomes > OUTCOMES_MAX => {
-                format!("`choose` takes at most {OUTCOMES_MAX} outcomes, not {outcomes}")
-            }
-            Outcome::Draws(_) if step.draws.len() >= DRAWS_MAX => {
-                format!("a step may call `choose` at most {DRAWS_MAX} times")
-            }
             Outcome::Finished(effect) if effect.digest.is_some() && !self.has_digest => {
                 "`digest` returns `Some`, so it must also do so when n0 first starts".to_owned()
             }

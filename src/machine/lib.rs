@@ -28,16 +28,18 @@
 //!
 //! # Time and randomness
 //!
-//! Time and randomness reach a machine in only one way: through *the order in which its timers
-//! fire*. A timer is an identifier that is either set or not set; no state holds an instant, a tick
-//! or a random number. To make a random choice, a machine sets several timers and sees which one
-//! fires first. The checker tries every order, while the runtime draws delays from
-//! [`Machine::delay`].
+//! Time reaches a machine only through *the order in which its timers fire*. A timer is an
+//! identifier that is either set or not set; no state holds an instant or a tick. The checker tries
+//! every order, while the runtime draws delays from [`Machine::delay`].
+//!
+//! Randomness reaches a machine only through [`Outbox::choose`]. The checker tries every outcome,
+//! while the runtime draws one from its [`Coins`].
 
 #![no_std]
 
 extern crate alloc;
 
+mod coins;
 mod collections;
 mod data;
 mod mark;
@@ -53,6 +55,7 @@ use core::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use coins::{Choice, Coins};
 pub use collections::{Element, Map, MapIter, NodeSet, NodeSetIter, Seq, SeqIter};
 pub use data::Data;
 pub use mark::{Mark, MarkError};
@@ -238,16 +241,19 @@ pub enum Output<M: Machine> {
     Event(M::Event),
 }
 
-/// Collects the outputs of a handler, in order.
+/// Collects the outputs of a handler, in order, and answers its random choices.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outbox<M: Machine> {
     outputs: Vec<Output<M>>,
+    coins: Option<Coins>,
 }
 
+/// An empty outbox for a machine that never calls [`Outbox::choose`].
 impl<M: Machine> Default for Outbox<M> {
     fn default() -> Self {
         Self {
             outputs: Vec::new(),
+            coins: None,
         }
     }
 }
@@ -278,6 +284,30 @@ impl<M: Machine> Outbox<M> {
     /// Reports an event, such as the reply to a call, to the application or to observers.
     pub fn emit(&mut self, event: M::Event) {
         self.outputs.push(Output::Event(event));
+    }
+
+    /// Returns a random number below `outcomes`, or 0 if `outcomes` is 0. The checker makes one
+    /// transition for each outcome.
+    ///
+    /// # Panics
+    ///
+    /// If the outbox has no [`Coins`]. The checker and the runtime always supply them, but a
+    /// machine that wraps this one must pass them on with [`Outbox::nested`]. A fixed outcome
+    /// instead of the panic would let the checker miss all the others.
+    pub fn choose(&mut self, outcomes: usize) -> usize {
+        let coins = self.coins.as_ref().expect(
+            "`choose` needs coins: take the step with `Coins::step`, and make the outbox of a \
+             wrapped machine with `Outbox::nested`",
+        );
+        coins.choose(outcomes)
+    }
+
+    /// Creates an empty outbox with the same coins, for a machine that this one wraps.
+    pub fn nested<N: Machine>(&self) -> Outbox<N> {
+        Outbox {
+            outputs: Vec::new(),
+            coins: self.coins.clone(),
+        }
     }
 
     /// Appends a ready-made output. A machine that wraps others uses this to pass their outputs on.
@@ -363,9 +393,13 @@ impl<M: Machine> Sealed<M> {
     }
 }
 
-/// Starts a node from its durable state. Pass the [`Default`] value if the disk is empty.
+/// Starts a node from its durable state. Pass the [`Default`] value if the disk is empty. For a
+/// machine that makes random choices, use [`Coins::boot`].
 pub fn boot<M: Machine>(machine: &M, durable: M::Durable) -> Step<M> {
-    let mut out = Outbox::default();
+    boot_into(Outbox::default(), machine, durable)
+}
+
+fn boot_into<M: Machine>(mut out: Outbox<M>, machine: &M, durable: M::Durable) -> Step<M> {
     let mut booted = durable.clone();
     let volatile = machine.boot(&mut booted, &mut out);
     let changes = booted.changes_since(&durable);
@@ -377,18 +411,19 @@ pub fn boot<M: Machine>(machine: &M, durable: M::Durable) -> Step<M> {
 }
 
 /// Handles one input: `(state, input) -> (state, outputs)`. Equal arguments give equal results, in
-/// the checker, in the simulator and on a cluster.
+/// the checker, in the simulator and on a cluster. For a machine that makes random choices, use
+/// [`Coins::step`].
 pub fn step<M: Machine>(machine: &M, state: State<M>, input: Input<M>) -> Step<M> {
-    step_with(state, |state, out| handle(machine, state, input, out))
+    step_into(Outbox::default(), state, |state, out| {
+        handle(machine, state, input, out);
+    })
 }
 
-/// Like [`step`], with `handler` in place of the machine's own handler. A simulator seeds bugs in
-/// this way. The outputs are withheld until the changes are durable, as in any step.
-pub fn step_with<M: Machine>(
+fn step_into<M: Machine>(
+    mut out: Outbox<M>,
     mut state: State<M>,
     handler: impl FnOnce(&mut State<M>, &mut Outbox<M>),
 ) -> Step<M> {
-    let mut out = Outbox::default();
     // Handlers change the durable state in place. Comparing it with this copy afterwards yields the
     // changes to persist, so no handler can forget to record one.
     let before = state.durable.clone();

@@ -14,8 +14,9 @@ use crate::{CallId, Data, Durable, Machine, NodeId, NodeSet, Outbox, State};
 /// node.
 ///
 /// [`Member`] turns a `Protocol` into a [`Machine`], so the rules for machines apply. Handlers must
-/// be deterministic and must never panic. A message may arrive late, twice or never. Changes to the
-/// durable state are persisted before the handler's messages and replies leave the node.
+/// be deterministic, apart from [`Node::choose`], and must never panic. A message may arrive late,
+/// twice or never. Changes to the durable state are persisted before the handler's messages and
+/// replies leave the node.
 pub trait Protocol: Data {
     /// A request from a client, such as a read or a write.
     type Call: Data;
@@ -128,6 +129,15 @@ impl<P: Protocol> Node<P> {
     /// Cancels a timer. Does nothing if the timer is not set.
     pub fn cancel_timer(&mut self, timer: P::Timer) {
         self.out.cancel_timer(timer);
+    }
+
+    /// Returns a random number below `outcomes`, or 0 if `outcomes` is 0. `choose(2)` tosses a
+    /// coin.
+    ///
+    /// The checker tries every outcome, up to 1,024 in one step. A served node draws one, and
+    /// records it for a replay. The generator is not cryptographic.
+    pub fn choose(&mut self, outcomes: usize) -> usize {
+        self.out.choose(outcomes)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Replay, the audit of digests, draws and timers.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -83,7 +84,7 @@ fn shows_exactly(cluster: Cluster<Scripted>, numbers: &'static [usize]) -> Libra
 }
 
 fn broken_rule(world: LibraryWorld<Scripted>) -> (Rule, String) {
-    match check(world) {
+    match world.report() {
         Err(CheckError::Broken { rule, evidence }) => (rule, evidence),
         other => panic!("expected a broken rule, got {other:?}"),
     }
@@ -102,7 +103,7 @@ fn counter(digest: Digest) -> LibraryWorld<Scripted> {
 #[test]
 fn the_verdict_names_the_digest_only_if_there_is_one() {
     for (digest, is_named) in [(COMPLETE, true), (ABSENT, false)] {
-        let report = check(counter(digest)).unwrap();
+        let report = counter(digest).report().unwrap();
         assert_eq!(report.mismatch, None);
         assert_eq!(
             report.premises.iter().any(|it| it.contains("digest")),
@@ -150,7 +151,11 @@ fn a_panic_or_an_error_is_a_counterexample_with_its_message() {
     let panics: Handler = |_, _, _| panic!("overheated");
     let fails: Handler = |_, _, _| Err("overheated".into());
     for handler in [panics, fails] {
-        let report = check(one_node(COMPLETE, handler).client([0]).world("test")).unwrap();
+        let report = one_node(COMPLETE, handler)
+            .client([0])
+            .world("test")
+            .report()
+            .unwrap();
         assert_eq!(report.refuted, Some(NO_PANIC));
         assert!(report.trace.unwrap().contains("overheated"));
     }
@@ -164,7 +169,7 @@ fn different_messages_that_print_alike_are_refused() {
         }
         Ok(())
     });
-    let error = check(cluster.client([0, 1]).world("test")).unwrap_err();
+    let error = cluster.client([0, 1]).world("test").report().unwrap_err();
     assert!(
         error.to_string().contains("both print as Packet"),
         "{error}"
@@ -179,7 +184,7 @@ fn every_outcome_of_dependent_draws_is_tried() {
         Ok(())
     });
     let world = shows_exactly(cluster.client([0]), &[0, 10, 20, 21, 30, 31, 32]);
-    assert_eq!(check(world).unwrap().mismatch, None);
+    world.assert_holds();
 }
 
 #[test]
@@ -196,7 +201,7 @@ fn no_message_is_lost_while_a_node_draws() {
     let world = shows_exactly(cluster.client([0, 0]), &[0, 1, 2])
         .network(Network::Ordered { resets: 0 })
         .eventually("both arrive", |state| views(state).all(|(_, it)| *it == 2));
-    assert_eq!(check(world).unwrap().mismatch, None);
+    world.assert_holds();
 }
 
 #[test]
@@ -213,7 +218,7 @@ fn a_recovery_lifts_the_budget_and_varies_its_draws() {
     .recovers("all are drawn", 50, |state| {
         views(state).all(|(_, it)| *it == 7)
     });
-    assert_eq!(check(world).unwrap().mismatch, None);
+    world.assert_holds();
 }
 
 #[test]
@@ -233,12 +238,12 @@ fn a_timer_that_is_set_again_fires_once_after_its_last_delay() {
             SECOND * seconds,
             |state| views(state).all(|(_, it)| *it == 1),
         );
-        assert_eq!(check(world).unwrap().refuted, refuted);
+        assert_eq!(world.report().unwrap().refuted, refuted);
     }
 }
 
 fn assert_refused(world: LibraryWorld<Scripted>, reason: &str) {
-    let error = check(world).unwrap_err().to_string();
+    let error = world.report().unwrap_err().to_string();
     assert!(error.contains(reason), "{error}");
 }
 
@@ -311,7 +316,7 @@ fn a_budget_limits_only_the_timers_that_match() {
         Ok(())
     });
     let world = shows_exactly(cluster.client([0]).timer_budget(pattern!(1), 0), &[0, 12]);
-    assert_eq!(check(world).unwrap().mismatch, None);
+    world.assert_holds();
 }
 
 #[test]
@@ -324,7 +329,7 @@ fn the_panic_of_a_timer_counts_only_within_its_budget() {
             Ok(())
         });
         let world = shows_exactly(cluster.client([0]).timer_budget(pattern!(0), budget), &[0]);
-        assert_eq!(check(world).unwrap().refuted, refuted);
+        assert_eq!(world.report().unwrap().refuted, refuted);
     }
 }
 
@@ -335,20 +340,20 @@ fn a_core_that_catches_panics_draws_every_outcome() {
         Ok(())
     });
     let world = shows_exactly(cluster.client([0]), &[0, 1, 2]);
-    assert_eq!(check(world).unwrap().mismatch, None);
+    world.assert_holds();
 }
 
 #[test]
 fn the_limits_of_draws_give_no_verdict() {
     let wide: Handler = |_, _, _| {
-        choose(65);
+        choose(1025);
         Ok(())
     };
     let endless: Handler = |_, _, _| {
         while choose(2) == 0 {}
         Ok(())
     };
-    for (handler, reason) in [(wide, "64 outcomes"), (endless, "16 times")] {
+    for (handler, reason) in [(wide, "1024 outcomes"), (endless, "16 times")] {
         assert_refused(one_node(ABSENT, handler).client([0]).world("test"), reason);
     }
 }
@@ -374,6 +379,137 @@ fn the_verdict_names_a_comparison_by_debug() {
         }
     }
 
-    let report = check(Cluster::new(1, Wrapped).client([()]).world("test")).unwrap();
+    let report = Cluster::new(1, Wrapped)
+        .client([()])
+        .world("test")
+        .report()
+        .unwrap();
     assert!(report.premises.iter().any(|it| it.contains("ByDebug")));
+}
+
+/// With a state between the draw and the rest of the step, the value would be in neither a message
+/// nor a core.
+#[test]
+fn a_step_that_draws_has_no_state_in_between() {
+    let handler: Handler = |core, input, io| {
+        if let Input::Call(_) = input {
+            io.send(NodeId(1), Packet(0));
+        } else {
+            core.hidden = choose(2);
+        }
+        core.shown = 1;
+        Ok(())
+    };
+    Cluster::new(
+        2,
+        Scripted {
+            handler,
+            digest: COMPLETE,
+        },
+    )
+    .client_at(0..1, [0])
+    .world("test")
+    .network(Network::Ordered { resets: 0 })
+    .always("with nothing in flight all agree", |state| {
+        let shown: HashSet<usize> = views(state).map(|(_, shown)| *shown).collect();
+        state.messages().next().is_some() || shown.len() == 1
+    })
+    .assert_holds();
+}
+
+#[test]
+fn an_echo_that_draws_never_falls_silent() {
+    let handler: Handler = |core, _, io| {
+        core.hidden = choose(2);
+        io.send(NodeId(1 - io.id().0), Packet(0));
+        Ok(())
+    };
+    Cluster::new(
+        2,
+        Scripted {
+            handler,
+            digest: COMPLETE,
+        },
+    )
+    .client_at(0..1, [0])
+    .world("test")
+    .network(Network::Ordered { resets: 0 })
+    .eventually("nothing is in flight", |state| {
+        state.messages().next().is_none()
+    })
+    .assert_violates("nothing is in flight");
+}
+
+#[test]
+fn the_verdict_says_which_draws_a_recovery_follows() {
+    let cluster = one_node(COMPLETE, |core, _, _| {
+        core.shown = 1 + choose(2);
+        Ok(())
+    });
+    let world = shows_exactly(cluster.client([0]), &[0, 1, 2])
+        .recovers("draws", 1, |state| views(state).all(|(_, it)| *it > 0));
+    let premises = world.report().unwrap().premises.concat();
+    assert!(
+        premises.contains("one pseudo-random sequence"),
+        "{premises}"
+    );
+}
+
+/// Sends a set on request, and counts the connections that break.
+struct Sets;
+
+impl Library for Sets {
+    type Core = (usize, Vec<NodeId>);
+    type Call = ();
+    type Message = Vec<HashSet<String>>;
+    type Timer = ();
+    type Durable = ();
+    type View = Self::Core;
+
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Core> {
+        Ok(Default::default())
+    }
+
+    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        if let Input::Message(_, sets) = input {
+            core.0 = sets.iter().map(HashSet::len).sum();
+        } else {
+            let words = ["a", "b, c", "{", "\"]", "d", "e"].map(String::from);
+            io.send(NodeId(1), vec![words.clone().into(), words.into()]);
+        }
+        Ok(())
+    }
+
+    fn on_disconnect(&self, core: &mut Self::Core, peer: NodeId, _: &mut Io<Self>) -> Fallible {
+        core.1.push(peer);
+        Ok(())
+    }
+
+    fn view(&self, core: &Self::Core) -> Self::Core {
+        core.clone()
+    }
+}
+
+#[test]
+fn equal_hash_sets_are_one_message_in_any_order() {
+    Cluster::new(2, Sets)
+        .client_at(0..1, [()])
+        .world("test")
+        .network(Network::AtMostOnce)
+        .sometimes("the sets arrive", |state| {
+            views(state).any(|(_, it)| it.0 == 12)
+        })
+        .assert_holds();
+}
+
+#[test]
+fn both_ends_hear_of_a_broken_connection() {
+    Cluster::new(2, Sets)
+        .notices_broken_connections()
+        .world("test")
+        .network(Network::Ordered { resets: 1 })
+        .sometimes("each names the other", |state| {
+            views(state).all(|(id, it)| it.1 == [NodeId(1 - id.0)])
+        })
+        .assert_holds();
 }

@@ -79,19 +79,21 @@ fn world(cluster: Cluster<Pair>) -> LogWorld<Pair> {
 }
 
 fn assert_violates(cluster: Cluster<Pair>, property: &'static str) {
-    let report = check(world(cluster).only(&[property])).unwrap();
+    let report = world(cluster).only(&[property]).report().unwrap();
     assert_eq!(report.violated, [property]);
 }
 
 #[test]
 fn the_correct_pair_has_every_property() {
-    let report = check(world(pair())).unwrap();
+    let report = world(pair()).report().unwrap();
     assert_eq!(report.mismatch, None, "{:?}", report.trace);
 }
 
 #[test]
 fn a_call_that_the_glue_ignores_fails_the_check() {
-    let report = check(world(pair().client([Call::Remove(NodeId(1))]))).unwrap();
+    let report = world(pair().client([Call::Remove(NodeId(1))]))
+        .report()
+        .unwrap();
     assert_eq!(report.unreached, ["Remove(n1) succeeds"]);
 }
 
@@ -145,7 +147,9 @@ fn a_write_that_no_client_requests_is_invalid() {
 fn a_read_id_that_is_taken_for_a_key_fails_the_check() {
     for (id, unreached) in [(1, vec![log::FRESH_READS]), (2, vec![])] {
         let script = [Call::Read(1), Call::Write(1), Call::Read(id), Call::Read(1)];
-        let report = check(world(Cluster::new(2, Pair).client(script))).unwrap();
+        let report = world(Cluster::new(2, Pair).client(script))
+            .report()
+            .unwrap();
         assert_eq!(report.unreached, unreached);
     }
 }

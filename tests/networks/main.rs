@@ -1,5 +1,7 @@
 //! The choice of a network. These tests need the checker alone, and none of the built-in models.
 
+mod choices;
+mod connections;
 mod oracle;
 mod random_worlds;
 mod verdicts;

@@ -10,13 +10,14 @@ use quorate_checker::engine::{
 use quorate_checker::prelude::*;
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::AnyWorld;
-use quorate_checker::{subsumption, symmetry, trace};
+use quorate_checker::{fusion, subsumption, symmetry, trace};
 
 use crate::{RELIABLE, RESETTING, exhaust, oracle};
 
 state! {
-    /// A protocol whose handlers are drawn from a seed. It treats all nodes alike.
-    pub(crate) struct Dice { seed: u64 }
+    /// A protocol whose handlers are drawn from a seed. It treats all nodes alike. With `tosses`,
+    /// some steps choose between two such handlers.
+    pub(crate) struct Dice { seed: u64, tosses: bool }
 }
 
 #[derive(Clone, Copy)]
@@ -57,7 +58,12 @@ impl Dice {
     }
 
     fn run(&self, node: &mut Node<Self>, stimulus: Stimulus) {
-        let reaction = self.react(node.id, node.members, node.durable, stimulus);
+        let tosses = self.tosses && fingerprint(&(self.seed, node.durable)).is_multiple_of(2);
+        let dice = Self {
+            seed: self.seed + 5_000 * node.choose(if tosses { 2 } else { 1 }) as u64,
+            tosses,
+        };
+        let reaction = dice.react(node.id, node.members, node.durable, stimulus);
         node.durable = reaction.disk;
         for (to, message) in reaction.sent {
             node.send(to, message);
@@ -102,18 +108,24 @@ pub(crate) struct Case {
     pub(crate) capacity: Option<u8>,
     pub(crate) crashes: u32,
     pub(crate) cuts: u32,
+    /// True if nodes are told of broken connections.
+    notices: bool,
 }
 
 impl Case {
     fn new(seed: u64, network: Network) -> Self {
         let mut rng = Rng::with_seed(seed);
         Self {
-            dice: Dice { seed },
+            dice: Dice {
+                seed,
+                tosses: false,
+            },
             nodes: NodeSet::first(rng.usize(2..=3)),
             network,
             capacity: Some(rng.u8(..3)).filter(|capacity| *capacity > 0),
             crashes: rng.u32(..2),
             cuts: rng.u32(..2),
+            notices: false,
         }
     }
 
@@ -134,6 +146,11 @@ impl Case {
             .network(self.network)
             .crashes(self.nodes, self.crashes)
             .cuts(self.mutings(), self.cuts);
+        let world = if self.notices {
+            world.notices_broken_connections(3)
+        } else {
+            world
+        };
         match self.capacity {
             Some(capacity) => world.link_capacity(capacity),
             None => world,
@@ -168,16 +185,41 @@ fn is_suitable(world: &AnyWorld) -> bool {
         return false;
     }
     let stop_at_delivery = |_: &_, steps: &[(Action, _)]| {
-        let delivers = (steps.iter()).any(|(action, _)| matches!(action, Action::Deliver(_)));
+        let delivers =
+            (steps.iter()).any(|(action, _)| matches!(action.plain(), Action::Deliver(_)));
         if delivers { Err(()) } else { Ok(()) }
     };
     brute_force::visit(world, stop_at_delivery).is_err()
 }
 
-/// The first `count` suitable cases on each network.
+/// The first `count` suitable cases on each network, half as many whose steps make choices, and, on
+/// ordered links, half as many whose nodes notice broken connections.
 fn cases(networks: &[Network], count: usize, make: fn(&Case) -> WorldOf<Dice>) -> Vec<Case> {
+    let ordered = networks
+        .iter()
+        .filter(|it| matches!(it, Network::Ordered { .. }));
+    let ordered: Vec<Network> = ordered.copied().collect();
+    [
+        varied_cases(networks, count, make, |_| {}),
+        varied_cases(networks, count / 2, make, |case| case.dice.tosses = true),
+        varied_cases(&ordered, count / 2, make, |case| case.notices = true),
+    ]
+    .concat()
+}
+
+/// The first `count` cases on each network that are suitable after `vary` has changed them.
+fn varied_cases(
+    networks: &[Network],
+    count: usize,
+    make: fn(&Case) -> WorldOf<Dice>,
+    vary: fn(&mut Case),
+) -> Vec<Case> {
     let of_network = |&network| {
-        let all = (0..2_000).map(move |seed| Case::new(seed, network));
+        let all = (0..2_000).map(move |seed| {
+            let mut case = Case::new(seed, network);
+            vary(&mut case);
+            case
+        });
         all.filter(|case| is_suitable(&make(case))).take(count)
     };
     let cases: Vec<Case> = networks.iter().flat_map(of_network).collect();
@@ -194,7 +236,7 @@ fn assert_equals_brute_force(case: &Case, world: WorldOf<Dice>) -> Counts {
 
 #[test]
 fn an_independent_model_has_as_many_states() {
-    for case in cases(&NETWORKS, 40, Case::world) {
+    for case in varied_cases(&NETWORKS, 40, Case::world, |_| {}) {
         assert_eq!(
             exhaust(&case.world()).unique,
             oracle::count(&case),
@@ -301,7 +343,7 @@ fn lassos_are_runs_that_miss_their_goal() {
             lassos += 1;
         }
     }
-    assert!((5..55).contains(&lassos), "{lassos}");
+    assert!((10..100).contains(&lassos), "{lassos}");
 }
 
 #[test]
@@ -323,5 +365,15 @@ fn several_workers_resume_from_a_checkpoint() {
         let resumed = run(&world, Options::default()).unwrap();
         assert_eq!(Counts::from(&resumed), Counts::from(&whole), "{case:?}");
         assert_eq!(resumed.trace, whole.trace);
+    }
+}
+
+#[test]
+fn subsumption_and_fused_steps_keep_every_outcome() {
+    let tosses = |case: &mut Case| case.dice.tosses = true;
+    for case in varied_cases(&NETWORKS[..1], 20, Case::with_safety, tosses) {
+        let counts = subsumption::compare(&case.with_safety(), Subsumption::Always, 1).unwrap();
+        assert!(counts.is_some(), "{case:?}");
+        fusion::obligations(|| case.with_client().fuse_invisible_steps()).unwrap();
     }
 }

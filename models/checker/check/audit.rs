@@ -81,6 +81,12 @@ pub(super) fn premises(
                 .to_owned(),
         );
     }
+    let recovers = |it: &Property| matches!(it.kind, Kind::Recovers { .. });
+    if world.has_chosen() && world.properties().iter().any(recovers) {
+        premises.push(
+            "recoveries follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
+        );
+    }
     if world.bounds_timers {
         premises.push("the bound of `timers_fire_if`".to_owned());
     }

@@ -32,6 +32,7 @@ pub(super) mod orbits;
 pub(super) mod symmetry;
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
@@ -79,12 +80,19 @@ const STUTTERS: u32 = 1 << 31;
 /// Marks a stuttering step that sets no timer either.
 const IDLE: u32 = 1 << 30;
 
+/// Marks the first of the steps on an input that makes random choices. The steps for the other
+/// outcomes have the following numbers.
+const CHOOSES: u32 = 1 << 29;
+
 /// Marks a message that is obsolete for its sender as soon as it is sent.
 pub(crate) const DONE_WITH: u32 = 1 << 31;
 
 /// The key of a connection reset for [`Space::after_action`]. The key of a crash is the node's
 /// index, and no node has this index, so the two cannot be confused.
 pub(crate) const RESET: u32 = 255;
+
+/// The key for [`Space::after_action`] of a first boot that makes random choices.
+pub(crate) const START: u32 = 254;
 
 /// The cached facts about one state of a node.
 pub(crate) struct NodeEntry {
@@ -100,6 +108,8 @@ pub(crate) struct EnvelopeEntry {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) from: u8,
     pub(crate) to: u8,
+    /// True for the notice of a broken connection.
+    pub(crate) is_notice: bool,
     /// The position in its queue, on a network with queues.
     pub(crate) position: u32,
     /// The value of `Space::clock` when a state with this message was last expanded. If it equals
@@ -119,6 +129,8 @@ pub(crate) enum Origin {
     Forged(u32),
     /// The part is this message, moved to another position in its queue.
     Moved(u32),
+    /// The part is the notice of a broken connection, at the head of its queue.
+    Notice,
     /// The part is the environment that follows this environment when it observes this step.
     AfterObservation(u32, u32),
     /// The part is the environment that follows this environment after the call, crash or reset
@@ -229,6 +241,8 @@ pub(crate) struct Space<'w> {
     /// the step is impossible. In a recovery an [idle](IDLE) delivery is recorded as impossible,
     /// which saves its entry in `stepped`.
     steps: Memo,
+    /// Maps a step that is marked with [`CHOOSES`] to the end of the range of its alternatives.
+    alternatives: Memo,
     /// Whether a node considers a message obsolete.
     pub(crate) obsolete: Obsolescence,
     pub(crate) stepped: Vec<StepEntry>,
@@ -241,6 +255,8 @@ pub(crate) struct Space<'w> {
     pub(crate) fired: Vec<u64>,
     /// Maps a message and a position in its queue to the number of the message at that position.
     moved: Memo,
+    /// Maps a link to the number of its notice of a broken connection.
+    notices: Memo,
     after_action: Memo,
     after_observation: Memo,
     client_observations: Memo,
@@ -331,12 +347,14 @@ impl<'w> Space<'w> {
             observations: Vec::new(),
             script_starts,
             steps: Memo::default(),
+            alternatives: Memo::default(),
             stepped: Vec::new(),
             causes: Vec::new(),
             inputs: Interned::default(),
             fired: Vec::new(),
             obsolete: Obsolescence::default(),
             moved: Memo::default(),
+            notices: Memo::default(),
             after_action: Memo::default(),
             after_observation: Memo::default(),
             client_observations: Memo::default(),
@@ -382,11 +400,13 @@ impl<'w> Space<'w> {
         for envelope in short(self.envelopes.len())..short(self.interner.count(ENVELOPE)) {
             let [from, to] = self.interner.ends(envelope).map(|end| end.to_le_bytes()[0]);
             let fingerprint = self.interner.fingerprint(ENVELOPE, envelope);
+            let content = self.interner.envelope_content(envelope);
             let entry = EnvelopeEntry {
                 fingerprint: widen(fingerprint),
                 from,
                 to,
-                position: self.interner.envelope_content(envelope).position,
+                is_notice: self.interner.world.is_notice(content),
+                position: content.position,
                 seen: 0,
             };
             self.envelopes.push(fingerprint, entry, origin);
@@ -408,12 +428,16 @@ impl<'w> Space<'w> {
         });
         let calls: Box<[_]> = numbered.collect();
         let Adversary {
-            crashes, cuts, cut, ..
+            crashes,
+            cuts,
+            cut,
+            unstarted,
+            ..
         } = facts.adversary;
         EnvironmentEntry {
             // Cached moves are keyed by this hash, so it must cover all that `find_steps` reads
             // from the environment. `cuts > 0` decides whether steps are fused.
-            offers: fingerprint(&(&calls, crashes > 0, cuts > 0, cut)),
+            offers: fingerprint(&(&calls, crashes > 0, cuts > 0, cut, unstarted > 0)),
             calls,
             clients: self.clients.put(fingerprint(&facts.clients), facts.clients),
             adversary: facts.adversary,
@@ -542,8 +566,17 @@ impl<'w> Space<'w> {
     /// True if the boundary of the world contains this state.
     pub(crate) fn is_within_boundary(&self, vector: &StateVector) -> bool {
         let boundary = self.interner.world.boundary.as_ref();
+        let boundary = boundary.filter(|_| !self.is_starting(vector));
         !self.overflows(vector)
             && boundary.is_none_or(|boundary| boundary.holds(&self.view(vector)))
+    }
+
+    /// True while some node has yet to boot for the first time, and no boot has failed. Properties
+    /// are not evaluated in such a state.
+    #[inline]
+    pub(crate) fn is_starting(&self, vector: &StateVector) -> bool {
+        let environment = self.environments.get(vector[self.node_count]);
+        environment.adversary.unstarted > 0 && !environment.has_failed
     }
 
     /// A state as the properties see it.
@@ -590,6 +623,21 @@ impl<'w> Space<'w> {
         })
     }
 
+    /// The number of the notice for the node at `to` that its connection to `from` has broken.
+    pub(crate) fn notice(&mut self, from: usize, to: usize) -> u32 {
+        let link = short(from * self.node_count + to);
+        self.notices.get(link, 0).unwrap_or_else(|| {
+            let notice = self
+                .interner
+                .world
+                .notice(NodeId(from as u64), NodeId(to as u64));
+            let notice = notice.and_then(|notice| self.interner.number_envelope(notice));
+            self.register(Origin::Notice);
+            self.notices
+                .insert(link, 0, notice.expect("the world has notices"))
+        })
+    }
+
     /// True if the receiver of a message is a Byzantine node.
     #[inline]
     pub(crate) fn is_to_byzantine(&self, envelope: u32) -> bool {
@@ -618,21 +666,48 @@ impl<'w> Space<'w> {
 
     // Steps.
 
-    /// The step of a node on an input, unless it is impossible.
+    /// The step of a node on an input, unless it is impossible. If the step makes random choices,
+    /// this is the one with their first outcomes. Crashes and the steps of recoveries have only
+    /// one.
     #[inline]
     pub(crate) fn step(&mut self, node: u32, input: Input) -> Option<u32> {
         match self.marked_step(node, input) {
             NONE => None,
-            step => Some(step & !(STUTTERS | IDLE)),
+            step => Some(step & !(STUTTERS | IDLE | CHOOSES)),
         }
     }
 
-    /// The step of a node on an input, if it changes anything.
+    /// The steps of a node on an input: one for each list of outcomes of its random choices, or
+    /// none if the input is impossible.
     #[inline]
-    pub(crate) fn effective_step(&mut self, node: u32, input: Input) -> Option<u32> {
-        let step = self.marked_step(node, input);
-        // NONE has all bits set, so this test also rejects an impossible step.
-        (step & STUTTERS == 0).then_some(step)
+    pub(crate) fn steps(&mut self, node: u32, input: Input) -> Range<u32> {
+        match self.marked_step(node, input) {
+            NONE => 0..0,
+            step => self.with_alternatives(step & !(STUTTERS | IDLE)),
+        }
+    }
+
+    /// As [`Self::steps`], but empty if the input changes nothing.
+    #[inline]
+    pub(crate) fn effective_steps(&mut self, node: u32, input: Input) -> Range<u32> {
+        match self.marked_step(node, input) {
+            // NONE has all bits set, so this test also rejects an impossible step.
+            step if step & STUTTERS != 0 => 0..0,
+            step => self.with_alternatives(step),
+        }
+    }
+
+    #[inline]
+    fn with_alternatives(&self, marked: u32) -> Range<u32> {
+        let first = marked & !CHOOSES;
+        if marked == first {
+            return first..first + 1;
+        }
+        first
+            ..self
+                .alternatives
+                .get(first, 0)
+                .expect("the mark is set with the entry")
     }
 
     /// The step of a node on a message, if it changes anything or sets a timer again.
@@ -655,26 +730,42 @@ impl<'w> Space<'w> {
     #[cold]
     #[inline(never)]
     fn first_step(&mut self, node: u32, input: Input) -> u32 {
-        let step = self.interner.step(node, input).map_or(NONE, |effects| {
-            let stutters =
-                effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
-            let marks = match (stutters, effects.timers.is_empty(), input) {
-                (true, true, Input::Message(_)) if self.interner.world.is_recovering => {
-                    return NONE;
-                }
-                (true, true, _) => STUTTERS | IDLE,
-                (true, false, _) => STUTTERS,
-                (false, ..) => 0,
-            };
-            self.add_step(node, input, effects) | marks
-        });
+        let first = short(self.stepped.len());
+        let mut effects = self.interner.step(node, input);
+        let step = if effects.len() > 1 {
+            for effect in effects {
+                let effects = self.interner.number_effect(node, effect);
+                self.add_step(node, input, effects);
+            }
+            self.alternatives
+                .insert(first, 0, short(self.stepped.len()));
+            first | CHOOSES
+        } else {
+            effects.pop().map_or(NONE, |effect| {
+                let effects = self.interner.number_effect(node, effect);
+                self.add_only_step(node, input, effects)
+            })
+        };
         self.steps.insert(node, input.key(), step)
+    }
+
+    /// Adds a step that has no alternatives, and returns its number with its marks.
+    fn add_only_step(&mut self, node: u32, input: Input, effects: Effects) -> u32 {
+        let stutters =
+            effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
+        let marks = match (stutters, effects.timers.is_empty(), input) {
+            (true, true, Input::Message(_)) if self.interner.world.is_recovering => return NONE,
+            (true, true, _) => STUTTERS | IDLE,
+            (true, false, _) => STUTTERS,
+            (false, ..) => 0,
+        };
+        self.add_step(node, input, effects) | marks
     }
 
     fn add_step(&mut self, before: u32, input: Input, effects: Effects) -> u32 {
         let step = short(self.stepped.len());
-        // The upper two bits of a step's number are reserved for STUTTERS and IDLE.
-        assert!(step < IDLE, "fewer than 2^30 steps");
+        // The upper three bits of a step's number are reserved for its marks.
+        assert!(step < CHOOSES, "fewer than 2^29 steps");
         self.register(Origin::Step(step));
         let Effects {
             after,
@@ -865,6 +956,7 @@ impl<'w> Space<'w> {
         let place = action as usize % 256;
         let after = match (action as usize >> 8).checked_sub(1) {
             Some(client) => self.interner.after_call(environment, client, place),
+            None if action == START => self.interner.after_start(environment),
             None if action == RESET => self.interner.after_reset(environment),
             None => self.interner.after_crash(environment, place),
         };

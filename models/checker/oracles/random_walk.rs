@@ -114,9 +114,10 @@ impl Weights {
             Action::Fire { .. } => 2,
             Action::Crash(_) => 3,
             Action::Restart { .. } => 4,
-            Action::Cut(_) | Action::Reset { .. } => 5,
+            Action::Cut(_) | Action::Reset { .. } | Action::Disconnect(..) => 5,
             Action::Heal => 6,
             Action::Forge(_) => 7,
+            Action::Choosing { action, .. } => return self.weight(action),
         };
         let at = |node: NodeId| {
             let place = usize::try_from(node.0).ok();

@@ -89,6 +89,7 @@ impl AnyWorld {
             timers: effect.timers.iter().map(timer).collect(),
             events: effect.events.iter().map(event).collect(),
             failure: (effect.failure.as_ref()).map(|failure| permutation.failure(failure)),
+            choices: effect.choices.clone(),
         }
     }
 
@@ -170,6 +171,7 @@ impl<'a> Images<'a> {
         image.clone()
     }
 
+    /// The image of an action, without the outcomes of its choices.
     pub(crate) fn action(&mut self, action: &Action) -> Action {
         let permutation = self.permutation;
         match action {
@@ -195,6 +197,12 @@ impl<'a> Images<'a> {
                 kept: *kept,
             },
             Action::Forge(envelope) => Action::Forge(self.envelope(envelope)),
+            Action::Disconnect(one, other) => {
+                let [one, other] = [one, other].map(|node| permutation.node(*node));
+                Action::Disconnect(one.min(other), one.max(other))
+            }
+            // An outcome may be an index into a list of nodes, so its image is unknown.
+            Action::Choosing { action, .. } => self.action(action),
         }
     }
 }

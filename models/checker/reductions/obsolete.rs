@@ -16,7 +16,7 @@ use crate::error::ObligationError;
 use crate::oracles::brute_force::{States, visit};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::state::{AnyNode, WorldState};
+use crate::world::state::WorldState;
 use crate::world::value::Shared;
 
 /// The number of cases in which each proof obligation was checked.
@@ -52,11 +52,12 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
             .collect();
         for envelope in &obsolete {
             done.inert += 1;
-            let Some(next) = world.apply(last, &Action::Deliver(envelope.clone())) else {
-                continue;
-            };
-            let is_inert = relevant(reduced, &next) == relevant(reduced, last);
-            if last.node(envelope.to).is_some_and(AnyNode::is_up) && !is_inert {
+            let delivery = Action::Deliver(envelope.clone());
+            let mut delivered = world
+                .branches(last, delivery)
+                .into_iter()
+                .filter_map(|action| world.apply(last, &action));
+            if delivered.any(|next| relevant(reduced, &next) != relevant(reduced, last)) {
                 return Err(format!(
                     "{envelope:?} was called obsolete, and changed {last:?}"
                 ));

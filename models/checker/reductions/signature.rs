@@ -43,6 +43,7 @@ impl<M: Machine> Permute for Typed<M> {
                 state,
                 timers,
                 unflushed,
+                turn,
             } => {
                 let timers = timers.iter().map(|timer| permutation.value(timer));
                 let mut timers: Vec<M::Timer> = timers.collect();
@@ -56,6 +57,7 @@ impl<M: Machine> Permute for Typed<M> {
                     },
                     timers,
                     unflushed: disks(unflushed),
+                    turn: *turn,
                 }
             }
             NodeState::Down { durable, unflushed } => NodeState::<M>::Down {
@@ -108,6 +110,7 @@ impl Signature<'_> {
                 state,
                 timers,
                 unflushed,
+                ..
             } => {
                 let state = Some((self.of(&state.durable), self.of(&state.volatile)));
                 // A permutation may reorder the timers, so combine them by a sum, which ignores

@@ -263,5 +263,27 @@ fn search_and_list(
     );
     let outcome = run(&world, subsumption, threads)?;
     let mut list = list.lock().unwrap_or_else(PoisonError::into_inner);
+    list.extend(starting_states(&world).into_iter().map(|state| {
+        if scope == Scope::Whole {
+            state
+        } else {
+            state.without_messages()
+        }
+    }));
     Ok((outcome, std::mem::take(&mut list)))
+}
+
+/// The states in which some node has yet to boot for the first time. No property is evaluated in
+/// them, so none can list them.
+fn starting_states(world: &AnyWorld) -> HashSet<WorldState> {
+    let mut found = HashSet::new();
+    let mut waiting = vec![world.initial()];
+    while let Some(state) = waiting.pop() {
+        let is_searched = state.environment.is_starting() && world.is_within_boundary(&state);
+        if is_searched && found.insert(state.clone()) {
+            let actions = world.actions(&state).into_iter();
+            waiting.extend(actions.filter_map(|action| world.apply(&state, &action)));
+        }
+    }
+    found
 }

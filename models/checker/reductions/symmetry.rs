@@ -136,8 +136,10 @@ fn commutes(
         let expected = (images.action(action), images.state(next));
         // Among forged messages with the same effect, a Byzantine node may send any one. For those
         // actions, compare only the resulting state.
-        let is_forged = matches!(action, Action::Forge(_));
-        if !(found.iter()).any(|it| it.1 == expected.1 && (is_forged || it.0 == expected.0)) {
+        let is_forged = matches!(action.plain(), Action::Forge(_));
+        if !(found.iter())
+            .any(|it| it.1 == expected.1 && (is_forged || *it.0.plain() == expected.0))
+        {
             return Err(format!(
                 "{action:?} in {state:?} has no image that ends in that of {next:?}"
             ));

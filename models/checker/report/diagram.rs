@@ -18,7 +18,7 @@ pub(crate) fn svg(world: &AnyWorld, steps: &Steps) -> String {
     let mut body = String::new();
     for (last, action) in steps {
         let Some(action) = action else { break };
-        if let Action::Deliver(sent) | Action::Forge(sent) = action {
+        if let Action::Deliver(sent) | Action::Forge(sent) = action.plain() {
             let from = x(sent.from);
             let to = x(sent.to);
             let back = if from < to { -9 } else { 9 };

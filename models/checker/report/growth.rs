@@ -58,7 +58,7 @@ fn walk(world: &AnyWorld, seed: u64) -> Option<Sizes> {
         // messages. Seed 0 delays no messages, seed 1 delays all, and every other seed delays about
         // a third of the kinds of messages.
         actions.sort_by_cached_key(|action| {
-            let Action::Deliver(sent) = action else {
+            let Action::Deliver(sent) = action.plain() else {
                 return false;
             };
             seed == 1 || seed > 1 && fingerprint(&(seed, variant(&sent.message))).is_multiple_of(3)

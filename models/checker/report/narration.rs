@@ -12,11 +12,16 @@ use crate::world::variant::as_correct;
 /// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
 /// a call with its arguments.
 pub(crate) fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
-    if let Action::Call { client, node } = action
+    if let Action::Call { client, node } = action.plain()
         && let Some(at) = last.environment.clients.get(*client)
         && let Some(call) = world.call(*client, *at)
     {
-        return format!("client {client} calls {node}: {call:?}");
+        return format!("client {client} calls {node}: {call:?}") + &action.choosing_clause();
+    }
+    if let Action::Restart { node, .. } = action.plain()
+        && last.environment.adversary.unstarted > 0
+    {
+        return format!("{node} starts") + &action.choosing_clause();
     }
     action.sentence(&world.faults.cuts)
 }
@@ -41,6 +46,13 @@ pub(crate) fn consequences(
         let new = new.filter(|sent| last.network.binary_search(sent).is_err());
         lines.extend(sends(new));
     } else if let Some((_, effect)) = world.effect(last, action) {
+        if let Action::Deliver(received) = action.plain() {
+            let ahead = last
+                .network
+                .iter()
+                .filter(|it| it.link() == received.link() && it.position < received.position);
+            lines.extend(ahead.map(loss));
+        }
         // The order and the number of messages matter here, so only the consecutive copies of a
         // broadcast are merged into one line.
         let sent = &effect.sent;
@@ -48,15 +60,21 @@ pub(crate) fn consequences(
             lines.extend(sends(run));
         }
     } else {
-        for lost in last.network.iter().filter(|it| !next.network.contains(it)) {
-            let (from, to) = lost.link();
-            lines.push(format!("lost from {from} to {to}: {:?}", lost.message));
-        }
+        lines.extend(
+            last.network
+                .iter()
+                .filter(|it| !next.network.contains(it))
+                .map(loss),
+        );
     }
     if let Some(failed) = &next.environment.failure {
         lines.extend(failure(failed).lines().map(String::from));
     }
     lines
+}
+
+fn loss(lost: &Shared<AnyEnvelope>) -> String {
+    format!("lost from {} to {}: {:?}", lost.from, lost.to, lost.message)
 }
 
 pub(crate) fn failure(Failure { node, kind, .. }: &Failure) -> String {
@@ -97,8 +115,8 @@ fn sends<'a>(sent: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>) -> Vec<Str
 /// Returns `None` if both do the same.
 pub(crate) fn deviation(world: &AnyWorld, last: &WorldState, action: &Action) -> Option<String> {
     let (node, input) = world.input(last, action)?;
-    let effect = world.effect_of(last, node, &input)?;
-    let correct = as_correct(|| world.recompute(last, node, &input))?;
+    let effect = world.effect_of(last, node, &input, action.outcomes())?;
+    let correct = as_correct(|| world.recompute(last, node, &input, action.outcomes()))?;
     if correct.sent == effect.sent && correct.events == effect.events {
         let timers = correct.after.timers();
         let others = effect.after.timers();

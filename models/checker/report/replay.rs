@@ -10,7 +10,7 @@ use crate::report::narration::sentence_in;
 use crate::world::action::Action;
 pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
 use crate::world::node::{Effect, FailureKind};
-use crate::world::state::AnyEnvelope;
+use crate::world::state::{AnyEnvelope, WorldState};
 use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, DiskModel};
 
@@ -67,6 +67,8 @@ pub struct Line {
     pub sentence: String,
     /// The action that the controller of the replay takes in this step.
     pub instruction: Instruction,
+    /// The outcomes of the random choices that the step's handler makes, in order.
+    pub choices: Vec<usize>,
     /// The expected outcome, and the messages sent to other nodes, each with its receiver. `None`
     /// if the step runs no handler, or if the machine fails.
     pub expected: Option<(Outcome, Vec<(usize, Bytes)>)>,
@@ -101,35 +103,20 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
     let byzantine: Vec<bool> = byzantine.collect();
     let mut lines = Vec::new();
     let mut last = world.unbooted();
-    let boots = (0..count).filter(|node| !byzantine[*node]).map(|node| {
-        let node = NodeId(node as u64);
-        Action::Restart { node, lost: 0 }
-    });
+    // A boot that makes choices is an action of the path.
+    let booted = world.booted();
+    let started: Vec<NodeId> = booted.running().collect();
+    let has_failed = booted.environment.failure.is_some();
+    let boots = world
+        .correct_nodes()
+        .iter()
+        .filter(|node| has_failed || started.contains(node));
+    let boots = boots.map(|node| Action::Restart { node, lost: 0 });
     let (_, prefix) = world.begin();
     let before = boots.chain(prefix).map(|action| (None, action));
     for (step, action) in before.chain((1..).map(Some).zip(path.iter().cloned())) {
         let effect = world.effect(&last, &action);
-        let instruction = match &action {
-            Action::Call { client, node } => {
-                let at = last.environment.clients.get(*client);
-                let call = at.and_then(|at| world.call(*client, *at));
-                Instruction::Input {
-                    node: place(*node),
-                    input: LocalInput::Call(call.expect("a call of the script").encode()),
-                }
-            }
-            Action::Deliver(sent) | Action::Forge(sent) => deliver(sent),
-            Action::Fire { node, timer } => Instruction::Input {
-                node: place(*node),
-                input: LocalInput::Timer(timer.encode()),
-            },
-            Action::Crash(node) => Instruction::Kill(place(*node)),
-            Action::Restart { node, lost } => Instruction::Boot {
-                node: place(*node),
-                lost: *lost,
-            },
-            Action::Cut(_) | Action::Heal | Action::Reset { .. } => Instruction::Nothing,
-        };
+        let instruction = instruction(world, &last, &action);
         let writes = effect.as_ref().is_some_and(|(node, effect)| {
             let durable = |encoded: Option<[Bytes; 2]>| encoded.map(|[durable, _]| durable);
             let before = last.node(*node).and_then(|node| durable(node.encode()));
@@ -139,6 +126,7 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
             step,
             sentence: sentence_in(world, &last, &action),
             instruction,
+            choices: action.outcomes().to_vec(),
             expected: effect.and_then(|(node, effect)| expected(node, count, &effect)),
             writes,
         });
@@ -149,6 +137,33 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
         byzantine,
         disk: world.faults.disk,
         lines,
+    }
+}
+
+fn instruction(world: &AnyWorld, last: &WorldState, action: &Action) -> Instruction {
+    match action {
+        Action::Call { client, node } => {
+            let at = last.environment.clients.get(*client);
+            let call = at.and_then(|at| world.call(*client, *at));
+            Instruction::Input {
+                node: place(*node),
+                input: LocalInput::Call(call.expect("a call of the script").encode()),
+            }
+        }
+        Action::Deliver(sent) | Action::Forge(sent) => deliver(sent),
+        Action::Fire { node, timer } => Instruction::Input {
+            node: place(*node),
+            input: LocalInput::Timer(timer.encode()),
+        },
+        Action::Crash(node) => Instruction::Kill(place(*node)),
+        Action::Restart { node, lost } => Instruction::Boot {
+            node: place(*node),
+            lost: *lost,
+        },
+        Action::Cut(_) | Action::Heal | Action::Reset { .. } | Action::Disconnect(..) => {
+            Instruction::Nothing
+        }
+        Action::Choosing { action, .. } => instruction(world, last, action),
     }
 }
 

@@ -104,12 +104,12 @@ impl Step {
     /// Describes an action that is taken in `last`.
     pub(crate) fn new(world: &AnyWorld, last: &WorldState, action: &Action) -> Self {
         let mut step = match world.input(last, action) {
-            Some((node, input)) => Self::of_input(world, last, node, &input),
+            Some((node, input)) => Self::of_input(world, last, node, &input, action.outcomes()),
             None => Self::default(),
         };
         step.text = sentence_in(world, last, action);
         step.node = action.node().map(|node| node.0);
-        step.kind = match action {
+        step.kind = match action.plain() {
             Action::Call { client, .. } => {
                 step.client = Some(*client);
                 StepKind::Call
@@ -130,7 +130,8 @@ impl Step {
             Action::Restart { .. } => StepKind::Restart,
             Action::Cut(_) => StepKind::Cut,
             Action::Heal => StepKind::Heal,
-            Action::Reset { .. } => StepKind::Reset,
+            Action::Reset { .. } | Action::Disconnect(..) => StepKind::Reset,
+            Action::Choosing { .. } => unreachable!("a plain action has no outcomes"),
         };
         step
     }
@@ -147,12 +148,18 @@ impl Step {
             kind: StepKind::Call,
             text: format!("a new client calls {node}: {call:?}"),
             node: Some(node.0),
-            ..Self::of_input(world, last, node, &NodeInput::Call(call))
+            ..Self::of_input(world, last, node, &NodeInput::Call(call), &[])
         }
     }
 
-    fn of_input(world: &AnyWorld, last: &WorldState, node: NodeId, input: &NodeInput<'_>) -> Self {
-        let run = || Some(Outcome::of(&world.recompute(last, node, input)?));
+    fn of_input(
+        world: &AnyWorld,
+        last: &WorldState,
+        node: NodeId,
+        input: &NodeInput<'_>,
+        outcomes: &[usize],
+    ) -> Self {
+        let run = || Some(Outcome::of(&world.recompute(last, node, input, outcomes)?));
         let result = run();
         let (from, value) = match input {
             NodeInput::Boot { .. } => (None, None),

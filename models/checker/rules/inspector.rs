@@ -33,6 +33,7 @@ use crate::report::narration::outputs;
 use crate::rules::guard::{quietly, raise};
 use crate::rules::watchdog::{Code, Running};
 use crate::world::AnyWorld;
+use crate::world::choices::each_effect;
 use crate::world::encoding::{JournalFault, differing_field};
 use crate::world::ghost::AnyGhost;
 use crate::world::input::{AnyEnvelope, Cause, NodeInput};
@@ -107,6 +108,8 @@ struct At<'a> {
     id: NodeId,
     before: &'a AnyNode,
     input: &'a NodeInput<'a>,
+    /// The outcomes of the step's first random choices.
+    outcomes: &'a [usize],
 }
 
 impl At<'_> {
@@ -190,14 +193,14 @@ impl<'w> Inspector<'w> {
     fn inspect_beginning(&mut self) {
         let world = self.world;
         for (id, node) in (0..).map(NodeId).zip(&world.unbooted().nodes) {
-            self.step(id, node, &NodeInput::Boot { lost: 0 });
+            self.step(id, node, &NodeInput::Boot { lost: 0 }, &[]);
         }
         let mut state = world.booted();
         for action in world.begin().1 {
             if let Some((id, input)) = world.input(&state, &action)
                 && let Some(node) = state.node(id)
             {
-                self.step(id, node, &input);
+                self.step(id, node, &input, action.outcomes());
             }
             state = world.apply(&state, &action).unwrap_or(state);
         }
@@ -210,8 +213,14 @@ impl<'w> Inspector<'w> {
         id: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
+        outcomes: &[usize],
     ) -> Option<Effect> {
-        let at = At { id, before, input };
+        let at = At {
+            id,
+            before,
+            input,
+            outcomes,
+        };
         // A node that is down has no step on most inputs, and those would waste the samples.
         let is_possible = before.is_up() != matches!(input, NodeInput::Boot { .. });
         let is_sampled = is_possible && self.steps.takes_next();
@@ -253,7 +262,8 @@ impl<'w> Inspector<'w> {
     }
 
     fn compute(&self, at: At<'_>, detail: Detail) -> Option<Effect> {
-        self.world.step(at.id, at.before, at.input, detail)
+        self.world
+            .step(at.id, at.before, at.input, at.outcomes, detail)
     }
 
     /// Detects a field that `Hash` or `Eq` wrongly ignores. If the node `after` a step has the same
@@ -378,21 +388,27 @@ impl<'w> Inspector<'w> {
             id: swap.node(at.id),
             before: &world.permuted_node(&swap, at.before),
             input: &input,
+            outcomes: &[],
         };
-        let Some(found) = self.compute(swapped, Detail::Quick) else {
-            return;
-        };
+        // An outcome may be an index into a list of nodes, so the image may have other outcomes.
+        let found = each_effect(swapped.id, &input, |outcomes| {
+            self.compute(
+                At {
+                    outcomes,
+                    ..swapped
+                },
+                Detail::Quick,
+            )
+        });
         let expected = world.permuted_effect(&swap, effect);
-        if !found.is_equivalent(&expected) || !world.queues_alike(&found.sent, &expected.sent) {
+        let is_image = |found: &Effect| {
+            found.is_equivalent(&expected) && world.queues_alike(&found.sent, &expected.sent)
+        };
+        if let Some(found) = found.first().filter(|_| !found.iter().any(is_image)) {
             let evidence = format!(
                 "swap them, so that {}. {}",
                 Cause::new(swapped.id, swapped.input),
-                contrast(
-                    swapped.id,
-                    ["By symmetry", "but in fact"],
-                    &expected,
-                    &found
-                )
+                contrast(swapped.id, ["By symmetry", "but in fact"], &expected, found)
             );
             let fault = format!("{one} and {other} are not symmetric");
             at.fail(Rule::Symmetric, &fault, &evidence);
@@ -420,6 +436,7 @@ impl<'w> Inspector<'w> {
                 id: sent.to,
                 before: &forger,
                 input: &NodeInput::Message(sent),
+                outcomes: &[],
             };
             self.messages
                 .inspect(at, "a forged message", &sent.message, true);

@@ -52,9 +52,46 @@ pub enum Action {
         /// reached the receiver's buffer.
         kept: u32,
     },
+    /// The connection between two nodes breaks, in a world that
+    /// [notices that](crate::world::World::notices_broken_connections). The lower id comes first.
+    Disconnect(NodeId, NodeId),
+    /// An action whose handler calls [`choose`](quorate_machine::Outbox::choose).
+    Choosing {
+        /// The call, delivery, timer, restart or forgery.
+        action: Box<Self>,
+        /// The outcomes of the handler's choices, in order.
+        outcomes: Box<[usize]>,
+    },
 }
 
 impl Action {
+    /// The action without the outcomes of its choices.
+    pub fn plain(&self) -> &Self {
+        if let Self::Choosing { action, .. } = self {
+            action
+        } else {
+            self
+        }
+    }
+
+    /// The outcomes of the action's choices, in order. Empty if it makes none.
+    pub fn outcomes(&self) -> &[usize] {
+        if let Self::Choosing { outcomes, .. } = self {
+            outcomes
+        } else {
+            &[]
+        }
+    }
+
+    /// The words with which the action's sentence ends if it makes choices.
+    pub(crate) fn choosing_clause(&self) -> String {
+        let outcomes: Vec<String> = self.outcomes().iter().map(usize::to_string).collect();
+        if outcomes.is_empty() {
+            return String::new();
+        }
+        format!(", and `choose` returns {}", outcomes.join(", then "))
+    }
+
     /// The node at which the action happens. Returns `None` for a cut, its healing and a reset.
     pub(crate) fn node(&self) -> Option<NodeId> {
         match self {
@@ -63,7 +100,8 @@ impl Action {
             | Self::Restart { node, .. }
             | Self::Crash(node) => Some(*node),
             Self::Deliver(envelope) | Self::Forge(envelope) => Some(envelope.to),
-            Self::Cut(_) | Self::Heal | Self::Reset { .. } => None,
+            Self::Cut(_) | Self::Heal | Self::Reset { .. } | Self::Disconnect(..) => None,
+            Self::Choosing { action, .. } => action.node(),
         }
     }
 }
@@ -262,6 +300,10 @@ impl Action {
             Self::Forge(sent) => {
                 format!("{} forges to {}: {:?}", sent.from, sent.to, sent.message)
             }
+            Self::Disconnect(one, other) => {
+                format!("the connection between {one} and {other} breaks")
+            }
+            Self::Choosing { action, .. } => action.sentence(cuts) + &self.choosing_clause(),
         }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 
-use crate::world::input::NodeInput;
+use crate::world::input::{NodeInput, Outcomes};
 use crate::world::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
 use crate::world::value::AnyValue;
 use crate::world::variant::{Modification, Variant};
@@ -131,11 +131,14 @@ impl AnyMachine for Unbounded {
         me: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
+        outcomes: Outcomes<'_>,
         detail: Detail,
     ) -> Option<Effect> {
         let were_lifted = LIFTED.replace(true);
         // This machine runs only once faults have ended, so its disk loses no writes.
-        let effect = self.0.step(DiskModel::Honest, me, before, input, detail);
+        let effect = self
+            .0
+            .step(DiskModel::Honest, me, before, input, outcomes, detail);
         LIFTED.set(were_lifted);
         effect
     }

@@ -1,7 +1,7 @@
 //! A machine whose states, inputs and outputs are encoded as bytes, so that a process can run it
 //! without knowing its types. This is used to replay traces in real processes.
 
-use quorate_machine::{Durable, Input, Machine, NodeId, Output, State, Step, boot, step};
+use quorate_machine::{Coins, Durable, Input, Machine, NodeId, Output, State, Step};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -24,9 +24,9 @@ pub enum LocalInput {
 /// The machine of one node, with encoded states, inputs and outputs.
 pub trait EncodedMachine: Send + Sync {
     /// Boots the node from a disk that is rebuilt by applying `changes` to an empty disk.
-    fn boot(&self, changes: &[Bytes]) -> Stepped;
+    fn boot(&self, changes: &[Bytes], coins: &Coins) -> Stepped;
     /// Handles one input. `from` is the sender of a message.
-    fn step(&self, state: &[u8], from: NodeId, input: &LocalInput) -> Stepped;
+    fn step(&self, state: &[u8], from: NodeId, input: &LocalInput, coins: &Coins) -> Stepped;
     /// True if the machine's local invariant holds in the encoded `state`.
     fn holds(&self, state: &[u8]) -> bool;
 }
@@ -55,15 +55,15 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> T {
 }
 
 impl<M: Machine> EncodedMachine for M {
-    fn boot(&self, changes: &[Bytes]) -> Stepped {
+    fn boot(&self, changes: &[Bytes], coins: &Coins) -> Stepped {
         let mut durable = M::Durable::default();
         for change in changes {
             durable.apply(decode(change));
         }
-        stepped(boot(self, durable))
+        stepped(coins.boot(self, durable))
     }
 
-    fn step(&self, state: &[u8], from: NodeId, input: &LocalInput) -> Stepped {
+    fn step(&self, state: &[u8], from: NodeId, input: &LocalInput, coins: &Coins) -> Stepped {
         let input = match input {
             LocalInput::Call(call) => Input::Call(decode(call)),
             LocalInput::Timer(timer) => Input::Timer(decode(timer)),
@@ -72,7 +72,7 @@ impl<M: Machine> EncodedMachine for M {
                 message: decode(message),
             },
         };
-        stepped(step(self, state_of::<M>(state), input))
+        stepped(coins.step(self, state_of::<M>(state), input))
     }
 
     fn holds(&self, state: &[u8]) -> bool {

@@ -4,6 +4,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use quorate_machine::{Machine, NodeId, NodeSet};
@@ -75,6 +76,8 @@ pub struct AnyWorld {
     pub(crate) expects_violation: bool,
     /// True if [`World::timers_fire_if`] has been called.
     pub(crate) bounds_timers: bool,
+    /// Set by the first step that makes a random choice. All copies of a world share the flag.
+    pub(super) has_chosen: Arc<AtomicBool>,
     /// The premises that [`World::rests_on`] has added.
     pub(crate) premises: Vec<String>,
     /// The misuses of builder methods so far. [`AnyWorld::validate`] reports the first.
@@ -110,6 +113,7 @@ impl Clone for AnyWorld {
             tie: self.tie.clone(),
             expects_violation: self.expects_violation,
             bounds_timers: self.bounds_timers,
+            has_chosen: Arc::clone(&self.has_chosen),
             premises: self.premises.clone(),
             mistakes: self.mistakes.clone(),
             recovering: OnceLock::new(),
@@ -146,6 +150,7 @@ impl AnyWorld {
             tie: None,
             expects_violation: false,
             bounds_timers: false,
+            has_chosen: Arc::default(),
             premises: Vec::new(),
             mistakes: Vec::new(),
             recovering: OnceLock::new(),

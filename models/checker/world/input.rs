@@ -3,7 +3,7 @@
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-use quorate_machine::NodeId;
+use quorate_machine::{Coins, NodeId};
 
 use crate::world::value::{AnyValue, Shared};
 
@@ -121,6 +121,51 @@ impl fmt::Display for Cause {
                 write!(f, "{to} receives {message:?} from {from}")
             }
             Self::Timer(node, timer) => write!(f, "{node}'s timer {timer:?} fires"),
+        }
+    }
+}
+
+/// The source of the outcomes of a step's choices.
+#[derive(Clone, Copy)]
+pub(crate) enum Outcomes<'a> {
+    /// The first choices have these outcomes.
+    Given(&'a [usize]),
+    /// The outcomes are pseudo-random, and change with the node's [`Turn`].
+    Fair,
+}
+
+/// The number of steps in which a node has chosen during a [recovery](crate::recovery), modulo 256.
+/// Outside a recovery it is 0.
+///
+/// The turn seeds the node's next choices. A seed that depended on the node's state alone would be
+/// unfair: a node that gossips to a random peer would pick the same one forever.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Turn(u8);
+
+impl Hash for Turn {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        // The search breaks ties between equally short traces by hashes. A turn is hashed only if
+        // it is nonzero, so that stored traces do not depend on it.
+        if self.0 != 0 {
+            self.0.hash(state);
+        }
+    }
+}
+
+impl Outcomes<'_> {
+    /// The coins for a step of the node `me`.
+    pub(crate) fn coins(self, me: NodeId, turn: Turn) -> Coins {
+        match self {
+            Self::Given(outcomes) => Coins::given(outcomes),
+            Self::Fair => Coins::seeded(me.0 << 8 | u64::from(turn.0)),
+        }
+    }
+
+    /// The turn of a node after a step in which it has chosen.
+    pub(crate) fn next(self, turn: Turn) -> Turn {
+        match self {
+            Self::Given(_) => turn,
+            Self::Fair => Turn(turn.0.wrapping_add(1)),
         }
     }
 }

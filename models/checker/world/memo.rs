@@ -90,10 +90,13 @@ pub(crate) struct At<'a> {
     pub(crate) world: &'a AnyWorld,
     pub(crate) id: NodeId,
     pub(crate) node: &'a AnyNode,
+    /// The outcomes of the first random choices of its step.
+    pub(crate) outcomes: &'a [usize],
 }
 
 impl Memo {
-    /// A table that remembers nothing, so that a hash collision cannot affect any result.
+    /// A table that remembers only which steps make choices, so that a hash collision cannot affect
+    /// the result of any step.
     pub(crate) fn disabled() -> Self {
         Self {
             enabled: false,
@@ -103,7 +106,7 @@ impl Memo {
 
     /// The effect of an input, or `None` if the node cannot take the input in this state.
     pub(crate) fn effect(&self, at: At<'_>, input: &NodeInput<'_>) -> Option<Arc<Effect>> {
-        self.look_up(at, input, |known| match known {
+        self.look_up(at, input, self.enabled, |known| match known {
             Known::Impossible => None,
             Known::Idle(effect) | Known::Busy(effect) => Some(Arc::clone(effect)),
         })
@@ -111,21 +114,41 @@ impl Memo {
 
     /// As `effect`, but also returns `None` if the input changes nothing.
     pub(crate) fn busy_effect(&self, at: At<'_>, input: &NodeInput<'_>) -> Option<Arc<Effect>> {
-        self.look_up(at, input, |known| match known {
+        self.look_up(at, input, self.enabled, |known| match known {
             Known::Impossible | Known::Idle(_) => None,
             Known::Busy(effect) => Some(Arc::clone(effect)),
         })
     }
 
-    fn look_up<T>(&self, at: At<'_>, input: &NodeInput<'_>, take: impl FnOnce(&Known) -> T) -> T {
-        let At { world, id, node } = at;
-        let compute = || Known::new(node, world.step(id, node, input, Detail::Quick));
-        if !self.enabled {
+    /// True if the node makes a random choice when it takes the input.
+    pub(crate) fn chooses(&self, at: At<'_>, input: &NodeInput<'_>) -> bool {
+        self.look_up(at, input, true, |known| match known {
+            Known::Impossible => false,
+            Known::Idle(effect) | Known::Busy(effect) => !effect.choices.is_empty(),
+        })
+    }
+
+    fn look_up<T>(
+        &self,
+        at: At<'_>,
+        input: &NodeInput<'_>,
+        remembers: bool,
+        take: impl FnOnce(&Known) -> T,
+    ) -> T {
+        let step = || {
+            at.world
+                .step(at.id, at.node, input, at.outcomes, Detail::Quick)
+        };
+        let compute = || Known::new(at.node, step());
+        if !remembers {
             return take(&compute());
         }
         // Nodes may be configured differently, so equal states of two nodes need different keys.
-        let place = id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let key = (node.fingerprint() ^ place, input.fingerprint());
+        let place = at.id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mut key = (at.node.fingerprint() ^ place, input.fingerprint());
+        if !at.outcomes.is_empty() {
+            key.1 = fingerprint(&(key.1, at.outcomes));
+        }
         recall(&self.effects, key, compute, take)
     }
 

@@ -109,20 +109,24 @@ impl AnyWorld {
     /// Describes the network and its capacity, unless the network is the default one.
     pub(crate) fn describe_network(&self) -> Option<String> {
         let network = Some(self.faults.network).filter(|network| network.has_queues())?;
+        let mut words = network.to_string();
+        if self.has_notices() {
+            words += ", whose ends notice a broken connection";
+        }
         let Some(capacity) = self.faults.link_capacity else {
-            return Some(network.to_string());
+            return Some(words);
         };
         let queue = network.describe_queue(capacity);
         Some(if network.is_ordered() {
-            format!("{network}, where a sender waits while its link holds {queue}")
+            format!("{words}, where a sender waits while its link holds {queue}")
         } else {
-            format!("{network}, where a link holds at most {queue}")
+            format!("{words}, where a link holds at most {queue}")
         })
     }
 
     /// True if `action` must wait because it would send on an ordered link that is full. A link
     /// with room for one message accepts all messages of a step. Otherwise a step that sends more
-    /// messages than the capacity could never be taken.
+    /// messages than the capacity could never be taken. Notices of broken connections need no room.
     pub(crate) fn waits_for_room(&self, last: &WorldState, action: &Action) -> bool {
         let (Network::Ordered { .. }, Some(capacity)) =
             (self.faults.network, self.faults.link_capacity)
@@ -132,10 +136,15 @@ impl AnyWorld {
         let Some((_, effect)) = self.effect(last, action) else {
             return false;
         };
+        let mut remaining = last.network.to_vec();
+        if let Action::Deliver(received) = action.plain() {
+            remaining.retain(|it| it.link() != received.link() || it.position > received.position);
+        }
         effect.sent.iter().any(|sent| {
-            let makes_room = matches!(action, Action::Deliver(it) if it.link() == sent.link());
+            let queue = remaining.iter().filter(|it| it.link() == sent.link());
             !self.faults.byzantine.contains(sent.to)
-                && capacity + u32::from(makes_room) <= self.queue_length(&last.network, sent)
+                && !self.is_unaware(&remaining, sent)
+                && queue.filter(|it| !self.is_notice(it)).count() >= capacity as usize
         })
     }
 
@@ -152,18 +161,31 @@ impl AnyWorld {
         for envelope in sent {
             if self.faults.byzantine.contains(envelope.to) {
                 messages.push(envelope.clone());
-                continue;
-            }
-            let position = self.queue_length(&messages, envelope);
-            let is_lost = self.faults.network == Network::AtMostOnce
-                && self.faults.link_capacity == Some(position);
-            if !is_lost {
-                messages.push(envelope.at_position(position));
+            } else if !self.is_unaware(before.iter(), envelope) {
+                self.append(&mut messages, envelope);
             }
         }
         messages.sort_unstable();
         messages.dedup();
         Shared::new(messages)
+    }
+
+    /// Adds a message at the end of its queue, unless the queue is full or the message is a notice
+    /// that would follow another. The list is left unsorted.
+    pub(super) fn append(
+        &self,
+        messages: &mut Vec<Shared<AnyEnvelope>>,
+        sent: &Shared<AnyEnvelope>,
+    ) {
+        let position = self.queue_length(messages, sent);
+        let is_full = self.faults.network == Network::AtMostOnce
+            && self.faults.link_capacity == Some(position);
+        let is_repeated = self.is_notice(sent)
+            && position > 0
+            && messages.contains(&sent.at_position(position - 1));
+        if !is_full && !is_repeated {
+            messages.push(sent.at_position(position));
+        }
     }
 
     /// Given two lists with the same set of messages, returns true if sending either list has the
@@ -179,31 +201,35 @@ impl AnyWorld {
     }
 
     /// Delivers the `first` message of a queue. That is a transition even if the receiver ignores
-    /// the message, since the queue advances.
+    /// the message, since the queue advances. The notice of a broken connection need not be the
+    /// first message, and those ahead of it are then lost.
     pub(crate) fn dequeue(
         &self,
         last: &WorldState,
         first: &Shared<AnyEnvelope>,
+        outcomes: &[usize],
     ) -> Option<WorldState> {
-        if first.position != 0 || !last.node(first.to)?.is_up() {
+        let is_next = first.position == 0 || self.is_first_notice(last, first);
+        if !is_next || !last.node(first.to)?.is_up() {
             return None;
         }
-        let mut messages = last.network.to_vec();
-        messages.remove(messages.binary_search(first).ok()?);
-        for other in &mut messages {
-            if self.faults.network.is_one_queue(first, other) {
-                *other = other.at_position(other.position - 1);
+        last.network.binary_search(first).ok()?;
+        let advanced = last.network.iter().filter_map(|other| {
+            if !self.faults.network.is_one_queue(first, other) {
+                return Some(other.clone());
             }
-        }
+            Some(other.at_position(other.position.checked_sub(first.position + 1)?))
+        });
+        let mut messages: Vec<_> = advanced.collect();
         messages.sort_unstable();
         let mut next = last.clone();
         next.network = Shared::new(messages);
-        let after = self.happen(&next, first.to, &NodeInput::Message(first));
+        let after = self.happen(&next, first.to, &NodeInput::Message(first), outcomes);
         Some(after.unwrap_or(next))
     }
 
     /// True if a link is cut or has a crashed node at an end, so that a reset costs no budget.
-    fn is_broken(&self, state: &WorldState, from: NodeId, to: NodeId) -> bool {
+    pub(super) fn is_broken(&self, state: &WorldState, from: NodeId, to: NodeId) -> bool {
         let is_up = |node| state.node(node).is_some_and(AnyNode::is_up);
         let cut = state.environment.adversary.cut;
         let cut = cut.and_then(|cut| self.faults.cuts.get(cut));

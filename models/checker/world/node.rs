@@ -12,12 +12,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
+use quorate_machine::{Choice, Coins, Input, Machine, NodeId, Output, State, handle};
 
 use crate::rules::guard::{quietly, take_panic_location};
 use crate::rules::watchdog::{Code, Running};
 use crate::world::encoding::{Encoding, JournalFault, encoding, replay_journal, round_trip};
-use crate::world::input::{AnyEnvelope, NodeInput};
+use crate::world::input::{AnyEnvelope, NodeInput, Outcomes, Turn};
 use crate::world::value::{AnyValue, Hashed, Shared, fingerprint};
 
 /// The state of one node of a world.
@@ -32,6 +32,8 @@ pub enum NodeState<M: Machine> {
         /// Earlier durable states, oldest first. A disk that loses writes may revert to any of them
         /// in a crash. Empty if disks are honest.
         unflushed: Vec<M::Durable>,
+        /// The seed of the node's next random choices in a recovery.
+        turn: Turn,
     },
     /// The node has crashed.
     Down {
@@ -157,6 +159,7 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
                 state,
                 timers,
                 unflushed,
+                ..
             } => Printed::new("up", &[&state.durable, unflushed, &state.volatile, timers]),
             NodeState::Down { durable, unflushed } => Printed::new("down", &[durable, unflushed]),
             NodeState::Byzantine => Printed::new("byzantine", &[]),
@@ -460,6 +463,8 @@ pub(crate) struct Effect {
     pub(crate) events: Vec<AnyValue>,
     /// The failure of the node in this step.
     pub(crate) failure: Option<Shared<Failure>>,
+    /// The random choices that the node made, in order.
+    pub(crate) choices: Vec<Choice>,
 }
 
 /// A machine of any type.
@@ -476,6 +481,7 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
         me: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
+        outcomes: Outcomes<'_>,
         detail: Detail,
     ) -> Option<Effect>;
     /// Evaluates [`Machine::still_holds`]. Returns true if the node is not up both before and
@@ -505,10 +511,21 @@ impl<M: Machine> AnyMachine for M {
         me: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
+        outcomes: Outcomes<'_>,
         detail: Detail,
     ) -> Option<Effect> {
         let _running = Running::handler(me, input);
-        compute(self, disk, me, before, input, detail)
+        let turn = match before.typed::<M>() {
+            NodeState::Up { turn, .. } => *turn,
+            NodeState::Down { .. } | NodeState::Byzantine => Turn::default(),
+        };
+        let tossing = Tossing {
+            coins: outcomes.coins(me, turn),
+            turns: [turn, outcomes.next(turn)],
+        };
+        let mut effect = compute(self, disk, me, before, input, &tossing, detail)?;
+        effect.choices = tossing.coins.choices();
+        Some(effect)
     }
 
     fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
@@ -531,12 +548,20 @@ enum Begin<'a, M: Machine> {
     Step(&'a State<M>, Input<M>),
 }
 
+/// The coins of a step.
+struct Tossing {
+    coins: Coins,
+    /// The node's turn after the step if it makes no choice, and if it makes one.
+    turns: [Turn; 2],
+}
+
 fn compute<M: Machine>(
     machine: &M,
     disk: DiskModel,
     me: NodeId,
     before: &AnyNode,
     input: &NodeInput<'_>,
+    tossing: &Tossing,
     detail: Detail,
 ) -> Option<Effect> {
     // Collect the durable state before the step, the earlier ones, and the timers that stay set.
@@ -554,6 +579,7 @@ fn compute<M: Machine>(
                 state,
                 timers: timers_before,
                 unflushed: unflushed_before,
+                ..
             },
             input,
         ) => {
@@ -575,20 +601,25 @@ fn compute<M: Machine>(
         }
         (NodeState::Down { .. } | NodeState::Byzantine, _) => return None,
     };
-    let (state, outputs) = match attempt(machine, durable, begin) {
+    let (state, outputs) = match attempt(machine, durable, begin, &tossing.coins) {
         Ok(done) => done,
         Err(words) => return Some(Effect::panicked(before, me, words)),
     };
+    let has_chosen = !tossing.coins.choices().is_empty();
     // Most messages change nothing. Reusing the old node then saves hashing it and checking its
     // invariant, which was done when that node was built.
-    let may_be_idle = detail == Detail::Quick && matches!(input, NodeInput::Message(_));
+    let may_be_idle =
+        detail == Detail::Quick && !has_chosen && matches!(input, NodeInput::Message(_));
     if may_be_idle && outputs.is_empty() && before.typed::<M>().up() == Some(&state) {
         return Some(Effect::none(before));
     }
     if disk == DiskModel::Lying && state.durable != *durable {
         unflushed.push(durable.clone());
     }
-    Some(collect(machine, me, state, timers, unflushed, outputs))
+    let turn = tossing.turns[usize::from(has_chosen)];
+    Some(collect(
+        machine, me, state, timers, unflushed, turn, outputs,
+    ))
 }
 
 /// The effect of a step that ended in `state` with these outputs.
@@ -598,6 +629,7 @@ fn collect<M: Machine>(
     state: State<M>,
     mut timers: Vec<M::Timer>,
     unflushed: Vec<M::Durable>,
+    turn: Turn,
     outputs: Vec<Output<M>>,
 ) -> Effect {
     let mut sent = Vec::new();
@@ -629,7 +661,9 @@ fn collect<M: Machine>(
             state,
             timers,
             unflushed,
+            turn,
         }),
+        choices: Vec::new(),
         sent,
         timers: set.into_iter().map(AnyValue::new).collect(),
         events,
@@ -662,14 +696,21 @@ impl Effect {
             && self.failure.is_some() == other.failure.is_some()
     }
 
-    fn none(before: &AnyNode) -> Self {
+    /// The effect of a step that ends in `after`, and has no outputs.
+    pub(crate) fn none(after: &AnyNode) -> Self {
         Self {
-            after: before.clone(),
+            after: after.clone(),
             sent: Vec::new(),
             timers: Vec::new(),
             events: Vec::new(),
             failure: None,
+            choices: Vec::new(),
         }
+    }
+
+    /// The outcomes of the step's choices, in order.
+    pub(crate) fn outcomes(&self) -> Box<[usize]> {
+        self.choices.iter().map(|choice| choice.outcome).collect()
     }
 
     /// The effect of a step whose handler has just panicked with the message `words`.
@@ -694,10 +735,11 @@ fn attempt<M: Machine>(
     machine: &M,
     durable: &M::Durable,
     begin: Begin<'_, M>,
+    coins: &Coins,
 ) -> Result<(State<M>, Vec<Output<M>>), String> {
     let mut begin = Some(begin);
     quietly(&mut || {
-        let mut out = Outbox::default();
+        let mut out = coins.outbox();
         let state = match begin.take() {
             Some(Begin::Step(state, input)) => {
                 let mut state = state.clone();

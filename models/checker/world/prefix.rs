@@ -107,7 +107,26 @@ impl<T> fmt::Debug for Pattern<T> {
 
 /// One step of a prefix, in a world with these types of messages and timers.
 #[derive(Debug)]
-pub struct PrefixStep<Message, Timer>(Selector<Pattern<Message>, Pattern<Timer>>);
+pub struct PrefixStep<Message, Timer> {
+    selector: Selector<Pattern<Message>, Pattern<Timer>>,
+    outcomes: &'static [usize],
+}
+
+impl<Message, Timer> PrefixStep<Message, Timer> {
+    const fn new(selector: Selector<Pattern<Message>, Pattern<Timer>>) -> Self {
+        Self {
+            selector,
+            outcomes: &[],
+        }
+    }
+
+    /// Fixes the outcomes of the [random choices](quorate_machine::Outbox::choose) in this step. If
+    /// the first boot of a node makes choices, begin with `restart(node).choosing(..)`.
+    #[must_use]
+    pub const fn choosing(self, outcomes: &'static [usize]) -> Self {
+        Self { outcomes, ..self }
+    }
+}
 
 impl<Message, Timer> Clone for PrefixStep<Message, Timer> {
     fn clone(&self) -> Self {
@@ -142,7 +161,7 @@ pub const fn client_calls<Message, Timer>(
     client: usize,
     node: NodeId,
 ) -> PrefixStep<Message, Timer> {
-    PrefixStep(Selector::Call { client, node })
+    PrefixStep::new(Selector::Call { client, node })
 }
 
 /// The node `to` receives the message from `from` that matches the pattern.
@@ -151,7 +170,7 @@ pub const fn deliver<Message, Timer>(
     to: NodeId,
     message: Pattern<Message>,
 ) -> PrefixStep<Message, Timer> {
-    PrefixStep(Selector::Deliver { from, to, message })
+    PrefixStep::new(Selector::Deliver { from, to, message })
 }
 
 /// The timer of `node` that matches the pattern fires.
@@ -159,17 +178,17 @@ pub const fn fire<Message, Timer>(
     node: NodeId,
     timer: Pattern<Timer>,
 ) -> PrefixStep<Message, Timer> {
-    PrefixStep(Selector::Fire { node, timer })
+    PrefixStep::new(Selector::Fire { node, timer })
 }
 
 /// The node crashes.
 pub const fn crash<Message, Timer>(node: NodeId) -> PrefixStep<Message, Timer> {
-    PrefixStep(Selector::Crash(node))
+    PrefixStep::new(Selector::Crash(node))
 }
 
 /// The node restarts from its disk, which has lost nothing.
 pub const fn restart<Message, Timer>(node: NodeId) -> PrefixStep<Message, Timer> {
-    PrefixStep(Selector::Restart(node))
+    PrefixStep::new(Selector::Restart(node))
 }
 
 impl<Message: 'static, Timer: 'static> PrefixStep<Message, Timer> {
@@ -180,7 +199,7 @@ impl<Message: 'static, Timer: 'static> PrefixStep<Message, Timer> {
         unwrap_message: fn(&M) -> Option<&Message>,
         unwrap_timer: fn(&T) -> Option<&Timer>,
     ) -> AnyStep {
-        AnyStep(match self.0 {
+        let selector = match self.selector {
             Selector::Call { client, node } => Selector::Call { client, node },
             Selector::Deliver { from, to, message } => Selector::Deliver {
                 from,
@@ -193,7 +212,11 @@ impl<Message: 'static, Timer: 'static> PrefixStep<Message, Timer> {
             },
             Selector::Crash(node) => Selector::Crash(node),
             Selector::Restart(node) => Selector::Restart(node),
-        })
+        };
+        AnyStep {
+            selector,
+            outcomes: self.outcomes,
+        }
     }
 }
 
@@ -218,12 +241,19 @@ impl AnyPattern {
 
 /// A [`PrefixStep`] with its types erased. It prints as it was written.
 #[derive(Clone)]
-pub(crate) struct AnyStep(Selector<AnyPattern, AnyPattern>);
+pub(crate) struct AnyStep {
+    selector: Selector<AnyPattern, AnyPattern>,
+    outcomes: &'static [usize],
+}
 
 impl AnyStep {
     /// True if the step describes this action.
     pub(super) fn selects(&self, action: &Action) -> bool {
-        match self.0 {
+        if !action.outcomes().starts_with(self.outcomes) {
+            return false;
+        }
+        let action = action.plain();
+        match self.selector {
             Selector::Call { client, node } => *action == Action::Call { client, node },
             Selector::Deliver {
                 from,
@@ -245,7 +275,7 @@ impl AnyStep {
 
 impl fmt::Display for AnyStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
+        match &self.selector {
             Selector::Call { client, node } => write!(f, "client_calls({client}, {node})"),
             Selector::Deliver { from, to, message } => {
                 write!(f, "deliver({from}, {to}, {})", message.text)
@@ -253,6 +283,10 @@ impl fmt::Display for AnyStep {
             Selector::Fire { node, timer } => write!(f, "fire({node}, {})", timer.text),
             Selector::Crash(node) => write!(f, "crash({node})"),
             Selector::Restart(node) => write!(f, "restart({node})"),
+        }?;
+        if !self.outcomes.is_empty() {
+            write!(f, ".choosing(&{:?})", self.outcomes)?;
         }
+        Ok(())
     }
 }

@@ -22,7 +22,10 @@
 //! [Ordered links](crate::Network::Ordered) lose nothing without a fault, and the search itself
 //! tries every fault. So on such links the messages in flight always arrive, except those of a node
 //! that the recovery crashes and those that a lasting cut blocks. Links have no capacity in a
-//! recovery.
+//! recovery. Where nodes notice broken connections, such a crash or cut gives them one notice.
+//!
+//! If a step makes [random choices](quorate_machine::Outbox::choose), their outcomes are
+//! pseudo-random, and the same in every run of the checker.
 //!
 //! [`Recovery`](crate::world::property::Recovery) can require more: that the goal is reached while
 //! some nodes are permanently down, that the goal stays true, and that a new call is served
@@ -122,9 +125,39 @@ fn failing_start<'a>(
 /// True if the message `sent`, which is in flight on an ordered link, is lost when a recovery
 /// begins. That is so if the plan's cut blocks it, if all nodes restart, or if its sender or
 /// receiver has `failed`.
-pub(crate) fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
+fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
     let is_cut = (plan.cut.as_ref()).is_some_and(|cut| cut.blocks(sent.from, sent.to));
     is_cut || plan.restarts || failed.contains(sent.from) || failed.contains(sent.to)
+}
+
+/// The messages that arrive on ordered links when a recovery begins, in order. `in_flight` are the
+/// sorted messages of the state, and `running` are its running nodes.
+pub(crate) fn arriving_in_order<'a>(
+    world: &AnyWorld,
+    plan: &Plan,
+    failed: NodeSet,
+    running: NodeSet,
+    in_flight: impl Iterator<Item = &'a Shared<AnyEnvelope>>,
+) -> Vec<Shared<AnyEnvelope>> {
+    let survivors = if plan.restarts {
+        NodeSet::EMPTY
+    } else {
+        running.difference(failed)
+    };
+    let arrives = |sent: &&Shared<AnyEnvelope>| {
+        !breaks_link(plan, failed, sent) || world.is_notice(sent) && survivors.contains(sent.to)
+    };
+    let mut arriving: Vec<_> = in_flight.filter(arrives).cloned().collect();
+    if world.has_notices() {
+        for to in survivors {
+            let is_cut = |from| (plan.cut.as_ref()).is_some_and(|cut| !cut.connects(from, to));
+            let lost = running
+                .iter()
+                .filter(|from| failed.contains(*from) || is_cut(*from));
+            arriving.extend(lost.filter_map(|from| world.notice(from, to)));
+        }
+    }
+    arriving
 }
 
 /// The steps of a recovery, as lines for a trace.
@@ -325,10 +358,14 @@ impl<'a> Schedule<'a> {
         log: Option<Vec<String>>,
     ) -> Self {
         let plan = &start.case.plan;
-        let is_ordered = world.faults.network.is_ordered();
-        let in_flight = state.network.iter().filter(|sent| {
-            start.delivers && !(is_ordered && breaks_link(plan, start.failed, sent))
-        });
+        let in_flight = if world.faults.network.is_ordered() {
+            let running = state.running().collect();
+            arriving_in_order(world, plan, start.failed, running, state.network.iter())
+        } else if start.delivers {
+            state.network.to_vec()
+        } else {
+            Vec::new()
+        };
         let mut schedule = Self {
             world: world.recovering(),
             goal: &start.case.condition,
@@ -337,7 +374,7 @@ impl<'a> Schedule<'a> {
             now: Duration::ZERO,
             fired: 0,
             due: Vec::new(),
-            in_flight: in_flight.cloned().collect(),
+            in_flight: in_flight.into(),
             probe: None,
             is_served: false,
             attempts: Attempts::default(),
@@ -519,7 +556,7 @@ impl<'a> Schedule<'a> {
             return;
         };
         if let Some(log) = &mut self.log
-            && world.effect_of(&self.state, id, &input).is_some()
+            && world.effect_of(&self.state, id, &input, &[]).is_some()
         {
             self.recorded.push(|| Step::new(world, &self.state, action));
             log.push(sentence_in(world, &self.state, action));
@@ -543,7 +580,7 @@ impl<'a> Schedule<'a> {
     /// Gives an input to a node. Each message that the node sends is queued, even if an equal one
     /// was sent before.
     fn step(&mut self, id: NodeId, input: &NodeInput<'_>) {
-        let effect = self.world.effect_of(&self.state, id, input);
+        let effect = self.world.effect_of(&self.state, id, input, &[]);
         let Some(effect) = effect.filter(|_| self.state.environment.failure.is_none()) else {
             return;
         };
@@ -563,8 +600,11 @@ impl<'a> Schedule<'a> {
             effect.after.clone();
         let cut = self.plan.cut.as_ref();
         let passes = |to| !cut.is_some_and(|cut| cut.blocks(id, to));
-        let sent = effect.sent.iter().filter(|envelope| passes(envelope.to));
-        self.in_flight.extend(sent.cloned());
+        for sent in effect.sent.iter().filter(|envelope| passes(envelope.to)) {
+            if !self.world.is_unaware(&self.in_flight, sent) {
+                self.in_flight.push_back(sent.clone());
+            }
+        }
         self.set(id, &effect.timers);
     }
 
@@ -639,6 +679,9 @@ impl AnyWorld {
     /// Evaluates a property in a state. For `recovers`, returns whether every recovery from the
     /// state reaches the goal. For `eventually`, returns whether the goal is true in the state.
     pub fn satisfies(&self, property: &Property, state: &WorldState) -> bool {
+        if state.environment.is_starting() {
+            return matches!(property.kind, Kind::Always | Kind::Recovers { .. });
+        }
         match property.kind {
             Kind::Always | Kind::Sometimes | Kind::Eventually => {
                 property.condition.holds(&state.parts())

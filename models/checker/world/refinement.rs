@@ -9,6 +9,7 @@
 
 use std::any::Any;
 use std::marker::PhantomData;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use foldhash::fast::FixedState;
@@ -17,7 +18,7 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::rules::guard::quietly;
 use crate::world::ghost::Ghost;
-use crate::world::input::NodeInput;
+use crate::world::input::{NodeInput, Outcomes};
 use crate::world::node::{AnyNode, Detail, Effect, Failure, FailureKind, NodeState};
 use crate::world::timed::{Timed, TimedEvent, Timing};
 use crate::world::value::{AnyValue, Shared};
@@ -303,16 +304,30 @@ impl AnyWorld {
     }
 
     /// Computes and judges the step of a node. Returns `None` if the node cannot take the input.
-    /// Every search, walk and replay gets its steps from here.
+    /// Every search, walk and replay gets its steps from here. The step's first random choices have
+    /// the given `outcomes`.
     pub(crate) fn step(
         &self,
         node: NodeId,
         before: &AnyNode,
         input: &NodeInput<'_>,
+        outcomes: &[usize],
         detail: Detail,
     ) -> Option<Effect> {
         let machine = self.machine(node)?;
-        let mut effect = machine.step(self.faults.disk, node, before, input, detail)?;
+        let outcomes = if self.is_recovering {
+            Outcomes::Fair
+        } else {
+            Outcomes::Given(outcomes)
+        };
+        let mut effect = machine.step(self.faults.disk, node, before, input, outcomes, detail)?;
+        if !effect.choices.is_empty() {
+            self.has_chosen.store(true, Ordering::Relaxed);
+            if self.is_recovering {
+                // A recovery is a single run, so its steps have no alternatives.
+                effect.choices.clear();
+            }
+        }
         let is_idle =
             || effect.sent.is_empty() && effect.events.is_empty() && effect.after == *before;
         let judge = self.judge();

@@ -13,7 +13,7 @@ use std::ops::Deref;
 use quorate_machine::{Machine, NodeId, State};
 
 use crate::world::ghost::{AnyGhost, Ghost};
-pub use crate::world::input::{AnyEnvelope, Envelope};
+pub use crate::world::input::{AnyEnvelope, Envelope, Turn};
 pub use crate::world::node::{AnyNode, Failure, FailureKind, NodeState};
 use crate::world::value::Shared;
 
@@ -58,15 +58,22 @@ pub struct Adversary {
     pub cut: Option<usize>,
     /// Resets of working links that may still happen, if the links are ordered.
     pub resets: u8,
+    /// The number of nodes that have yet to boot for the first time, because the adversary decides
+    /// the random choices of that boot. Until it is 0, no property is evaluated.
+    pub unstarted: u8,
 }
 
 impl Hash for Adversary {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.crashes, self.cuts, self.cut).hash(state);
-        // The search breaks ties between equally short traces by hashes. `resets` is hashed only if
-        // it is nonzero, so that the stored traces of worlds without resets do not depend on it.
+        // The search breaks ties between equally short traces by hashes. The other fields are
+        // hashed only if they are nonzero, so that the stored traces of most worlds do not depend
+        // on them.
         if self.resets != 0 {
             self.resets.hash(state);
+        }
+        if self.unstarted != 0 {
+            (self.resets, self.unstarted).hash(state);
         }
     }
 }
@@ -93,6 +100,13 @@ pub struct Environment {
     pub adversary: Adversary,
     /// The panic or the violated local invariant that ended the run, if any.
     pub failure: Option<Shared<Failure>>,
+}
+
+impl Environment {
+    /// True while some node has yet to boot for the first time, and no boot has failed.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.adversary.unstarted > 0 && self.failure.is_none()
+    }
 }
 
 /// The state of a whole world.
@@ -149,6 +163,7 @@ impl fmt::Debug for WorldState {
                     cuts,
                     cut,
                     resets,
+                    unstarted: _,
                 },
             failure,
         } = &self.environment;

@@ -116,7 +116,7 @@ impl<M: Machine, C: Timing<M>> Timed<M, C> {
             durable: state.durable.clone(),
             volatile: state.volatile.volatile.clone(),
         };
-        let mut inner_out = Outbox::default();
+        let mut inner_out = out.nested();
         handle(&self.machine, &mut inner, input, &mut inner_out);
         state.durable = inner.durable;
         state.volatile.volatile = inner.volatile;
@@ -191,7 +191,7 @@ impl<M: Machine, C: Timing<M>> Machine for Timed<M, C> {
     type Volatile = TimedVolatile<M::Volatile, M::Timer>;
 
     fn boot(&self, durable: &mut M::Durable, out: &mut Outbox<Self>) -> Self::Volatile {
-        let mut inner_out = Outbox::default();
+        let mut inner_out = out.nested();
         let volatile = self.machine.boot(durable, &mut inner_out);
         let mut left = Countdown::new();
         self.forward(&mut left, &mut inner_out, out);

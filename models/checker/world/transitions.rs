@@ -12,6 +12,7 @@ use quorate_machine::{NodeId, NodeSet};
 use crate::error::CheckError;
 use crate::rules::guard::raise;
 use crate::world::action::Action;
+use crate::world::choices::each_effect;
 use crate::world::input::NodeInput;
 use crate::world::memo::{At, End};
 use crate::world::node::{Detail, Effect, Status};
@@ -68,8 +69,13 @@ impl AnyWorld {
                     .apply(&state, action)
                     .unwrap_or_else(|| refuse_step("changes nothing: remove it")),
                 several => refuse_step(&format!(
-                    "matches {} actions. Narrow its pattern to one of them:{}",
+                    "matches {} actions. Narrow its pattern to one of them{}:{}",
                     several.len(),
+                    if several[0].outcomes().is_empty() {
+                        ""
+                    } else {
+                        ", or add `.choosing(..)`"
+                    },
                     list(several)
                 )),
             };
@@ -78,11 +84,15 @@ impl AnyWorld {
         (state, prefix)
     }
 
-    /// The state in which all nodes have booted, and nothing else has happened.
+    /// The state in which the nodes have booted, and nothing else has happened. A node whose boot
+    /// makes [choices](super::choices) is still down, because it has several ways to start.
     pub(crate) fn booted(&self) -> WorldState {
         let mut state = self.unbooted();
         for id in (0..self.machines.len() as u64).map(NodeId) {
-            if let Some(next) = self.happen(&state, id, &NodeInput::Boot { lost: 0 }) {
+            let boot = NodeInput::Boot { lost: 0 };
+            if self.chooses(&state, id, &boot) {
+                state.environment.adversary.unstarted += 1;
+            } else if let Some(next) = self.happen(&state, id, &boot, &[]) {
                 state = next;
             }
             // The boot of the next node would overwrite the failure.
@@ -117,6 +127,7 @@ impl AnyWorld {
                     cuts: self.faults.cut_budget,
                     cut: None,
                     resets: self.faults.network.resets(),
+                    unstarted: 0,
                 },
                 failure: None,
             },
@@ -135,17 +146,30 @@ impl AnyWorld {
         if last.environment.failure.is_some() || self.waits_for_room(last, action) {
             return None;
         }
+        self.take(last, action, &[])
+    }
+
+    /// The state after an action whose handler's choices have these `outcomes`.
+    fn take(&self, last: &WorldState, action: &Action, outcomes: &[usize]) -> Option<WorldState> {
+        let happen = |node, input| self.happen(last, node, &input, outcomes);
         match action {
-            Action::Call { client, node } => self.make_call(last, *client, *node),
-            Action::Deliver(first) if self.faults.network.has_queues() => self.dequeue(last, first),
-            Action::Deliver(envelope) | Action::Forge(envelope) => {
-                self.happen(last, envelope.to, &NodeInput::Message(envelope))
+            Action::Choosing { action, outcomes } => self.take(last, action, outcomes),
+            Action::Call { client, node } => self.make_call(last, *client, *node, outcomes),
+            Action::Deliver(first) if self.faults.network.has_queues() => {
+                self.dequeue(last, first, outcomes)
             }
-            Action::Fire { node, timer } => self.happen(last, *node, &NodeInput::Timer(timer)),
+            Action::Deliver(envelope) | Action::Forge(envelope) => {
+                happen(envelope.to, NodeInput::Message(envelope))
+            }
+            Action::Fire { node, timer } => happen(*node, NodeInput::Timer(timer)),
             Action::Crash(node) => self.crash(last, *node),
             Action::Restart { node, lost } => {
-                self.happen(last, *node, &NodeInput::Boot { lost: *lost })
+                let mut next = happen(*node, NodeInput::Boot { lost: *lost })?;
+                let unstarted = &mut next.environment.adversary.unstarted;
+                *unstarted = unstarted.saturating_sub(1);
+                Some(next)
             }
+            Action::Disconnect(one, other) => self.disconnect(last, *one, *other),
             Action::Cut(cut) => {
                 let mut next = last.clone();
                 let adversary = &mut next.environment.adversary;
@@ -162,14 +186,22 @@ impl AnyWorld {
         }
     }
 
-    fn make_call(&self, last: &WorldState, client: usize, node: NodeId) -> Option<WorldState> {
+    fn make_call(
+        &self,
+        last: &WorldState,
+        client: usize,
+        node: NodeId,
+        outcomes: &[usize],
+    ) -> Option<WorldState> {
         let call = self.call(client, *last.environment.clients.get(client)?)?;
         let mut next = last.clone();
         self.on_call(&mut next.environment, client, node);
-        Some(match self.happen(&next, node, &NodeInput::Call(call)) {
-            Some(after) => after,
-            None => next,
-        })
+        Some(
+            match self.happen(&next, node, &NodeInput::Call(call), outcomes) {
+                Some(after) => after,
+                None => next,
+            },
+        )
     }
 
     /// Updates the environment when a client calls. Nodes and messages are not looked at.
@@ -197,6 +229,11 @@ impl AnyWorld {
         let mut next = last.clone();
         next.nodes[usize::try_from(node.0).ok()?] = crashed;
         self.on_crash(&mut next.environment, node)?;
+        if self.has_notices() {
+            for peer in self.correct_nodes() {
+                self.break_connection(&mut next, node, peer);
+            }
+        }
         if self.faults.network.is_ordered() {
             // What the node has sent may still arrive, or be lost in a reset while it is down.
             next.lose_messages(|sent| sent.to == node);
@@ -259,8 +296,11 @@ impl AnyWorld {
         last: &WorldState,
         node: NodeId,
         input: &NodeInput<'_>,
+        outcomes: &[usize],
     ) -> Option<WorldState> {
-        let effect = self.memo.busy_effect(self.at(last, node)?, input)?;
+        let effect = self
+            .memo
+            .busy_effect(self.at(last, node, outcomes)?, input)?;
         let before = last.node(node)?;
         let Effect {
             after,
@@ -297,12 +337,24 @@ impl AnyWorld {
         Some(next)
     }
 
-    fn at<'a>(&'a self, state: &'a WorldState, id: NodeId) -> Option<At<'a>> {
+    fn at<'a>(
+        &'a self,
+        state: &'a WorldState,
+        id: NodeId,
+        outcomes: &'a [usize],
+    ) -> Option<At<'a>> {
         Some(At {
             world: self,
             id,
             node: state.node(id)?,
+            outcomes,
         })
+    }
+
+    /// True if the node makes a random choice when it takes the input.
+    fn chooses(&self, state: &WorldState, node: NodeId, input: &NodeInput<'_>) -> bool {
+        let at = self.at(state, node, &[]);
+        at.is_some_and(|at| self.memo.chooses(at, input))
     }
 
     /// Updates the environment when a node emits events.
@@ -355,7 +407,7 @@ impl AnyWorld {
         action: &Action,
     ) -> Option<(NodeId, Arc<Effect>)> {
         let (node, input) = self.input(last, action)?;
-        Some((node, self.effect_of(last, node, &input)?))
+        Some((node, self.effect_of(last, node, &input, action.outcomes())?))
     }
 
     /// The effect of an input on a node, if it can happen there.
@@ -364,8 +416,9 @@ impl AnyWorld {
         last: &WorldState,
         node: NodeId,
         input: &NodeInput<'_>,
+        outcomes: &[usize],
     ) -> Option<Arc<Effect>> {
-        self.memo.effect(self.at(last, node)?, input)
+        self.memo.effect(self.at(last, node, outcomes)?, input)
     }
 
     /// The input that an action gives to a node, if it gives one.
@@ -384,7 +437,12 @@ impl AnyWorld {
             }
             Action::Fire { node, timer } => (*node, NodeInput::Timer(timer)),
             Action::Restart { node, lost } => (*node, NodeInput::Boot { lost: *lost }),
-            Action::Crash(_) | Action::Cut(_) | Action::Heal | Action::Reset { .. } => return None,
+            Action::Choosing { action, .. } => return self.input(last, action),
+            Action::Crash(_)
+            | Action::Cut(_)
+            | Action::Heal
+            | Action::Reset { .. }
+            | Action::Disconnect(..) => return None,
         })
     }
 
@@ -394,14 +452,39 @@ impl AnyWorld {
         last: &WorldState,
         node: NodeId,
         input: &NodeInput<'_>,
+        outcomes: &[usize],
     ) -> Option<Effect> {
-        self.step(node, last.node(node)?, input, Detail::Quick)
+        self.step(node, last.node(node)?, input, outcomes, Detail::Quick)
     }
 
     /// Calls `visit` with every action that is possible in `last`, in a fixed order. Some actions
     /// may change nothing, in which case [`AnyWorld::apply`] returns `None`.
     pub fn each_action(&self, last: &WorldState, mut visit: impl FnMut(Action)) {
-        self.offer(last, &mut visit);
+        self.offer(last, &mut |action| self.branch(last, action, &mut visit));
+    }
+
+    /// Calls `visit` with the action, or, if its handler makes choices, once for each list of their
+    /// outcomes.
+    fn branch(&self, last: &WorldState, action: Action, visit: &mut dyn FnMut(Action)) {
+        let input = self.input(last, &action);
+        let Some((node, input)) = input.filter(|(node, input)| self.chooses(last, *node, input))
+        else {
+            return visit(action);
+        };
+        let step = |outcomes: &[usize]| self.effect_of(last, node, &input, outcomes);
+        for effect in each_effect(node, &input, step) {
+            visit(Action::Choosing {
+                action: Box::new(action.clone()),
+                outcomes: effect.outcomes(),
+            });
+        }
+    }
+
+    /// The actions that [`Self::branch`] makes of this one.
+    pub(crate) fn branches(&self, last: &WorldState, action: Action) -> Vec<Action> {
+        let mut actions = Vec::new();
+        self.branch(last, action, &mut |action| actions.push(action));
+        actions
     }
 
     /// Every possible action, in a fixed order.
@@ -417,6 +500,10 @@ impl AnyWorld {
             return;
         }
         let running: NodeSet = last.running().collect();
+        if environment.adversary.unstarted > 0 {
+            let unstarted = self.correct_nodes().difference(running).iter();
+            return unstarted.for_each(|node| visit(Action::Restart { node, lost: 0 }));
+        }
         for (client, at) in environment.clients.iter().enumerate() {
             if at.waiting.is_some() || self.call(client, *at).is_none() {
                 continue;
@@ -429,7 +516,8 @@ impl AnyWorld {
         let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
         for envelope in last.network.iter() {
             let arrives = cut.is_none_or(|cut| !cut.blocks(envelope.from, envelope.to));
-            if arrives && envelope.position == 0 && running.contains(envelope.to) {
+            let is_next = arrives && envelope.position == 0 || self.is_first_notice(last, envelope);
+            if is_next && running.contains(envelope.to) {
                 visit(Action::Deliver(envelope.clone()));
             }
         }
@@ -440,7 +528,9 @@ impl AnyWorld {
             }
         }
         self.offer_faults(last, visit);
-        if self.faults.network.is_ordered() {
+        if self.has_notices() {
+            self.offer_disconnections(last, visit);
+        } else if self.faults.network.is_ordered() {
             self.offer_resets(last, visit);
         }
     }

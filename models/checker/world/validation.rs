@@ -90,6 +90,11 @@ impl AnyWorld {
         require(faults.link_capacity != Some(0), || {
             "the links have no room for a message: give `.link_capacity(..)` at least 1".into()
         })?;
+        require(!self.has_notices() || faults.network.is_ordered(), || {
+            "only ordered links have connections that break: add `.network(Network::Ordered { \
+             resets: 1 })`"
+                .into()
+        })?;
         if faults.crashes > 0 {
             self.require_nodes("the nodes that crash are", faults.can_crash)?;
         }

@@ -164,7 +164,7 @@ impl<M: Machine> Variant<M> {
 
     fn handle(&self, state: &mut State<Self>, input: Input<M>, out: &mut Outbox<Self>) {
         let mut inner = unwrapped(state);
-        let mut outbox = Outbox::default();
+        let mut outbox = out.nested();
         run(
             &self.correct,
             &self.active(),
@@ -208,7 +208,7 @@ fn run<M: Machine>(
         return run(correct, rest, state, input, out);
     }
     let before = state.clone();
-    let mut inner = Outbox::default();
+    let mut inner = out.nested();
     run(correct, rest, state, input, &mut inner);
     let outputs = inner.drain().collect();
     for output in outermost.modify_output(correct, &before, state, outputs) {
@@ -253,7 +253,7 @@ impl<M: Machine> Machine for Variant<M> {
     type Volatile = M::Volatile;
 
     fn boot(&self, durable: &mut M::Durable, out: &mut Outbox<Self>) -> M::Volatile {
-        let mut outbox = Outbox::default();
+        let mut outbox = out.nested();
         let volatile = start(&self.correct, &self.active(), durable, &mut outbox);
         pass(outbox, out);
         volatile

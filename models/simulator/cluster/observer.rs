@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_checker::variant::{Modification, handle_modified};
-use quorate_machine::{Input, Machine, Outbox, State, Step, handle, step_with};
+use quorate_machine::{Coins, Input, Machine, Outbox, State, Step, handle};
 use quorate_runtime::Interceptor;
 
 use super::chance::about;
@@ -59,7 +59,7 @@ impl<M: Machine> Interceptor<M> for Observer<M> {
             None => handle(machine, state, input, out),
             Some(bug) => handle_modified(machine, &**bug, state, input, out),
         };
-        step_with(state, |state, out| match &self.referee {
+        Coins::seeded(0).step_with(state, |state, out| match &self.referee {
             None => handler(state, input, out),
             Some(referee) => referee.step(machine, state, input, out, handler),
         })

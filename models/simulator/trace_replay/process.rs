@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use quorate_checker::replay::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Outcome, Stepped};
-use quorate_machine::{Durable, Machine, NodeId, Outbox, State};
+use quorate_machine::{Coins, Durable, Machine, NodeId, Outbox, State};
 use quorate_runtime::journal::{Journal, Problem};
 use quorate_runtime::net::{Transport, Udp};
 use quorate_runtime::{EventLoop, Io};
@@ -145,12 +145,14 @@ impl Machine for Replayed {
     type Volatile = Bytes;
 
     fn boot(&self, durable: &mut Changes, out: &mut Outbox<Self>) -> Bytes {
-        let booted = self.machine.boot(&durable.0);
+        let booted = self.machine.boot(&durable.0, &Coins::given(&[]));
         self.output(durable, booted, out)
     }
 
     fn on_call(&self, state: &mut State<Self>, input: LocalInput, out: &mut Outbox<Self>) {
-        let stepped = self.machine.step(&state.volatile, self.node, &input);
+        let stepped = self
+            .machine
+            .step(&state.volatile, self.node, &input, &Coins::given(&[]));
         state.volatile = self.output(&mut state.durable, stepped, out);
     }
 
@@ -167,7 +169,9 @@ impl Machine for Replayed {
             return;
         }
         let message = LocalInput::Own(std::mem::take(&mut *arriving));
-        let stepped = self.machine.step(&state.volatile, from, &message);
+        let stepped = self
+            .machine
+            .step(&state.volatile, from, &message, &Coins::given(&[]));
         state.volatile = self.output(&mut state.durable, stepped, out);
     }
 

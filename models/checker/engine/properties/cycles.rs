@@ -356,9 +356,8 @@ impl Graph {
 
 /// True if a state misses the goal of a property.
 fn misses(space: &Space<'_>, property: usize, vector: &StateVector) -> bool {
-    !space.rules.properties[property]
-        .condition
-        .holds(&space.view(vector))
+    let goal = &space.rules.properties[property].condition;
+    space.is_starting(vector) || !goal.holds(&space.view(vector))
 }
 
 /// Replays `steps`, and returns the index of each among the actions enabled at that point.

@@ -228,16 +228,15 @@ impl Space<'_> {
                 return Err(self.refutation(vector, envelope, "is not obsolete"));
             }
             for node in &hidden[self.receiver(envelope)] {
-                let Some(step) = self.effective_step(*node, Input::Message(envelope)) else {
-                    continue;
-                };
-                if !self.is_inert(vector, *node, step) {
-                    return Err(self.refutation(vector, envelope, "has an effect"));
+                for step in self.effective_steps(*node, Input::Message(envelope)) {
+                    if !self.is_inert(vector, *node, step) {
+                        return Err(self.refutation(vector, envelope, "has an effect"));
+                    }
+                    let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
+                    // A world that keeps all messages would also have the replies to a dropped
+                    // message, so those replies must meet the obligations too.
+                    open.extend(sent.filter(|it| dropped.insert(**it)));
                 }
-                let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
-                // A world that keeps all messages would also have the replies to a dropped message,
-                // so those replies must meet the obligations too.
-                open.extend(sent.filter(|it| dropped.insert(**it)));
             }
         }
         // A Byzantine node forges from what it has received. Giving it back the dropped messages

@@ -120,7 +120,9 @@ impl<'w> Evaluator<'w> {
         let hashes: Vec<_> = hashes.inspect(|hash| self.cores.prefetch(*hash)).collect();
         let open = self.open;
         for (at, hash) in hashes.into_iter().enumerate() {
-            self.open &= !self.decide_one(space, symmetry, (at, vectors[at]), hash);
+            if !space.is_starting(vectors[at]) {
+                self.open &= !self.decide_one(space, symmetry, (at, vectors[at]), hash);
+            }
         }
         for pending in self.pending.drain(..) {
             let (place, recoveries) = &mut self.recoveries[pending.recovery];

@@ -24,7 +24,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::engine::space::interner::{Barrier, NodeStatus};
 use crate::engine::space::symmetry::Symmetry;
-use crate::engine::space::{Space, each_part};
+use crate::engine::space::{Origin, Space, each_part};
 use crate::engine::storage::memo::{Cache, pair, scale};
 use crate::engine::storage::numbers::{
     ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, VectorParts, low, mix, places,
@@ -32,7 +32,7 @@ use crate::engine::storage::numbers::{
 };
 use crate::world::AnyWorld;
 use crate::world::property::{Condition, Plan, Probe, Property, Steadiness, Within};
-use crate::world::recovery::{Attempt, Attempts, DELIVERIES_MAX, Watched, breaks_link};
+use crate::world::recovery::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
 use crate::world::state::{Client, Parts};
 
 /// The state space in which recoveries run. It is separate from the searched space, because
@@ -263,6 +263,8 @@ struct Schedule<'w> {
     history: History,
     /// The messages in flight, in the order of sending.
     in_flight: Vec<u32>,
+    /// The number of messages at the front of `in_flight` that have arrived.
+    delivered: usize,
     /// The timers that are set, in no particular order.
     due: Vec<DueTimer>,
     failed: bool,
@@ -295,6 +297,7 @@ impl<'w> Recoveries<'w> {
             nodes: Vec::new(),
             history: WAITING,
             in_flight: Vec::new(),
+            delivered: 0,
             due: Vec::new(),
             failed: false,
             down: 0,
@@ -353,14 +356,26 @@ impl<'w> Recoveries<'w> {
         image[..count].sort_unstable_by_key(|node| space.interner.place(*node));
         space.interner.sort(&mut image[count + 1..]);
         let plan = self.plan();
+        let nodes = (0..).map(NodeId).zip(&image[..count]);
+        let running: NodeSet = nodes
+            .filter(|(_, node)| space.is_up(**node))
+            .map(|(id, _)| id)
+            .collect();
         self.path.clear();
         [NodeSet::EMPTY].iter().chain(&plan.failures).all(|failed| {
             self.schedule.reset(space, &image);
             self.schedule.crash(space, *failed);
             self.schedule.begin(space, *failed);
-            let arriving = image[count + 1..].iter().copied().filter(|envelope| {
-                !breaks_link(plan, *failed, space.interner.envelope_content(*envelope))
-            });
+            let interner = &mut space.interner;
+            let in_flight = image[count + 1..]
+                .iter()
+                .map(|it| interner.envelope_content(*it));
+            let arriving = arriving_in_order(interner.world, plan, *failed, running, in_flight);
+            let arriving = arriving
+                .into_iter()
+                .filter_map(|it| interner.number_envelope(it));
+            let arriving: SmallVec<[u32; 32]> = arriving.collect();
+            space.register(Origin::Initial);
             // These messages are older than those that the restarted nodes have just sent.
             self.schedule.in_flight.splice(..0, arriving);
             self.follow(space)
@@ -659,6 +674,7 @@ impl Schedule<'_> {
     /// Starts all timers, and restarts the nodes that are down, except those in `stay_down`.
     fn begin(&mut self, space: &mut Space<'_>, stay_down: NodeSet) {
         self.in_flight.clear();
+        self.delivered = 0;
         self.due.clear();
         self.failed = false;
         self.attempts = Attempts::default();
@@ -779,6 +795,7 @@ impl Schedule<'_> {
         }
         let [sent, set, ended] = space.effects(step);
         match &self.barrier {
+            _ if space.rules.notice.is_some() => self.send_on_connections(space, sent),
             None => self.in_flight.extend_from_slice(sent),
             Some(barrier) => {
                 let passes = |envelope: &&u32| !barrier.blocks(place, space.receiver(**envelope));
@@ -803,22 +820,37 @@ impl Schedule<'_> {
         }
     }
 
+    /// Queues the messages that no cut blocks, except those whose sender has yet to notice that the
+    /// connection has broken.
+    #[cold]
+    fn send_on_connections(&mut self, space: &Space<'_>, sent: &[u32]) {
+        for &envelope in sent {
+            let (from, to) = space.ends(envelope);
+            let is_pending =
+                |it: &u32| space.envelopes.get(*it).is_notice && space.ends(*it) == (to, from);
+            let is_cut = self.barrier.as_ref().is_some_and(|it| it.blocks(from, to));
+            if !is_cut && !self.in_flight[self.delivered..].iter().any(is_pending) {
+                self.in_flight.push(envelope);
+            }
+        }
+    }
+
     /// Delivers messages and makes calls until none is left. Returns false if a machine fails, or
     /// if that takes more than `DELIVERIES_MAX` steps.
     fn settle(&mut self, space: &mut Space<'_>) -> bool {
-        let mut delivered = 0;
         for _ in 0..DELIVERIES_MAX {
             if self.failed {
                 return false;
             }
-            if let Some(&envelope) = self.in_flight.get(delivered) {
-                delivered += 1;
+            if let Some(&envelope) = self.in_flight.get(self.delivered) {
+                self.delivered += 1;
                 let to = space.receiver(envelope);
                 if let Some(step) = space.busy_delivery(self.nodes[to], envelope) {
                     self.apply(space, step);
                 }
             } else if !self.plan.has_calls || self.call(space).is_none() {
                 self.in_flight.clear();
+                self.delivered = 0;
                 return true;
             }
         }

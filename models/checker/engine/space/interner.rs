@@ -23,9 +23,10 @@ use crate::rules::guard::raise;
 use crate::rules::inspector::Inspector;
 pub(crate) use crate::world::Steps;
 use crate::world::action::{Action, Cut};
+use crate::world::choices::each_effect;
 use crate::world::input::NodeInput;
 use crate::world::network::Network;
-use crate::world::node::{AnyNode, Detail, Status};
+use crate::world::node::{AnyNode, Detail, Effect, Status};
 use crate::world::property::{Condition, Kind, Pairs, Property, Scope};
 use crate::world::recovery;
 use crate::world::state::{
@@ -254,6 +255,9 @@ impl<'w> Interner<'w> {
     fn decides(&self, environment: &Environment) -> u64 {
         let parts = Parts::new(Vec::new(), Vec::new(), environment);
         let mut decided = 0;
+        if environment.is_starting() {
+            return decided;
+        }
         for (place, property) in self.world.properties.iter().enumerate() {
             let condition @ Condition::Of(Scope::Observed, _) = &property.condition else {
                 continue;
@@ -280,9 +284,12 @@ impl<'w> Interner<'w> {
             Action::Fire { node, timer } => ActionId::Fire(place(node), self.number_timer(timer)),
             Action::Restart { node, lost } => ActionId::Restart(place(node), short(lost)),
             Action::Heal => ActionId::Heal,
-            Action::Crash(_) | Action::Cut(_) | Action::Forge(_) | Action::Reset { .. } => {
-                ActionId::Fault
-            }
+            Action::Crash(_)
+            | Action::Cut(_)
+            | Action::Forge(_)
+            | Action::Reset { .. }
+            | Action::Disconnect(..) => ActionId::Fault,
+            Action::Choosing { action, .. } => self.action_id(*action),
         }
     }
 
@@ -303,6 +310,7 @@ impl<'w> Interner<'w> {
             scripts: scripts.map(length).collect(),
             network: faults.network,
             link_capacity: faults.link_capacity,
+            notice: faults.notice.clone(),
             can_crash: faults.can_crash,
             crashes: faults.crashes,
             lying_disk: faults.disk == DiskModel::Lying,
@@ -381,36 +389,39 @@ impl<'w> Interner<'w> {
         envelopes.sort_unstable_by_key(|envelope| self.ranks[*envelope as usize]);
     }
 
-    /// Computes the effects of an input on a node. Returns `None` if the input is not enabled.
-    pub(crate) fn step(&mut self, node: u32, input: Input) -> Option<Effects> {
+    /// Computes the effect of an input on a node, for each list of outcomes of its random choices.
+    /// The result is empty if the input is not enabled.
+    pub(crate) fn step(&mut self, node: u32, input: Input) -> Vec<Effect> {
         let Placed { place, content } = self.nodes.get(node);
-        let place = *place;
-        let me = NodeId(place as u64);
+        let me = NodeId(*place as u64);
         let timer;
         let input = match input {
             Input::Message(envelope) => NodeInput::Message(&self.envelopes.get(envelope).content),
             Input::Call(call) => NodeInput::Call(self.call(call)),
             Input::Timer(at) => {
-                timer = content.timers().into_iter().nth(at as usize)?;
-                NodeInput::Timer(&timer)
+                timer = content.timers().into_iter().nth(at as usize);
+                let Some(timer) = &timer else {
+                    return Vec::new();
+                };
+                NodeInput::Timer(timer)
             }
             Input::Boot(lost) => NodeInput::Boot {
                 lost: lost as usize,
             },
-            Input::Crash => {
-                return Some(Effects {
-                    after: self.number_node(place, &content.crashed()?),
-                    sent: Vec::new(),
-                    timers: Vec::new(),
-                    observation: NONE,
-                });
-            }
+            Input::Crash => return content.crashed().iter().map(Effect::none).collect(),
         };
-        let effect = if let Some(inspector) = &mut self.inspector {
-            inspector.step(me, content, &input)?
-        } else {
-            self.world.step(me, content, &input, Detail::Quick)?
-        };
+        each_effect(me, &input, |outcomes| match &mut self.inspector {
+            Some(inspector) => inspector.step(me, content, &input, outcomes),
+            None => self
+                .world
+                .step(me, content, &input, outcomes, Detail::Quick),
+        })
+    }
+
+    /// Numbers the parts of an effect of a step from the node state `before`.
+    pub(crate) fn number_effect(&mut self, before: u32, effect: Effect) -> Effects {
+        let place = self.place(before);
+        let me = NodeId(place as u64);
         let after = self.number_node(place, &effect.after);
         let sent = effect.sent.into_iter();
         let sent = sent
@@ -419,12 +430,12 @@ impl<'w> Interner<'w> {
         let timers = effect.timers.into_iter();
         let timers = timers.map(|timer| self.number_timer(timer)).collect();
         let observation = self.number_observation(me, effect.events, effect.failure);
-        Some(Effects {
+        Effects {
             after,
             sent,
             timers,
             observation,
-        })
+        }
     }
 
     pub(crate) fn place(&self, node: u32) -> usize {
@@ -461,6 +472,13 @@ impl<'w> Interner<'w> {
     pub(crate) fn after_reset(&mut self, environment: u32) -> u32 {
         let mut next = self.environment_content(environment).clone();
         next.adversary.resets -= 1;
+        self.number_environment(next)
+    }
+
+    /// The environment after the first boot of a node, if that boot makes random choices.
+    pub(crate) fn after_start(&mut self, environment: u32) -> u32 {
+        let mut next = self.environment_content(environment).clone();
+        next.adversary.unstarted -= 1;
         self.number_environment(next)
     }
 
@@ -611,6 +629,7 @@ impl<'w> Interner<'w> {
                 cuts: 0,
                 cut: None,
                 resets: 0,
+                unstarted: 0,
             },
             failure: None,
         }
@@ -819,6 +838,8 @@ pub(crate) struct Rules {
     pub(crate) scripts: Vec<u32>,
     pub(crate) network: Network,
     pub(crate) link_capacity: Option<u32>,
+    /// The message by which nodes are told of broken connections, if they are.
+    pub(crate) notice: Option<AnyValue>,
     pub(crate) can_crash: NodeSet,
     pub(crate) crashes: u32,
     pub(crate) lying_disk: bool,

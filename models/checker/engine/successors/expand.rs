@@ -74,7 +74,7 @@ impl Space<'_> {
             return;
         }
         let Adversary { cuts, cut, .. } = self.environments.get(vector[self.node_count]).adversary;
-        if cuts > 0 || cut.is_some() {
+        if (cuts > 0 || cut.is_some()) && !self.is_starting(vector) {
             self.expand_cuts(vector, cut.is_some(), sink);
         }
     }

@@ -84,7 +84,7 @@ impl Space<'_> {
             let before = nodes[at];
             let mut possible: Vec<u32> = inbox
                 .iter()
-                .filter_map(|envelope| self.effective_step(before, Input::Message(*envelope)))
+                .flat_map(|envelope| self.effective_steps(before, Input::Message(*envelope)))
                 .collect();
             let own = self.own_steps(before);
             possible.extend(self.lists.get(own));
@@ -142,7 +142,7 @@ impl Space<'_> {
             let nodes = self.fusion.reaches[reach as usize].nodes.clone();
             let steps = (0..)
                 .zip(nodes)
-                .filter_map(|(at, node)| Some((at, self.step(node, input)?)));
+                .flat_map(|(at, node)| self.steps(node, input).map(move |step| (at, step)));
             let steps: Vec<(u32, u32)> = steps.collect();
             let steps = self.needed_steps(reach, &steps);
             let steps = self.lists.put(&steps);

@@ -13,7 +13,7 @@ use std::ops::Range;
 use quorate_machine::NodeId;
 
 use crate::engine::space::interner::NodeStatus;
-use crate::engine::space::{Space, StepEntry};
+use crate::engine::space::{START, Space, StepEntry};
 use crate::engine::storage::memo::scale;
 use crate::engine::storage::numbers::{
     Fingerprint, Input, NONE, StateVector, VectorParts, select, short,
@@ -233,6 +233,12 @@ fn append(indices: &mut [u32], count: usize, [mut first, len]: [u32; 2]) -> usiz
     }
 }
 
+/// Appends each step of `list` to `steps`, with the key of its action.
+#[inline]
+fn add(steps: &mut Vec<(u32, u32)>, list: &[u32], action: u32) {
+    list.iter().for_each(|step| steps.push((*step, action)));
+}
+
 impl Space<'_> {
     /// Computes the moves of the node at `place`, caches them under the fingerprint `key` of its
     /// view, and appends them to the `count` moves chosen so far. Returns the new count.
@@ -327,41 +333,48 @@ impl Space<'_> {
             envelopes,
         } = self.parts(vector);
         let id = NodeId(place as u64);
-        let Adversary { crashes, cut, .. } = self.environments.get(environment).adversary;
+        let Adversary {
+            crashes,
+            cut,
+            unstarted,
+            ..
+        } = self.environments.get(environment).adversary;
         let node = nodes[place];
         let mut reach = None;
         moves.steps.clear();
-        let mut add = |list: &[u32], action| {
-            list.iter()
-                .for_each(|step| moves.steps.push((*step, action)));
-        };
+        if unstarted > 0 {
+            let boots = self.steps(node, Input::Boot(0));
+            return moves.steps.extend(boots.map(|step| (step, START)));
+        }
+        let steps = &mut moves.steps;
         if self.is_fused(vector) {
             let (index, fused) = self.reach(vector, place, &source.forgeries);
-            add(self.lists.get(fused), NONE);
+            add(steps, self.lists.get(fused), NONE);
             reach = Some(index);
         } else {
             let is_mine = envelopes.iter().map(|it| self.receiver(*it) == place);
             for &envelope in select(&mut moves.inbox, envelopes, is_mine) {
                 if cut.is_none() || !self.blocks(cut, self.ends(envelope).0, place) {
-                    let step = self.effective_step(node, Input::Message(envelope));
-                    add(step.as_slice(), NONE);
+                    for step in self.effective_steps(node, Input::Message(envelope)) {
+                        steps.push((step, NONE));
+                    }
                 }
             }
             let own = self.own_steps(node);
-            add(self.lists.get(own), NONE);
+            add(steps, self.lists.get(own), NONE);
             for &forgeries in &source.forgeries {
                 let byzantine = self.forgeries.get(forgeries).byzantine;
                 if place != byzantine && !self.blocks(cut, byzantine, place) {
                     let forged = self.deceptions(node, place, forgeries);
-                    add(self.lists.get(forged), NONE);
+                    add(steps, self.lists.get(forged), NONE);
                 }
             }
         }
         let mut offer = |this: &mut Self, input, action| match reach {
-            None => add(this.step(node, input).as_slice(), action),
+            None => steps.extend(this.steps(node, input).map(|step| (step, action))),
             Some(reach) => {
                 let fused = this.outcomes(reach, input);
-                add(this.lists.get(fused), action);
+                add(steps, this.lists.get(fused), action);
             }
         };
         for at in 0..self.environments.get(environment).calls.len() {
@@ -420,7 +433,7 @@ impl Space<'_> {
     fn list_steps(&mut self, node: u32, inputs: Vec<Input>) -> u32 {
         let steps = inputs
             .into_iter()
-            .filter_map(|input| self.effective_step(node, input));
+            .flat_map(|input| self.effective_steps(node, input));
         let steps: Vec<u32> = steps.collect();
         self.lists.put(&steps)
     }

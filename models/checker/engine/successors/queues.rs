@@ -1,5 +1,6 @@
 //! The successors of a state on a network with queues. [`crate::world::network`] defines such
-//! networks; this file is a faster implementation of that definition.
+//! networks, and `world/connections.rs` the notices of broken connections. This file is a faster
+//! implementation of those definitions.
 //!
 //! Each message carries its position in its queue, so the messages that a step adds depend on the
 //! lengths of the queues. The cache in `moves.rs` does not take those lengths into account. So the
@@ -10,7 +11,7 @@ use smallvec::SmallVec;
 use super::moves::Move;
 use super::{Difference, Successors};
 use crate::engine::space::{RESET, Space};
-use crate::engine::storage::numbers::{Input, NONE, StateVector, short};
+use crate::engine::storage::numbers::{Input, NONE, StateVector, places, short};
 
 /// A message of the state that is being expanded.
 #[derive(Clone, Copy)]
@@ -19,6 +20,20 @@ struct Queued {
     /// The [key](Space::queue_of) of its queue.
     queue: u32,
     position: u32,
+    is_notice: bool,
+}
+
+impl Queued {
+    /// True if this message is still queued after the delivery of `received`.
+    fn remains(&self, received: Option<Queued>) -> bool {
+        received.is_none_or(|it| it.queue != self.queue || it.position < self.position)
+    }
+}
+
+/// The newest message of a queue.
+fn newest<'a>(queued: impl IntoIterator<Item = &'a Queued>, queue: u32) -> Option<&'a Queued> {
+    let messages = queued.into_iter().filter(|it| it.queue == queue);
+    messages.max_by_key(|it| it.position)
 }
 
 /// The messages that a transition removes from a state, and those that it then adds.
@@ -41,18 +56,27 @@ impl Space<'_> {
                     envelope,
                     queue: self.queue_of(envelope),
                     position: self.envelopes.get(envelope).position,
+                    is_notice: self.envelopes.get(envelope).is_notice,
                 });
             }
         }
         let environment = vector[self.node_count];
         let cut = self.environments.get(environment).adversary.cut;
         let start = sink.len;
-        for first in queued.iter().filter(|it| it.position == 0) {
+        let is_starting = self.is_starting(vector);
+        for first in queued.iter().filter(|_| !is_starting) {
             let (from, to) = self.ends(first.envelope);
-            if !self.blocks(cut, from, to)
-                && let Some(step) = self.step(vector[to], Input::Message(first.envelope))
-            {
-                self.take_step(vector, &queued, (step, NONE), Some(first.queue), sink);
+            let is_next = if first.is_notice {
+                let is_earlier =
+                    |it: &Queued| it.queue == first.queue && it.position < first.position;
+                !queued.iter().any(|it| it.is_notice && is_earlier(it))
+            } else {
+                first.position == 0 && !self.blocks(cut, from, to)
+            };
+            if is_next {
+                for step in self.steps(vector[to], Input::Message(first.envelope)) {
+                    self.take_step(vector, &queued, (step, NONE), Some(*first), sink);
+                }
             }
         }
         for place in 0..self.node_count {
@@ -66,7 +90,12 @@ impl Space<'_> {
         if self.interner.world.assumption.is_some() {
             self.exclude(environment, start, sink);
         }
-        if self.rules.network.is_ordered() {
+        if is_starting {
+            return;
+        }
+        if self.rules.notice.is_some() {
+            self.break_connections(vector, &queued, sink);
+        } else if self.rules.network.is_ordered() {
             self.reset_links(vector, &queued, sink);
         }
     }
@@ -85,27 +114,32 @@ impl Space<'_> {
     fn queue_of(&mut self, envelope: u32) -> u32 {
         if self.rules.network.is_ordered() {
             let (from, to) = self.ends(envelope);
-            short(from * self.node_count + to)
+            self.link(from, to)
         } else {
             self.at_position(envelope, 0)
         }
     }
 
+    /// The number of the queue of an ordered link.
+    fn link(&self, from: usize, to: usize) -> u32 {
+        short(from * self.node_count + to)
+    }
+
     /// Adds to `sink` the successor by `step`, unless the step changes nothing or sends on an
     /// ordered link that is full. `action` is the key of the step's call or crash, or `NONE`. If
-    /// the step is a delivery, `advanced` is the queue whose first message it receives.
+    /// the step is a delivery, `received` is its message.
     fn take_step(
         &mut self,
         vector: &StateVector,
         queued: &[Queued],
         (step, action): (u32, u32),
-        advanced: Option<u32>,
+        received: Option<Queued>,
         sink: &mut Successors,
     ) {
         let entry = *self.stepped(step);
         let place = entry.place as usize;
         let mut change = Change::default();
-        if !self.enqueue(step, queued, advanced, &mut change) {
+        if !self.enqueue(step, queued, received, &mut change) {
             return;
         }
         let changes_core =
@@ -113,14 +147,14 @@ impl Space<'_> {
         // An ignored message advances its queue, but the coverage must still show it as ignored.
         if changes_core || !change.added.is_empty() {
             self.fired[entry.input as usize] += 1;
-        } else if advanced.is_none() {
+        } else if received.is_none() {
             return;
         }
         let loses_inbox = self.rules.network.is_ordered() && action == Self::action(None, place);
         for message in queued {
-            if Some(message.queue) == advanced {
+            if let Some(received) = received.filter(|it| it.queue == message.queue) {
                 change.removed.push(message.envelope);
-                if let Some(position) = message.position.checked_sub(1) {
+                if let Some(position) = message.position.checked_sub(received.position + 1) {
                     let moved = self.at_position(message.envelope, position);
                     change.added.push(moved);
                 }
@@ -128,7 +162,12 @@ impl Space<'_> {
                 change.removed.push(message.envelope);
             }
         }
-        let made = Move::of_step(step, &entry, action, changes_core || advanced.is_some());
+        if loses_inbox && self.rules.notice.is_some() {
+            for peer in self.correct_places().filter(|peer| *peer != place) {
+                self.close(vector, queued, (place, peer), &mut change);
+            }
+        }
+        let made = Move::of_step(step, &entry, action, changes_core || received.is_some());
         self.add_difference(vector, made, &change, sink);
     }
 
@@ -138,12 +177,13 @@ impl Space<'_> {
         &mut self,
         step: u32,
         queued: &[Queued],
-        advanced: Option<u32>,
+        received: Option<Queued>,
         change: &mut Change,
     ) -> bool {
         let capacity = self.rules.link_capacity.unwrap_or(u32::MAX);
         let is_ordered = self.rules.network.is_ordered();
-        let mut extended = SmallVec::<[u32; 16]>::new();
+        let mut extended = SmallVec::<[Queued; 16]>::new();
+        let remaining = || queued.iter().filter(|it| it.remains(received));
         for at in 0..self.sent(step).len() {
             let envelope = self.sent(step)[at];
             if self.is_to_byzantine(envelope) {
@@ -156,17 +196,32 @@ impl Space<'_> {
                 continue;
             }
             let queue = self.queue_of(envelope);
-            let before = queued.iter().filter(|it| it.queue == queue).count();
-            let length = short(before) - u32::from(advanced == Some(queue));
-            // `length` leaves out this step's own messages, so a link with room for one accepts
-            // them all. Otherwise a step that sends more than the capacity could never be taken.
-            if is_ordered && capacity <= length {
+            if self.rules.notice.is_some() {
+                // The sender has yet to notice that this connection has broken.
+                let (from, to) = self.ends(envelope);
+                if remaining().any(|it| it.is_notice && it.queue == self.link(to, from)) {
+                    continue;
+                }
+            }
+            let ahead = || remaining().filter(|it| it.queue == queue);
+            // This step's own messages are not counted, so a link with room for one accepts them
+            // all. Otherwise a step that sends more than the capacity could never be taken.
+            if is_ordered && capacity <= short(ahead().filter(|it| !it.is_notice).count()) {
                 return false;
             }
-            let position = length + short(extended.iter().filter(|it| **it == queue).count());
+            let own = || extended.iter().filter(|it| it.queue == queue);
+            let position = short(ahead().count() + own().count());
+            let is_notice = self.envelopes.get(envelope).is_notice;
+            let last = || own().next_back().or_else(|| newest(remaining(), queue));
+            let is_repeated = is_notice && last().is_some_and(|it| it.is_notice);
             // An unordered link loses the copies that exceed its capacity.
-            if is_ordered || position < capacity {
-                extended.push(queue);
+            if !is_repeated && (is_ordered || position < capacity) {
+                extended.push(Queued {
+                    envelope,
+                    queue,
+                    position,
+                    is_notice,
+                });
                 change.added.push(self.at_position(envelope, position));
             }
         }
@@ -198,6 +253,64 @@ impl Space<'_> {
             let made = Move::without_step(vector[0], if works { RESET } else { NONE });
             self.resets += 1;
             self.add_difference(vector, made, &change, sink);
+        }
+    }
+
+    /// The indices of the nodes that are not Byzantine.
+    fn correct_places(&self) -> impl Iterator<Item = usize> + use<> {
+        places(self.interner.world.correct_nodes(), self.node_count)
+    }
+
+    /// Adds to `sink` a successor for each connection that can break.
+    fn break_connections(
+        &mut self,
+        vector: &StateVector,
+        queued: &[Queued],
+        sink: &mut Successors,
+    ) {
+        let adversary = self.environments.get(vector[self.node_count]).adversary;
+        for one in self.correct_places() {
+            for other in self.correct_places().filter(|other| one < *other) {
+                let directions = [(one, other), (other, one)];
+                let are_up = self.is_up(vector[one]) && self.is_up(vector[other]);
+                let is_stuck = directions.iter().any(|&(from, to)| {
+                    newest(queued, self.link(from, to)).is_some_and(|it| !it.is_notice)
+                        && (!are_up || self.blocks(adversary.cut, from, to))
+                });
+                if !(is_stuck || are_up && adversary.resets > 0) {
+                    continue;
+                }
+                let mut change = Change::default();
+                for direction in directions {
+                    self.close(vector, queued, direction, &mut change);
+                }
+                if !change.removed.is_empty() || !change.added.is_empty() {
+                    let made = Move::without_step(vector[0], if is_stuck { NONE } else { RESET });
+                    self.resets += 1;
+                    self.add_difference(vector, made, &change, sink);
+                }
+            }
+        }
+    }
+
+    /// Adds to `change` the end of one direction of a connection: a notice for a receiver that
+    /// runs, or the loss of all messages to one that is down.
+    fn close(
+        &mut self,
+        vector: &StateVector,
+        queued: &[Queued],
+        (from, to): (usize, usize),
+        change: &mut Change,
+    ) {
+        let queue = self.link(from, to);
+        let last = newest(queued, queue);
+        if !self.is_up(vector[to]) {
+            let lost = queued.iter().filter(|it| it.queue == queue);
+            change.removed.extend(lost.map(|it| it.envelope));
+        } else if last.is_none_or(|it| !it.is_notice) {
+            let notice = self.notice(from, to);
+            let position = last.map_or(0, |it| it.position + 1);
+            change.added.push(self.at_position(notice, position));
         }
     }
 

@@ -41,10 +41,14 @@ enum Definition {
     Step {
         before: u32,
         input: Input,
+        /// The index of the step among those that differ only in the outcomes of their choices.
+        alternative: u32,
         after: u32,
         sent: Vec<u32>,
         observation: u32,
     },
+    /// The notice of a broken connection.
+    Notice { from: usize, to: usize, after: u32 },
     /// Messages that a Byzantine node forges after it received others.
     Forged {
         byzantine: u32,
@@ -158,6 +162,10 @@ impl Encoder {
                     forged,
                 }
             }
+            Origin::Notice => {
+                let (from, to) = space.ends(part);
+                Definition::Notice { from, to, after }
+            }
             Origin::Moved(envelope) => {
                 self.part(space, ENVELOPE, envelope);
                 Definition::Moved {
@@ -215,9 +223,14 @@ impl Encoder {
         if stepped.observation != NONE {
             self.observations.insert(stepped.observation);
         }
+        // The alternatives of a step have consecutive numbers.
+        let earlier = (0..step)
+            .rev()
+            .take_while(|it| space.cause(*it) == (before, input));
         self.definitions.push(Definition::Step {
             before,
             input,
+            alternative: short(earlier.count()),
             after: stepped.after,
             sent,
             observation: stepped.observation,
@@ -250,6 +263,7 @@ impl Decoder {
             Definition::Step {
                 before,
                 input,
+                alternative,
                 after,
                 sent,
                 observation,
@@ -259,18 +273,10 @@ impl Decoder {
                     Input::Call(_) | Input::Timer(_) | Input::Boot(_) | Input::Crash => *input,
                 };
                 let before = self.ours(NODE, *before)?;
-                let step = space.step(before, input).ok_or(Mismatch)?;
-                let stepped = *space.stepped(step);
-                put(&mut self.parts[NODE], *after, stepped.after);
-                let ours: Vec<u32> = space.sent(step).to_vec();
-                // Both lists are in the order of sending, which does not depend on numbering.
-                self.put_all(ENVELOPE, sent, &ours)?;
-                if (*observation == NONE) != (stepped.observation == NONE) {
-                    return Err(Mismatch);
-                }
-                if *observation != NONE {
-                    put(&mut self.observations, *observation, stepped.observation);
-                }
+                let mut steps = space.steps(before, input);
+                let step = steps.nth(*alternative as usize).ok_or(Mismatch)?;
+                put(&mut self.parts[NODE], *after, space.stepped(step).after);
+                self.put_outputs(space, step, sent, *observation)?;
             }
             Definition::Forged {
                 byzantine,
@@ -303,6 +309,9 @@ impl Decoder {
                 let ours = space.after_action(self.ours(ENVIRONMENT, *environment)?, *action);
                 put(&mut self.parts[ENVIRONMENT], *after, ours);
             }
+            Definition::Notice { from, to, after } => {
+                put(&mut self.parts[ENVELOPE], *after, space.notice(*from, *to));
+            }
             Definition::Moved {
                 envelope,
                 position,
@@ -315,6 +324,26 @@ impl Decoder {
                 let ours = space.cuts(self.ours(ENVIRONMENT, *environment)?);
                 self.put_all(ENVIRONMENT, after, &ours)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Maps the other engine's numbers of the messages and of the observation of our `step`.
+    fn put_outputs(
+        &mut self,
+        space: &Space<'_>,
+        step: u32,
+        sent: &[u32],
+        observation: u32,
+    ) -> Result<(), Mismatch> {
+        // Both lists are in the order of sending, which does not depend on numbering.
+        self.put_all(ENVELOPE, sent, space.sent(step))?;
+        let ours = space.stepped(step).observation;
+        if (observation == NONE) != (ours == NONE) {
+            return Err(Mismatch);
+        }
+        if observation != NONE {
+            put(&mut self.observations, observation, ours);
         }
         Ok(())
     }

@@ -227,7 +227,10 @@ impl AnyWorld {
         if self.queue_boundary().is_some_and(overflows) {
             return false;
         }
-        let boundary = self.boundary.as_ref();
+        let boundary = self
+            .boundary
+            .as_ref()
+            .filter(|_| !state.environment.is_starting());
         boundary.is_none_or(|boundary| boundary.holds(&state.parts()))
     }
 }

@@ -34,6 +34,29 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.faults.network = network)
     }
 
+    /// Tells both ends when a connection breaks. Each gets the message `notice` from the other, at
+    /// any later time, even across a cut. The network must be [ordered](Network::Ordered).
+    ///
+    /// Two nodes then share one connection for both directions. It breaks when either node crashes,
+    /// when one of the network's `resets` is spent on it, or, at no cost, while a message on it
+    /// waits for a cut to heal or for a node to restart. The newest messages in each direction may
+    /// be lost, and so is all that a node sends to the other before it gets its notice. What it
+    /// sends afterwards travels on a new connection, and arrives after the other's notice.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Message { Data(u8), Disconnected } }
+    /// # fn example<P: Protocol<Message = Message>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world
+    ///     .network(Network::Ordered { resets: 1 })
+    ///     .notices_broken_connections(Message::Disconnected)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn notices_broken_connections(self, notice: M::Message) -> Self {
+        self.with(|world| world.faults.notice = Some(AnyValue::new(notice)))
+    }
+
     /// Lets the nodes in `can_crash`, such as `0..3`, crash and restart. A run has at most
     /// `crashes` crashes in total.
     ///
@@ -209,6 +232,8 @@ type Forge = Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, AnyValue)> + Se
 pub(crate) struct Faults {
     pub(crate) network: Network,
     pub(crate) link_capacity: Option<u32>,
+    /// The message of [`World::notices_broken_connections`].
+    pub(crate) notice: Option<AnyValue>,
     pub(crate) can_crash: NodeSet,
     pub(crate) crashes: u32,
     pub(crate) disk: DiskModel,
@@ -223,6 +248,7 @@ impl Faults {
     pub(in crate::world) const NONE: Self = Self {
         network: Network::Repeating,
         link_capacity: None,
+        notice: None,
         can_crash: NodeSet::EMPTY,
         crashes: 0,
         disk: DiskModel::Honest,

@@ -1,0 +1,81 @@
+//! Checks a world inside a `#[test]`.
+
+use super::{Check, Report, Settings};
+use crate::engine::ignore_progress;
+use crate::error::CheckError;
+use crate::world::AnyWorld;
+
+/// # In a test
+impl AnyWorld {
+    /// Searches every state of the world, and fails the test unless every property holds.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) {
+    /// world.crashes(0..3, 1).assert_holds();
+    /// # }
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// With the trace, if a property is violated. Also if the search leaves states out, if the
+    /// world is invalid, or if the protocol breaks a [rule](crate::error::Rule) such as
+    /// determinism.
+    #[track_caller]
+    pub fn assert_holds(&self) {
+        let world = self.clone();
+        let report = self.passed(&Check::holds(move || world.clone()));
+        // The test harness shows this line with `--nocapture`.
+        println!(
+            "{}: {}, {} states",
+            self.name(),
+            report.verdict,
+            report.unique
+        );
+        if !report.premises.is_empty() {
+            println!("rests on: {}", report.premises.join("; "));
+        }
+    }
+
+    /// Fails the test unless some state of the world violates the property with this name. Use this
+    /// with a seeded bug, to show that the property can fail.
+    ///
+    /// # Panics
+    ///
+    /// If the property holds, or if the world is invalid.
+    #[track_caller]
+    pub fn assert_violates(&self, property: &'static str) {
+        let world = self.clone();
+        let report = self.passed(&Check::violates(property, move || world.clone()));
+        println!("{}", report.trace.unwrap_or_default());
+    }
+
+    /// Searches the world, and returns the report whether or not its properties hold. A test should
+    /// call [`AnyWorld::assert_holds`] instead, unless it examines the report.
+    ///
+    /// # Errors
+    ///
+    /// As [`Check::run`].
+    pub fn report(&self) -> Result<Report, CheckError> {
+        let world = self.clone();
+        self.run(&Check::holds(move || world.clone()))
+    }
+
+    fn run(&self, check: &Check) -> Result<Report, CheckError> {
+        check.run(self.name(), &Settings::default(), &mut ignore_progress)
+    }
+
+    #[track_caller]
+    fn passed(&self, check: &Check) -> Report {
+        let name = self.name();
+        let report = match self.run(check) {
+            Ok(report) => report,
+            Err(error) => panic!("{name} has no verdict: {error}"),
+        };
+        if let Some(mismatch) = &report.mismatch {
+            let trace = report.trace.as_deref().unwrap_or_default();
+            panic!("{name}: {mismatch}\n\n{trace}");
+        }
+        report
+    }
+}

@@ -1,0 +1,164 @@
+//! Steps that call `choose`, with counts and traces that were derived by hand.
+
+use quorate_checker::prefix::{N0, N1, fire, pattern, restart};
+use quorate_checker::prelude::*;
+use quorate_checker::world::NO_PANIC;
+
+use crate::{RELIABLE, exhaust};
+
+state! {
+    /// Each node keeps one number. The variant says when it chooses that number.
+    enum Dice {
+        /// When its timer fires, a node throws `a` below 3, then `b` below `a + 1`, and keeps
+        /// `10 * (a + 1) + b`.
+        Dependent,
+        /// At its first start, a node chooses 1 or 2.
+        AtStart,
+        /// Whenever its timer fires, n0 marks a random node.
+        Gossip,
+        /// One outcome of the timer's choice panics.
+        Fragile,
+        Wide,
+        Endless,
+    }
+}
+
+impl Protocol for Dice {
+    type Call = ();
+    type Reply = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = usize;
+    /// True once the node has received a message.
+    type Volatile = bool;
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        if *self == Self::AtStart && node.durable == 0 {
+            node.durable = 1 + node.choose(2);
+            node.send(node.id, ());
+        } else if *self != Self::AtStart && node.id == N0 {
+            node.set_timer(());
+        }
+    }
+
+    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+    fn on_message(&self, node: &mut Node<Self>, _: NodeId, (): ()) {
+        node.durable = node.durable.max(1);
+        node.volatile = true;
+    }
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        match self {
+            Self::Dependent => {
+                let first = 1 + node.choose(3);
+                node.durable = 10 * first + node.choose(first);
+            }
+            Self::Gossip => {
+                let peer = node.choose(node.members.len());
+                node.send(NodeId(peer as u64), ());
+                node.set_timer(());
+            }
+            Self::Fragile => assert_ne!(node.choose(5), 3, "unlucky"),
+            Self::Wide => node.durable = node.choose(40) + node.choose(40),
+            Self::Endless => while node.choose(2) == 0 {},
+            Self::AtStart => {}
+        }
+    }
+}
+
+#[test]
+fn a_step_is_one_transition_for_each_outcome() {
+    let outcome = exhaust(&World::of("dice", 1, Dice::Dependent));
+    assert_eq!((outcome.unique, outcome.generated), (1 + 6, 1 + 6));
+}
+
+#[test]
+fn a_trace_gives_the_outcomes() {
+    let world = World::of("dice", 1, Dice::Dependent)
+        .always("not 32", |it| it.durable_states().all(|(_, it)| *it != 32));
+    let trace = world.report().unwrap().trace.unwrap();
+    assert!(trace.contains("and `choose` returns 2, then 2"), "{trace}");
+}
+
+#[test]
+fn a_panic_after_one_outcome_is_found() {
+    World::of("dice", 1, Dice::Fragile).assert_violates(NO_PANIC);
+}
+
+#[test]
+fn no_property_sees_a_node_that_has_yet_to_choose_how_it_starts() {
+    let world = || World::of("dice", 2, Dice::AtStart).network(RELIABLE);
+    world()
+        .always("both run", |it| it.running().count() == 2)
+        .sometimes("they differ", |it| {
+            it.durable_states().map(|(_, it)| it).sum::<usize>() == 3
+        })
+        .assert_holds();
+    let vacuous = world().sometimes("all have 3", |it| {
+        it.running().all(|(_, it)| it.durable == 3)
+    });
+    assert_eq!(vacuous.report().unwrap().unreached, ["all have 3"]);
+    let equal = world().always("not both 2", |it| {
+        it.durable_states().any(|(_, it)| *it == 1)
+    });
+    let trace = equal.report().unwrap().trace.unwrap();
+    assert!(
+        trace.contains("n1 starts, and `choose` returns 1"),
+        "{trace}"
+    );
+}
+
+#[test]
+fn a_prefix_names_its_outcomes() {
+    let world = || World::of("dice", 1, Dice::Dependent);
+    let throws = fire(N0, pattern!(()));
+    let error = world().begins_after(&[throws]).report().unwrap_err();
+    assert!(error.to_string().contains("add `.choosing(..)`"), "{error}");
+    let thrown = world().begins_after(&[throws.choosing(&[1, 0])]);
+    let number = thrown.view(&thrown.initial(), |it| {
+        it.durable_states().map(|(_, it)| *it).sum::<usize>()
+    });
+    assert_eq!(number, 20);
+    let starts = [restart(N0).choosing(&[0]), restart(N1).choosing(&[1])];
+    // Each node has received its own message or not.
+    assert_eq!(
+        exhaust(&World::of("dice", 2, Dice::AtStart).begins_after(&starts)).unique,
+        2 * 2
+    );
+}
+
+#[test]
+fn a_recovery_varies_its_outcomes_and_the_verdict_says_so() {
+    let world = World::of("dice", 3, Dice::Gossip).recovers("all are marked", 50, |it| {
+        it.durable_states().all(|(_, it)| *it == 1)
+    });
+    let report = world.report().unwrap();
+    assert_eq!(report.mismatch, None);
+    assert!(
+        report
+            .premises
+            .concat()
+            .contains("one pseudo-random sequence of outcomes")
+    );
+}
+
+#[test]
+fn too_many_outcomes_give_no_verdict() {
+    for (dice, reason) in [(Dice::Wide, "1024 outcomes"), (Dice::Endless, "16 times")] {
+        let error = World::of("dice", 1, dice).report().unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+}
+
+#[test]
+#[should_panic(expected = "n0's timer fires")]
+fn a_test_of_a_refuted_world_fails_with_the_trace() {
+    World::of("dice", 1, Dice::Fragile).assert_holds();
+}
+
+#[test]
+#[should_panic(expected = "dice: ")]
+fn a_test_of_a_bug_that_does_no_harm_fails() {
+    World::of("dice", 1, Dice::Dependent).assert_violates(NO_PANIC);
+}
