@@ -61,17 +61,31 @@ impl Protocol for Chain {
     }
 }
 
+fn register(value: &mut Option<String>, call: Call) -> Reply {
+    match call {
+        Call::Put(new) => {
+            *value = Some(new);
+            Reply::Done
+        }
+        Call::Get => Reply::Value(value.clone()),
+    }
+}
+
 fn main() -> ExitCode {
     World::of("chain", 3, Chain)
         .client_at(HEAD, [Call::Put("a".into()), Call::Put("b".into())])
         .client([Call::Get, Call::Put("c".into()), Call::Get])
         .crashes(0..3, 1)
-        .linearizable(|register: &mut Option<String>, call| match call {
-            Call::Put(new) => {
-                *register = Some(new);
-                Reply::Done
-            }
-            Call::Get => Reply::Value(register.clone()),
-        })
+        .linearizable(register)
         .main()
+}
+
+#[test]
+fn a_read_follows_a_write_despite_two_crashes() {
+    World::of("two-crashes", 3, Chain)
+        .client_at(HEAD, [Call::Put("a".into())])
+        .client([Call::Get, Call::Get])
+        .crashes(0..3, 2)
+        .linearizable(register)
+        .assert_holds();
 }
