@@ -13,6 +13,8 @@
 //! - Each specification must be proved, and worlds must refine it: see [`proofs`].
 //! - The tables of the documents must be those of the registry.
 //!
+//! A run that passes ends with a [`summary`] of what it has shown.
+//!
 //! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
 //! comparing them. Read the difference before you commit it.
 //!
@@ -20,9 +22,11 @@
 
 mod counts;
 mod cuts;
+mod overview;
 mod proofs;
 mod second_opinion;
 mod served;
+mod summary;
 mod tables;
 
 use std::collections::BTreeSet;
@@ -58,8 +62,18 @@ fn main() -> ExitCode {
     }
     // stateright replays the stored traces, so its tests cannot run while `BLESS` writes those.
     let first = [documents(&registry), second_opinion::trials(&registry)];
-    let trials = first.into_iter().flatten().chain(trials).collect();
-    libtest_mimic::run(&arguments, trials).exit_code()
+    let trials: Vec<Trial> = first.into_iter().flatten().chain(trials).collect();
+    let runs = |it: &&Trial| !arguments.is_filtered_out(it) && !arguments.is_ignored(it);
+    let names = trials
+        .iter()
+        .filter(runs)
+        .map(|it| it.name().to_owned())
+        .collect();
+    let conclusion = libtest_mimic::run(&arguments, trials);
+    if !arguments.list && !conclusion.has_failed() {
+        print!("{}", summary::of(&registry, &names));
+    }
+    conclusion.exit_code()
 }
 
 /// Runs the checks, and then writes the documents from the counts that the checks have written.
@@ -222,8 +236,9 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     ));
     let shared = Arc::clone(registry);
     trials.push(Trial::test("documents::README.md", move || {
-        between(&root().join("README.md"), &tables::summary(&shared))
+        between(&root().join("README.md"), &overview::protocols(&shared)?)
     }));
+    trials.extend(pages_of_protocols(registry));
     let shared = Arc::clone(registry);
     trials.push(Trial::test("documents::tests/deep/README.md", move || {
         let folder = root().join("tests/deep");
@@ -231,7 +246,24 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         tables::require_commits(&runs)?;
         between(&folder.join("README.md"), &tables::deep(&shared, &runs))
     }));
+    trials
+}
+
+/// The tests of the pages that describe the checks of each protocol.
+fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+    let shared = Arc::clone(registry);
+    let mut trials = vec![Trial::test(
+        format!("documents::{COUNTS_PAGE}"),
+        move || between(&root().join(COUNTS_PAGE), &tables::summary(&shared)),
+    )];
     for (at, protocol) in registry.iter().enumerate() {
+        if overview::WITH_LIST.contains(&protocol.name) {
+            let page = format!("models/book/protocols/{}.md", protocol.name);
+            let shared = Arc::clone(registry);
+            trials.push(Trial::test(format!("documents::{page}"), move || {
+                between(&root().join(page), &overview::properties(&shared[at]))
+            }));
+        }
         let name = format!("documents::tests/traces/{}/README.md", protocol.name);
         let shared = Arc::clone(registry);
         trials.push(Trial::test(name, move || {
@@ -325,6 +357,7 @@ fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
     }
 }
 
+const COUNTS_PAGE: &str = "models/book/protocols/counts.md";
 const CUTS_PAGE: &str = "models/book/concepts/cuts.md";
 const EVIDENCE_PAGE: &str = "models/book/proofs/evidence.md";
 const PROGRESS_PAGE: &str = "models/book/concepts/progress.md";

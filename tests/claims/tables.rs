@@ -48,7 +48,7 @@ impl Figures {
     }
 }
 
-/// The README's list of protocols.
+/// The numbers of worlds and seeded bugs of each protocol.
 pub(super) fn summary(registry: &[Suite]) -> String {
     let mut text = String::from(
         "| protocol | | worlds | worlds searched by subsumption | worlds that stateright verifies \
@@ -58,7 +58,7 @@ pub(super) fn summary(registry: &[Suite]) -> String {
     for protocol in protocols() {
         let Suite { name, summary, .. } = protocol;
         let cells = Figures::of(protocol.checks()).cells();
-        let link = format!("[`{name}`](tests/traces/{name}/README.md)");
+        let link = format!("[`{name}`](../../../tests/traces/{name}/README.md)");
         let _ = writeln!(text, "| {link} | {summary} | {cells} |");
     }
     let all = Figures::of(protocols().flat_map(Suite::checks));

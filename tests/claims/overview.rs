@@ -1,0 +1,146 @@
+//! The README's table of protocols, and the list of properties on a protocol's page in the book.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use quorate_checker::check::{Depth, Expected, Suite};
+use quorate_checker::property::Kind;
+use quorate_checker::world::AnyWorld;
+use quorate_models::specifications;
+
+use super::root;
+
+/// The protocols whose page in the book lists all properties, because their headers do not.
+pub(super) const WITH_LIST: [&str; 4] = ["raft", "pbft", "database", "gossip"];
+
+/// For each protocol with a specification: the page of the book that shows the specification, and
+/// the promise that is proved.
+const PROVED: [(&str, &str, &str); 11] = [
+    ("raft_paper", "raft", "all apply the same entries"),
+    (
+        "raft",
+        "raft",
+        "the same, while members change; fresh reads",
+    ),
+    ("pbft_paper", "pbft", "correct replicas agree"),
+    ("pbft", "pbft", "correct replicas agree"),
+    ("register", "register", "linearizability"),
+    ("commit", "two-phase-commit", "all or nothing"),
+    ("paxos_commit", "paxos-commit", "all or nothing"),
+    (
+        "database",
+        "database",
+        "transactions on a key form one chain",
+    ),
+    ("rebalance", "database", "the same, on a fixed ring"),
+    ("store", "store", "writes to a key form one chain"),
+    ("cap", "store", "the same, in its consistent mode"),
+];
+
+/// The file that implements a protocol, relative to the root of the repository.
+fn source(protocol: &str) -> Option<PathBuf> {
+    let file = match (protocol, protocol.strip_suffix("_paper")) {
+        (_, Some(name)) => return Some(format!("src/papers/{name}.rs").into()),
+        ("membership", None) => "lib.rs".to_owned(),
+        ("commit", None) => "two_phase_commit.rs".to_owned(),
+        (name, None) => format!("{name}.rs"),
+    };
+    let families = root().join("src/protocols").read_dir().ok()?.flatten();
+    families
+        .map(|family| family.file_name())
+        .filter(|family| protocol != "membership" || family == "membership")
+        .map(|family| PathBuf::from("src/protocols").join(family).join(&file))
+        .find(|path| root().join(path).exists())
+}
+
+fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
+    let checks = protocol.worlds.iter();
+    let checks = checks.filter(|check| check.depth == Depth::Default);
+    checks.map(|check| check.world()).collect()
+}
+
+/// The largest bounds among the worlds that `cargo test` exhausts. No one world need have them all.
+fn bounds(protocol: &Suite) -> String {
+    let worlds = default_worlds(protocol);
+    let most = |count: fn(&AnyWorld) -> usize| worlds.iter().map(count).max().unwrap_or(0);
+    let bounds = [
+        (most(AnyWorld::len), "node", "nodes"),
+        (
+            most(|it| it.fault_budget().crashes as usize),
+            "crash",
+            "crashes",
+        ),
+        (most(|it| it.fault_budget().cuts as usize), "cut", "cuts"),
+        (
+            most(|it| it.fault_budget().byzantine),
+            "Byzantine",
+            "Byzantine",
+        ),
+    ];
+    let words = bounds.iter().filter_map(|(count, one, many)| match count {
+        0 => None,
+        1 => Some(format!("1 {one}")),
+        _ => Some(format!("{count} {many}")),
+    });
+    words.collect::<Vec<_>>().join(", ")
+}
+
+/// The README's table: for each protocol its links, what is proved, and the bounds of its checks.
+pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
+    let mut text =
+        String::from("| protocol | | proved | checked with up to |\n|---|---|---|---|\n");
+    let specifications = specifications();
+    for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
+        let Suite { name, summary, .. } = protocol;
+        let source = source(name).ok_or(format!("{name} has no source"))?;
+        let is_specified = specifications.iter().any(|it| it.protocols.contains(name));
+        let proved = match PROVED.iter().find(|(it, ..)| it == name) {
+            Some((_, page, promise)) if is_specified => {
+                format!("[{promise}](models/book/proofs/{page}.md)")
+            }
+            None if !is_specified => String::new(),
+            Some(_) | None => return Err(format!("`PROVED` is wrong about {name}")),
+        };
+        let title = summary.split(':').next().unwrap_or_default();
+        let _ = writeln!(
+            text,
+            "| [`{name}`]({}) | [{title}](models/book/protocols/{name}.md) | {proved} | \
+             [{}](tests/traces/{name}/README.md) |",
+            source.display(),
+            bounds(protocol)
+        );
+    }
+    Ok(text)
+}
+
+/// Every promise that the default worlds of a protocol check, with a seeded bug that breaks it.
+pub(super) fn properties(protocol: &Suite) -> String {
+    let mut promises: BTreeMap<(bool, &str), usize> = BTreeMap::new();
+    for world in default_worlds(protocol) {
+        for property in world.properties() {
+            let is_progress = match property.kind {
+                Kind::Always => false,
+                Kind::Recovers { .. } | Kind::Eventually => true,
+                Kind::Sometimes => continue,
+            };
+            *promises.entry((is_progress, property.name)).or_default() += 1;
+        }
+    }
+    let mut text = String::from(
+        "| property | kind | worlds that check it | a seeded bug that violates it |\n\
+         |---|---|--:|---|\n",
+    );
+    for ((is_progress, name), worlds) in promises {
+        let bug = protocol.bugs.iter().find(
+            |bug| matches!(bug.expected, Expected::Violates { property, .. } if property == name),
+        );
+        let bug = bug.map_or_else(String::new, |bug| {
+            let (folder, bug) = (protocol.name, bug.name());
+            format!("[`{bug}`](../../../tests/traces/{folder}/{bug}.txt)")
+        });
+        let kind = if is_progress { "progress" } else { "safety" };
+        let _ = writeln!(text, "| *{name}* | {kind} | {worlds} | {bug} |");
+    }
+    text
+}
