@@ -3,7 +3,8 @@
 //!
 //! This crate re-exports the parts that you deploy: [`machine`], the framework; [`protocols`], in
 //! which each protocol is a [`machine::Machine`]; and [`runtime`], which runs them over UDP. The
-//! last two need the features of the same names, which are on by default.
+//! last two need the features of the same names, which are on by default. The feature `papers`
+//! adds Raft, PBFT and epidemics as their papers state them, each in one file.
 //!
 //! The protocols' properties, and the small finite models in which they are checked exhaustively,
 //! are in the crate `quorate-models`. With the feature `checker`, `prelude` has what you need to
@@ -32,6 +33,8 @@ pub mod replicated;
 #[cfg(feature = "checker")]
 pub use quorate_checker as checker;
 pub use quorate_machine as machine;
+#[cfg(feature = "papers")]
+pub use quorate_papers as papers;
 #[cfg(feature = "proofs")]
 pub use quorate_proofs as proofs;
 #[cfg(feature = "protocols")]

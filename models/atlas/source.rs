@@ -32,7 +32,9 @@ struct File {
 impl Sources {
     pub(crate) fn read(root: &Path) -> Result<Self> {
         let mut files = Vec::new();
-        let mut waiting = vec![root.join("models/protocols"), root.join("src/protocols")];
+        let mut waiting = ["models/protocols", "src/papers", "src/protocols"]
+            .map(|it| root.join(it))
+            .to_vec();
         while let Some(path) = waiting.pop() {
             if path.is_dir() {
                 let entries =
@@ -70,6 +72,10 @@ impl Sources {
         };
         // The machine that combines a family's protocols is in the root of the family's crate.
         let name_of = |path: &Path| match path.parent() {
+            // The model of `src/papers/raft.rs` is in the folder `raft_paper`.
+            Some(family) if family.ends_with("src/papers") => {
+                Some(format!("{}_paper", path.file_stem()?.display()).into())
+            }
             Some(family) if path.ends_with("lib.rs") => family.file_name().map(ToOwned::to_owned),
             Some(_) | None => path.file_stem().map(ToOwned::to_owned),
         };

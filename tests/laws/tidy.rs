@@ -42,7 +42,9 @@ fn code(text: &str) -> impl Iterator<Item = &str> {
 
 /// The sources of what is pure.
 fn pure() -> Vec<(PathBuf, String)> {
-    [sources("src/machine"), sources("src/protocols")].concat()
+    ["src/machine", "src/papers", "src/protocols"]
+        .map(sources)
+        .concat()
 }
 
 #[test]
@@ -118,9 +120,10 @@ fn every_protocol_page_says_what_it_guarantees() {
         "**Assumes.**",
         "**Leaves out.**",
     ];
-    let sources = sources("src/protocols");
+    let sources = [sources("src/protocols"), sources("src/papers")].concat();
     for protocol in quorate_models::registry() {
         let file = match protocol.name {
+            name if name.ends_with("_paper") => format!("papers/{}.rs", name.replace("_paper", "")),
             "commit" => "two_phase_commit.rs".to_owned(),
             "membership" => "membership/lib.rs".to_owned(),
             name => format!("{name}.rs"),
@@ -136,7 +139,9 @@ fn every_protocol_page_says_what_it_guarantees() {
         for heading in headings {
             assert!(page.contains(heading), "{} has no {heading}", protocol.name);
         }
-        // Each property that a seeded bug violates is one that the page guarantees.
+        // Each property that a seeded bug violates is guaranteed here, or on the page in the book.
+        let book = root().join(format!("models/book/protocols/{}.md", protocol.name));
+        let page = page + &fs::read_to_string(book).expect("each protocol has a page in the book");
         for bug in &protocol.bugs {
             if let Expected::Violates { property, .. } = bug.expected {
                 let words = format!("*{property}*");

@@ -14,8 +14,8 @@ states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-protocols,-runtime,-server,-checker,-cluster,-histories,-check-history,-proofs,-simulator} \
-        -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-}models
+        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker,-cluster,-histories,-check-history,-proofs,-simulator} \
+        -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-,papers-}models
     mkdir "$folder/ours"
     cd "$folder/ours"
     cp -r "$root"/models/examples/{Cargo.*,*.rs,*.spec,*.proof,tests} .

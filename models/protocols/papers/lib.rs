@@ -1,0 +1,3 @@
+//! The worlds, properties and seeded bugs of the algorithms in `quorate-papers`.
+//!
+//! Those of Raft are in `quorate-tour`, so that `cargo tour` need not compile the others.
