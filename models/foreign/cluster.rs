@@ -208,7 +208,7 @@ impl<L: Library> Cluster<L> {
         let nodes = self.seeded.nodes;
         let library: Arc<dyn Replay> = Arc::new(self.seeded);
         let bounds = Arc::new(self.bounds);
-        let has_digest = has_digest(&*library);
+        let has_digest = L::DIGESTS_INPUTS || has_digest(&*library);
         let host = |id| Hosted {
             id,
             states: Arc::new(Mutex::new(States::new(
@@ -268,7 +268,9 @@ impl<L: Library> Cluster<L> {
         if types.contains("::ByDebug<") {
             world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
         }
-        if has_digest {
+        if L::DIGESTS_INPUTS {
+            world = world.rests_on("the digest of the inputs that were not ignored (audited)");
+        } else if has_digest {
             world = world.rests_on("the glue's digest (audited from second lists of inputs)");
         }
         world

@@ -60,6 +60,13 @@ pub trait Library: Sized + Send + Sync + 'static {
     /// The part of a core that properties read and traces show.
     type View: Plain + Default;
 
+    /// Set this to `true`, instead of implementing [`Library::digest`], for a ready-made digest:
+    /// the list of the core's inputs, without those for which the glue has called
+    /// [`Io::ignore_input`]. This digest needs no access to the core's state. It allows a network
+    /// that repeats messages if the glue ignores each repetition. The search audits it like any
+    /// digest, and the report lists it among the verdict's assumptions.
+    const DIGESTS_INPUTS: bool = false;
+
     /// Builds a core. `durable` is `None` at the first start; after a crash it is the last result
     /// of [`Library::durable`].
     ///
@@ -144,6 +151,7 @@ pub struct Io<L: Library> {
     pub(crate) id: NodeId,
     pub(crate) nodes: NodeSet,
     pub(crate) outputs: Vec<Output<L::Message, L::Timer>>,
+    pub(crate) ignores_input: bool,
 }
 
 impl<L: Library> Io<L> {
@@ -179,6 +187,13 @@ impl<L: Library> Io<L> {
     /// this for election timeouts: with fixed delays, candidates may defeat each other forever.
     pub fn set_random_timer(&mut self, timer: L::Timer, delays: Range<Duration>) {
         self.outputs.push(Output::SetTimer(timer, delays));
+    }
+
+    /// Declares that this step leaves the core as it was, for example because the message is a
+    /// duplicate. The step may still send messages and set timers. The call has no effect during
+    /// `start`, or without [`Library::DIGESTS_INPUTS`].
+    pub fn ignore_input(&mut self) {
+        self.ignores_input = true;
     }
 
     /// Cancels a timer, if it is set.

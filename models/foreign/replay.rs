@@ -110,12 +110,18 @@ impl<L: Library> Seeded<L> {
             id,
             nodes: self.nodes,
             outputs: Vec::new(),
+            ignores_input: false,
         };
         let mut core = None;
+        let mut heeded = 0;
         for step in steps {
             io.outputs.clear();
+            io.ignores_input = false;
             let take = || self.take(step.cause, core, &mut io);
             core = Some(with_outcomes(step.draws.clone(), take)?);
+            if L::DIGESTS_INPUTS && (!io.ignores_input || matches!(step.cause, Cause::Start(_))) {
+                heeded = fingerprint(&(heeded, step));
+            }
         }
         let core = core.expect("there is at least a start");
         // The order of messages to different nodes has no effect, and often follows a hash map.
@@ -124,7 +130,7 @@ impl<L: Library> Seeded<L> {
             Output::Send(to, _) => Some(*to),
             Output::SetTimer(..) | Output::CancelTimer(_) => None,
         });
-        let digest = self.library.digest(&core);
+        let digest = self.digest(&core, heeded);
         let effect = Effect {
             outputs: io.outputs.into_iter().map(|it| self.erase(it)).collect(),
             view: Opaque::new(self.library.view(&core)),
@@ -132,6 +138,22 @@ impl<L: Library> Seeded<L> {
             digest: digest.as_ref().map(fingerprint),
         };
         Ok((effect, digest))
+    }
+
+    /// The glue's own digest, or else the ready-made one. `heeded` is the hash of the list of the
+    /// inputs that the core has not ignored.
+    fn digest(&self, core: &L::Core, heeded: u128) -> Option<String> {
+        let own = self.library.digest(core);
+        if !L::DIGESTS_INPUTS {
+            return own;
+        }
+        if own.is_some() {
+            let problem = "the glue has two digests: remove either `digest` or `DIGESTS_INPUTS`";
+            CheckError::InvalidWorld(problem.into()).raise();
+        }
+        Some(format!(
+            "{heeded:x}, a hash of the inputs without `ignore_input`"
+        ))
     }
 
     fn erase(&self, output: Output<L::Message, L::Timer>) -> Output<Opaque, Opaque> {
