@@ -8,16 +8,17 @@ pub use std::time::Duration;
 pub use quorate_machine::protocol::{Node, Protocol};
 // `Durable` is left out. Every data type implements it, so its method `apply` would clash with the
 // `apply` of a user's state machine.
-pub use quorate_machine::{CallId, Data, Machine, NodeId, NodeSet, Outbox, State, state};
+pub use quorate_machine::{CallId, Data, Machine, NodeId, NodeSet, Outbox, Signed, State, state};
 pub use serde;
 
 pub use crate::check::Check;
 #[cfg(feature = "cli")]
 pub use crate::cli::Main;
 pub use crate::world::action::Cut;
-pub use crate::world::calls::{LINEARIZABLE, RETURNS, WorldOf};
+pub use crate::world::calls::{LINEARIZABLE, MachineOf, RETURNS, WorldOf};
 pub use crate::world::ghost::{Ghost, NoGhost};
 pub use crate::world::network::Network;
 pub use crate::world::refinement::REFINES;
 pub use crate::world::scope::{observed, of_clients, of_nodes};
-pub use crate::world::{TransitionKind, World, kind};
+pub use crate::world::state::Envelope;
+pub use crate::world::{Byzantine, Domains, TransitionKind, World, kind};

@@ -28,11 +28,13 @@
 mod builder;
 pub mod calls;
 pub mod causality;
+mod forger;
 pub mod ghost;
 pub mod prefix;
 pub mod property;
 pub mod refinement;
 pub mod scope;
+mod symbolic;
 pub(crate) mod transition_kind;
 
 // Wrappers that give a machine a bound, a clock or a seeded bug.
@@ -69,6 +71,7 @@ pub use crate::__kind as kind;
 pub use crate::world::builder::faults::{Byzantine, FaultBudget};
 pub(crate) use crate::world::builder::reductions::{IsObsolete, Steps};
 pub use crate::world::erased::{AnyWorld, INVARIANTS, NO_PANIC};
+pub use crate::world::forger::Domains;
 use crate::world::ghost::{AnyGhost, Ghost};
 pub use crate::world::node::DiskModel;
 use crate::world::node::{downcast_machines, erase_machines};

@@ -32,6 +32,7 @@ mod history;
 mod lasting_cuts;
 pub mod program;
 pub mod recordings;
+mod signer;
 pub mod workload;
 
 // These modules implement the commands. They are public only because `cargo simulator` and the

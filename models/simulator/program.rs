@@ -18,6 +18,7 @@ use quorate_server::served::{Factory, Served, own};
 use crate::cli;
 use crate::cluster::Subject;
 use crate::recordings::Protocols;
+use crate::signer::HashSigner;
 use crate::workload::{HistoryError, Workload};
 
 /// Runs the command line on this world and on `others`, and serves the world's protocol. With the
@@ -39,7 +40,10 @@ pub fn main_of_world<P: Protocol>(
     let protocol = member.machine().protocol.deployed();
     let members = world.len()..=64;
     let suite = check::Suite::new(world.into(), others);
-    let factory = own::factory(suite.name, members, protocol);
+    let factory = own::factory(suite.name, members, protocol).with_stand_ins(|member| {
+        let signer = HashSigner(member.id);
+        member.with_signer(signer)
+    });
     Program::default()
         .register(factory, workload)
         .main(&[suite])

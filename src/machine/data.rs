@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::{Durable, Map, NodeId, NodeSet, Seq, Value};
+use crate::{Durable, Map, NodeId, NodeSet, Seq, Signed, Value};
 
 /// A [`Value`] that was declared in [`state!`](crate::state), or a standard type made of such
 /// values.
@@ -32,7 +32,7 @@ macro_rules! data {
 }
 
 data! { bool char u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 String NodeId NodeSet }
-data! { Box<T> Option<T> Result<T, E> }
+data! { Box<T> Option<T> Result<T, E> Signed<T> }
 data! { Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> Seq<T> Map<K, V> }
 data! { () (A, B) (A, B, C) (A, B, C, D) }
 

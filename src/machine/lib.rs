@@ -45,6 +45,7 @@ mod data;
 mod mark;
 pub mod protocol;
 mod quorum;
+pub mod signatures;
 
 use alloc::vec::Vec;
 use core::fmt::{self, Debug, Display};
@@ -60,6 +61,7 @@ pub use collections::{Element, Map, MapIter, NodeSet, NodeSetIter, Seq, SeqIter}
 pub use data::Data;
 pub use mark::{Mark, MarkError};
 pub use quorum::{QuorumError, Quorums};
+pub use signatures::{Signature, Signed};
 
 /// Identifies a node.
 ///

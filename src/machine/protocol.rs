@@ -1,13 +1,16 @@
 //! A shorter way to write a [`Machine`], for protocols whose clients make calls and wait for
 //! replies.
 
+use alloc::sync::Arc;
 use core::fmt::{self, Debug};
+use core::hash::{Hash, Hasher};
 use core::mem::take;
 use core::ops::Range;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::signatures::{self, Signature, Signed, Signer};
 use crate::{CallId, Data, Durable, Machine, NodeId, NodeSet, Outbox, State};
 
 /// A protocol that answers calls. `self` holds the protocol's settings, which are the same at every
@@ -35,6 +38,12 @@ pub trait Protocol: Data {
     /// The version of the formats of `Message` and `Durable`. Raise it when either type changes, so
     /// that deployed members refuse older datagrams and journals instead of misreading them.
     const VERSION: u32 = 1;
+
+    /// Whether the protocol uses [`Node::sign`]. If it does, a deployed node needs keys, and every
+    /// [`Signed`] value in a message or a call is verified before a handler sees it. A message with
+    /// a wrong signature is dropped, and such a call is refused. So a handler that holds a
+    /// `Signed` knows that the member `by` has signed `value`.
+    const SIGNS: bool = false;
 
     /// Handles the first start, and each restart after a crash. No timer is set.
     fn on_start(&self, node: &mut Node<Self>) {
@@ -85,9 +94,39 @@ pub struct Node<P: Protocol> {
     /// The state that a crash resets.
     pub volatile: P::Volatile,
     out: Outbox<Member<P>>,
+    keys: Keys,
 }
 
 impl<P: Protocol> Node<P> {
+    /// Signs a statement in this node's name. Any node can keep the result and pass it on, alone or
+    /// inside another statement. Compiles only if [`Protocol::SIGNS`] is true.
+    ///
+    /// Declare a type for each kind of statement. The signature covers the names of types and
+    /// variants, so renaming one changes the format: raise [`Protocol::VERSION`] then.
+    ///
+    /// ```
+    /// # use quorate_machine::{NodeSet, Signed, protocol::{Node, Protocol}, state};
+    /// state! { struct Vote { view: u64 } }
+    ///
+    /// fn vote<P: Protocol<Message = Signed<Vote>>>(node: &mut Node<P>, view: u64) {
+    ///     node.broadcast(node.sign(Vote { view }));
+    /// }
+    ///
+    /// // The signatures are genuine. The protocol checks who signed, and what.
+    /// fn is_certificate(votes: &[Signed<Vote>], view: u64) -> bool {
+    ///     let matching = votes.iter().filter(|vote| vote.value.view == view);
+    ///     matching.map(|vote| vote.by).collect::<NodeSet>().len() >= 3
+    /// }
+    /// ```
+    pub fn sign<T: Data>(&self, value: T) -> Signed<T> {
+        const { assert!(P::SIGNS, "add `const SIGNS: bool = true;` to the protocol") };
+        Signed {
+            by: self.id,
+            signature: signatures::sign(&self.keys, &value),
+            value,
+        }
+    }
+
     /// Sends a message to a node. The message may arrive late, twice or never, even if the node
     /// sends it to itself.
     pub fn send(&mut self, to: NodeId, message: P::Message) {
@@ -179,9 +218,69 @@ pub struct Member<P> {
     pub id: NodeId,
     /// The ids of all nodes, including this one.
     pub members: NodeSet,
+    keys: Keys,
+}
+
+/// The signer of a member, if it has one.
+#[derive(Clone, Debug)]
+struct Keys(Option<Arc<dyn Signer>>);
+
+impl Signer for Keys {
+    fn sign(&self, statement: &[u8]) -> Signature {
+        let signer = self.0.as_ref();
+        signer.map_or_else(Signature::default, |signer| signer.sign(statement))
+    }
+
+    fn verify(&self, by: NodeId, statement: &[u8], signature: &Signature) -> bool {
+        let signer = self.0.as_ref();
+        signer.is_some_and(|signer| signer.verify(by, statement, signature))
+    }
+}
+
+/// Members are compared without their keys: within a cluster, the id determines the key.
+impl PartialEq for Keys {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Keys {}
+
+impl Hash for Keys {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl<P: Protocol> Member<P> {
+    /// The node `id` among `members`, without keys. If the protocol [signs](Protocol::SIGNS), add
+    /// them with [`Member::with_signer`]: until then the member accepts no signature, and nobody
+    /// accepts its own.
+    pub fn new(protocol: P, id: NodeId, members: NodeSet) -> Self {
+        Self {
+            protocol,
+            id,
+            members,
+            keys: Keys(None),
+        }
+    }
+
+    /// Gives the member the keys with which it signs and verifies. They are dropped if the protocol
+    /// does not sign.
+    #[must_use]
+    pub fn with_signer(mut self, signer: impl Signer) -> Self {
+        if P::SIGNS {
+            self.keys = Keys(Some(Arc::new(signer)));
+        }
+        self
+    }
+
+    fn accepts(&self, input: &impl Serialize) -> bool {
+        if P::SIGNS {
+            signatures::is_genuine(&self.keys, input)
+        } else {
+            true
+        }
+    }
+
     fn run(
         &self,
         durable: &mut P::Durable,
@@ -197,6 +296,7 @@ impl<P: Protocol> Member<P> {
             durable: take(durable),
             volatile: take(volatile),
             out: take(out),
+            keys: self.keys.clone(),
         };
         handler(&mut node);
         *durable = node.durable;
@@ -222,6 +322,9 @@ impl<P: Protocol> Machine for Member<P> {
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Self::Call, out: &mut Outbox<Self>) {
+        if !self.accepts(&call.1) {
+            return out.emit(Numbered(call.0, Answer::Refused));
+        }
         let handler = |node: &mut _| self.protocol.on_call(node, call.0, call.1);
         self.run(&mut state.durable, &mut state.volatile, out, handler);
     }
@@ -233,7 +336,7 @@ impl<P: Protocol> Machine for Member<P> {
         message: P::Message,
         out: &mut Outbox<Self>,
     ) {
-        if !self.members.contains(from) {
+        if !self.members.contains(from) || !self.accepts(&message) {
             return;
         }
         let handler = |node: &mut _| self.protocol.on_message(node, from, message);

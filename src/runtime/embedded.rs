@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_machine::protocol::{Member, Protocol};
-use quorate_machine::{Durable, Machine, NodeId};
+use quorate_machine::{Durable, Machine, NodeId, NodeSet};
 
 pub use handle::{CallError, Calls, Events, EventsError, Handle};
 
 use crate::event_loop::{EventLoop, Io, Stop};
 use crate::journal::{Journal, JournalError, Problem, Writer};
-use crate::net::{MEMBERS_MAX, PublicKey, Roster, SecretKey, Transport};
+use crate::net::{Ed25519, MEMBERS_MAX, PublicKey, Roster, SecretKey, Transport};
 use crate::{Identity, random};
 
 /// Whether a node recovers its existing journal or creates a new one.
@@ -149,6 +149,9 @@ pub enum StartError {
     /// The secret key does not belong to this node's public key.
     #[error("the secret key does not match the public key of {0}")]
     WrongKey(NodeId),
+    /// The protocol [signs](Protocol::SIGNS), and the options have no keys.
+    #[error("this protocol signs its messages: give `Security::Keys`, not `Security::Trusted`")]
+    NeedsKeys,
     /// The address cannot be bound.
     #[error("cannot listen on {address} ({error}): give a free address of this machine")]
     Listen {
@@ -201,6 +204,10 @@ impl From<JournalError> for StartError {
 /// `name` labels the datagrams and the journal, together with [`Protocol::VERSION`], the protocol's
 /// settings and the members' ids. A node refuses datagrams and journals that have another label.
 ///
+/// A protocol that [signs](Protocol::SIGNS) does so with the keys of [`Security::Keys`]. Its
+/// signatures are valid only under the same label and [`Options::cluster`]. The keys must never
+/// change, since journals hold what was signed with them.
+///
 /// # Changing a setting
 ///
 /// The label covers every setting in `protocol`, including its timeouts. Only the protocol's author
@@ -213,7 +220,8 @@ impl From<JournalError> for StartError {
 /// start by calling [`start`] directly. Pass the name `format!("{name}/{}", P::VERSION)`, the
 /// parameters `&(first_protocol, members)`, and a [`Member`] with the changed protocol. Here
 /// `first_protocol` is the protocol with its original settings, and `members` is the
-/// [`NodeSet`](quorate_machine::NodeSet) of all ids.
+/// [`NodeSet`] of all ids. If the protocol signs, give the member
+/// [`Ed25519::for_protocol`] with the [`Identity`] of that name and those parameters.
 ///
 /// # Errors
 ///
@@ -226,18 +234,19 @@ pub fn start_protocol<P: Protocol>(
     if let Some(node) = options.members.keys().find(|it| MEMBERS_MAX <= it.0) {
         return Err(StartError::IdTooLarge(*node));
     }
-    let member = Member {
-        protocol,
-        id: options.node,
-        members: options.members.keys().copied().collect(),
-    };
-    let parameters = (member.protocol.clone(), member.members);
-    start(
-        &format!("{name}/{}", P::VERSION),
-        &parameters,
-        member,
-        options,
-    )
+    let members: NodeSet = options.members.keys().copied().collect();
+    let name = format!("{name}/{}", P::VERSION);
+    let parameters = (protocol.clone(), members);
+    let mut member = Member::new(protocol, options.node, members);
+    if P::SIGNS {
+        let Security::Keys { secret, mut public } = options.security.clone() else {
+            return Err(StartError::NeedsKeys);
+        };
+        public.retain(|node, _| options.members.contains_key(node));
+        let identity = Identity::new(options.cluster, &name, &parameters, options.node);
+        member = member.with_signer(Ed25519::for_protocol(&identity, secret, public));
+    }
+    start(&name, &parameters, member, options)
 }
 
 /// Starts a node of any [`Machine`], and returns once its journal is open and its socket bound.

@@ -460,11 +460,7 @@ fn a_changed_timeout_needs_the_label_of_the_first_start() {
     assert!(matches!(refused, Err(StartError::Journal(_))));
 
     let members = NodeSet::first(1);
-    let member = Member {
-        protocol: changed,
-        id: NodeId(0),
-        members,
-    };
+    let member = Member::new(changed, NodeId(0), members);
     let name = format!("gated/{}", Gated::VERSION);
     let node = start(&name, &(GATED, members), member, cluster.options(0)).unwrap();
     assert_eq!(node.call(Demand::CountRepeats), Ok(0));

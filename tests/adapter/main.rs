@@ -7,4 +7,5 @@ mod embedded;
 mod network;
 mod recovery;
 mod security;
+mod signatures;
 mod wire;

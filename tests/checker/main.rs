@@ -15,6 +15,7 @@ mod processes;
 mod random_walk;
 mod random_worlds;
 mod reductions;
+mod signatures;
 mod storage;
 mod stored;
 mod subsumption;

@@ -59,7 +59,8 @@ fn protocols_name_no_std_no_float_and_no_hash_map() {
         "SystemTime",
     ];
     for (path, text) in pure() {
-        for line in code(&text) {
+        // A serializer must have the methods for floats, if only to refuse them.
+        for line in code(&text).filter(|line| !line.starts_with("fn serialize_f")) {
             let line = line.replace("no_std", "");
             let named = banned.iter().find(|word| line.contains(**word));
             assert_eq!(named, None, "{}: {line}", path.display());

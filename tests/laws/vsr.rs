@@ -15,11 +15,7 @@ fn get() -> Operation {
 }
 
 fn member(id: u64, count: usize) -> Member<Vsr> {
-    Member {
-        protocol: Vsr::default(),
-        id: NodeId(id),
-        members: NodeSet::first(count),
-    }
+    Member::new(Vsr::default(), NodeId(id), NodeSet::first(count))
 }
 
 #[rustfmt::skip]

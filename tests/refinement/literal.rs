@@ -67,11 +67,7 @@ impl Literal {
         };
         let literal = self.clone();
         Refinement::new(specification, move |_| [literal.clone()]).judge(&Step {
-            machine: &Member {
-                protocol: Inert,
-                id: node,
-                members: nodes,
-            },
+            machine: &Member::new(Inert, node, nodes),
             node,
             nodes,
             byzantine: NodeSet::EMPTY,

@@ -18,6 +18,7 @@ use crate::world::ghost::Ghost;
 use crate::world::property::Within;
 use crate::world::scope::{observed, of_clients};
 use crate::world::state::nobody_waits;
+use crate::world::symbolic::Symbolic;
 use crate::world::value::AnyValue;
 use crate::world::variant::Variant;
 
@@ -45,7 +46,11 @@ const NEW_CALL: CallId = 1_000_000;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The type of world that [`World::of`] returns.
-pub type WorldOf<P> = World<Variant<Member<P>>, Calls<P>>;
+pub type WorldOf<P> = World<MachineOf<P>, Calls<P>>;
+
+/// The type of the machines in a [`WorldOf`]. A forger of your own implements
+/// [`Byzantine<MachineOf<P>>`](crate::world::Byzantine).
+pub type MachineOf<P> = Variant<Member<P>>;
 
 /// An operation of a protocol's client.
 pub type OperationOf<'a, P> = Operation<'a, <P as Protocol>::Call, <P as Protocol>::Reply>;
@@ -182,11 +187,8 @@ impl<P: Protocol> WorldOf<P> {
     pub fn of(name: &str, count: usize, protocol: P) -> Self {
         let members = NodeSet::first(count);
         let member = |id| {
-            Variant::correct(Member {
-                protocol: protocol.clone(),
-                id: NodeId(id),
-                members,
-            })
+            let member = Member::new(protocol.clone(), NodeId(id), members);
+            Variant::correct(member.with_signer(Symbolic(NodeId(id))))
         };
         let calls = Calls {
             history: History::default(),
@@ -196,6 +198,7 @@ impl<P: Protocol> WorldOf<P> {
         // A world has at most 64 nodes. Building at most 65 is enough for validation to report a
         // larger `count`, however large it is.
         Self::new(name, (0..=64).take(count).map(member).collect(), calls)
+            .with(|world| world.faults.has_signatures = P::SIGNS)
             .describe(&format!("{count} nodes of {protocol:?}"))
             .always(observed(RETURNS_ONCE), |world| {
                 !world.ghost.has_stray_answer

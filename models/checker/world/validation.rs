@@ -105,6 +105,9 @@ impl AnyWorld {
         if !faults.byzantine.is_empty() {
             self.require_nodes("the Byzantine nodes are", faults.byzantine)?;
         }
+        require(!faults.has_signatures || !self.is_symmetric(), || {
+            "a signature does not survive a renaming of nodes: remove `.symmetric(..)`".into()
+        })?;
         require(faults.cut_budget == 0 || !faults.cuts.is_empty(), || {
             "the list of cuts is empty: give `.cuts(..)` at least one".into()
         })?;

@@ -113,11 +113,7 @@ impl Cluster {
         while let Some((id, input)) = inputs.pop_front() {
             let protocol = Replicated::small().deployed();
             let members = NodeSet::first(3);
-            let member = Member {
-                protocol,
-                id,
-                members,
-            };
+            let member = Member::new(protocol, id, members);
             let first = || boot(&member, Default::default()).state;
             let next = step(
                 &member,

@@ -96,6 +96,15 @@ impl<M: Served> Factory<M> {
         (self.machine)(cluster, node)
     }
 
+    /// Passes the machines of [`Factory::machine`] through `change`, by which a simulator gives
+    /// them stand-ins for their secrets. [`Factory::configured`] is not affected.
+    #[must_use]
+    pub fn with_stand_ins(mut self, change: fn(M) -> M) -> Self {
+        let machine = self.machine;
+        self.machine = Arc::new(move |cluster, node| change(machine(cluster, node)));
+        self
+    }
+
     /// The machine as this member runs it: with its secrets and the configured timeouts.
     ///
     /// # Errors

@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 use super::{Answer, Calls, Command, Factory, Health, Served};
 use crate::ParseError;
 use crate::settings::profile::{Data, Profile};
-use crate::settings::{Cluster, ConfigurationError};
+use crate::settings::{Cluster, ConfigurationError, LocalMember};
 use quorate_runtime::Identity;
+use quorate_runtime::net::Ed25519;
 
 /// The reason that a client is given when the protocol calls [`protocol::Node::refuse`].
 pub(crate) const ELSEWHERE: &str = "by this member, without effect: try again, or at another";
@@ -70,6 +71,9 @@ pub fn to_json(reply: &impl quorate_machine::Value) -> String {
 }
 
 /// The factory that serves `protocol` under `name`, in clusters of these sizes.
+///
+/// A protocol that [signs](Protocol::SIGNS) does so with the members' keys. It needs them even with
+/// the setting `insecure`, and they cannot change, since journals hold what was signed with them.
 pub fn factory<P: Protocol>(
     name: &'static str,
     members: RangeInclusive<usize>,
@@ -79,26 +83,51 @@ pub fn factory<P: Protocol>(
     let identity = move |cluster: &Cluster, node| {
         let label = format!("custom/{name}/{}", P::VERSION);
         let parameters = (cluster.quorums.members(), &parameters);
-        Identity::new(cluster.id, &label, &parameters, node)
+        if P::SIGNS {
+            let parameters = (parameters, &cluster.public_keys);
+            Identity::new(cluster.id, &label, &parameters, node)
+        } else {
+            Identity::new(cluster.id, &label, &parameters, node)
+        }
     };
-    let machine = move |cluster: &Cluster, id| Member {
-        protocol: protocol.clone(),
-        id,
-        members: cluster.quorums.members(),
-    };
+    let machine =
+        move |cluster: &Cluster, id| Member::new(protocol.clone(), id, cluster.quorums.members());
     Factory {
         profile: Profile {
             data: Data::Calls,
             usual_size: *members.start(),
+            can_change_keys: !P::SIGNS,
             ..Profile::new(name, members)
         },
-        identity: Arc::new(identity),
+        identity: Arc::new(identity.clone()),
         machine: Arc::new(machine.clone()),
         machine_with_keys: Arc::new(move |cluster, local| {
             check_consecutive(cluster.quorums.members())?;
-            Ok(machine(cluster, local.node))
+            let member = machine(cluster, local.node);
+            if !P::SIGNS {
+                return Ok(member);
+            }
+            let signer = signer(&identity(cluster, local.node), cluster, local)?;
+            Ok(member.with_signer(signer))
         }),
     }
+}
+
+fn signer(
+    identity: &Identity,
+    cluster: &Cluster,
+    local: &LocalMember,
+) -> Result<Ed25519, ConfigurationError> {
+    if cluster.public_keys.is_empty() {
+        return Err(ConfigurationError::Missing {
+            setting: "public_keys",
+            give: "the keys of all members, as `init` does: this protocol signs its messages",
+        });
+    }
+    let mut public = cluster.public_keys.clone();
+    public.retain(|node, _| cluster.members.contains_key(node));
+    let secret = local.secret(cluster)?;
+    Ok(Ed25519::for_protocol(identity, secret, public))
 }
 
 fn check_consecutive(members: NodeSet) -> Result<(), ConfigurationError> {

@@ -118,22 +118,20 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
-    /// Makes `nodes` Byzantine. They run no machine, and may send whatever `forger` offers.
+    /// Makes `nodes` Byzantine. They run no machine, and may send whatever `forger` offers. For a
+    /// `Protocol`, [`World::byzantine_from`] derives the forger, and only that one can sign.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// use quorate_checker::state::Envelope;
-    /// use quorate_checker::world::Byzantine;
-    ///
     /// // This forger may pass any message that it has received on to n0, in its own name.
     /// struct Replayer;
     ///
-    /// impl<M: Machine> Byzantine<M> for Replayer {
+    /// impl<P: Protocol> Byzantine<MachineOf<P>> for Replayer {
     ///     fn forge(
     ///         &self,
     ///         _me: NodeId,
-    ///         seen: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
-    ///     ) -> Vec<(NodeId, M::Message)> {
+    ///         seen: &mut dyn Iterator<Item = Envelope<'_, P::Message>>,
+    ///     ) -> Vec<(NodeId, P::Message)> {
     ///         seen.map(|sent| (NodeId(0), sent.message.clone())).collect()
     ///     }
     /// }
@@ -162,7 +160,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// In a protocol without signatures, this covers every behaviour of a Byzantine node, provided
     /// that `messages` lists every possible message. If the forged messages depend on what the node
-    /// has received, use [`World::byzantine`].
+    /// has received, use [`World::byzantine_from`] or [`World::byzantine`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -189,8 +187,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 /// The messages that a Byzantine node can forge, given the protocol's message types and signatures.
 ///
 /// A Byzantine node sends only in its own name, as in any authenticated network. It may repeat and
-/// recombine what others have signed, but must not alter it. The implementation of this trait has
-/// to respect that; the checker does not enforce it.
+/// recombine what others have signed, but must not alter it. A `Protocol` that signs drops the
+/// messages that break this rule. For another machine, the implementation of this trait has to
+/// respect the rule; the checker does not enforce it.
 pub trait Byzantine<M: Machine>: Send + Sync {
     /// Lists every message that `me` could send next, with its receiver, after receiving `seen`.
     /// The list must depend on nothing else. Messages that change nothing may be left out.
@@ -241,6 +240,8 @@ pub(crate) struct Faults {
     pub(crate) cut_budget: u32,
     pub(crate) byzantine: NodeSet,
     pub(crate) forge: Option<Forge>,
+    /// True if the nodes sign with symbolic keys.
+    pub(crate) has_signatures: bool,
 }
 
 impl Faults {
@@ -256,6 +257,7 @@ impl Faults {
         cut_budget: 0,
         byzantine: NodeSet::EMPTY,
         forge: None,
+        has_signatures: false,
     };
 }
 

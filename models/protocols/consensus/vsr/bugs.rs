@@ -65,10 +65,7 @@ impl Modification<Replica> for Bug {
         if let (Self::DeafPrimaryStays, Input::Timer(Timer::Resend))
         | (Self::LoneBackupChangesView, Input::Timer(Timer::Timeout)) = (self, &input)
         {
-            let paper = Member {
-                protocol: Vsr::ON_TIMEOUT,
-                ..correct.clone()
-            };
+            let paper = Member::new(Vsr::ON_TIMEOUT, correct.id, correct.members);
             quorate_machine::handle(&paper, state, input, out);
             return None;
         }

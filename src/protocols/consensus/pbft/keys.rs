@@ -10,12 +10,13 @@
 //! Signing is a pure function: an Ed25519 signature depends only on the key and the content.
 
 use alloc::vec::Vec;
-use core::fmt::{self, Debug, Write as _};
+use core::fmt::{self, Debug};
 use core::hash::Hash;
 
 use serde::{Deserialize, Serialize};
 
 use quorate_machine::{NodeId, NodeSet};
+pub use quorate_machine::{Signature, Signed};
 
 /// A collision-resistant digest of a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -28,21 +29,6 @@ impl Debug for Digest {
             (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
         });
         write!(f, "#{folded:08x}")
-    }
-}
-
-/// A signature of one statement.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Signature(pub Vec<u8>);
-
-/// Prints a slash and the first four bytes in hexadecimal, or nothing for an empty signature.
-impl Debug for Signature {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.0.is_empty() {
-            f.write_char('/')?;
-        }
-        let first = self.0.iter().take(4);
-        first.copied().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
 
@@ -94,24 +80,6 @@ pub enum Kind {
     ViewChange,
     /// The start of a view.
     NewView,
-}
-
-/// A statement, its author and the signature.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Signed<T> {
-    /// The author.
-    pub by: NodeId,
-    /// The content that `signature` covers.
-    pub value: T,
-    /// The author's signature.
-    pub signature: Signature,
-}
-
-/// Prints one line, which includes the signature unless that is empty.
-impl<T: Debug> Debug for Signed<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} by {}{:?}", self.value, self.by, self.signature)
-    }
 }
 
 /// The cryptographic operations of a node, with its own secret key and all public ones.

@@ -24,8 +24,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_machine::NodeId;
+use quorate_machine::signatures::Signer as _;
 use quorate_protocols::consensus::pbft::{Digest, Keys, Kind, Signature, Statement};
-use quorate_runtime::net::{PublicKey, SecretKey};
+use quorate_runtime::net::{Ed25519, PublicKey, SecretKey};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
@@ -69,8 +70,7 @@ pub struct KeyRing(Arc<Ring>);
 
 struct Ring {
     id: KeyRingId,
-    /// The node's secret key. Without it, the ring produces empty signatures, which never verify.
-    secret: Option<SecretKey>,
+    keys: Ed25519,
     counts: Counts,
 }
 
@@ -108,6 +108,8 @@ impl KeyRing {
         secret: Option<SecretKey>,
         public: BTreeMap<NodeId, PublicKey>,
     ) -> Self {
+        let context = [&CONTEXT[..], &cluster.to_le_bytes()].concat();
+        let keys = Ed25519::new(context, secret, public.clone());
         let id = KeyRingId {
             cluster,
             node,
@@ -115,7 +117,7 @@ impl KeyRing {
         };
         Self(Arc::new(Ring {
             id,
-            secret,
+            keys,
             counts: Counts::default(),
         }))
     }
@@ -133,14 +135,6 @@ impl KeyRing {
         }
     }
 
-    fn signed_bytes<T: Statement>(&self, statement: &T) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(256);
-        bytes.extend(CONTEXT);
-        bytes.extend(self.0.id.cluster.to_le_bytes());
-        bytes.push(tag(T::KIND));
-        postcard::to_extend(statement, bytes).expect("plain data in memory always has an encoding")
-    }
-
     /// Runs `act`, and counts its duration.
     fn timed<T>(&self, act: impl FnOnce() -> T) -> T {
         let started = Instant::now();
@@ -149,6 +143,13 @@ impl KeyRing {
         self.0.counts.nanos.fetch_add(nanos, Ordering::Relaxed);
         done
     }
+}
+
+/// The signed bytes that follow the context and the cluster.
+fn encode<T: Statement>(statement: &T) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(256);
+    bytes.push(tag(T::KIND));
+    postcard::to_extend(statement, bytes).expect("plain data in memory always has an encoding")
 }
 
 /// Returns the byte that stands for `kind` in the signed bytes. A number must never be reused for
@@ -177,18 +178,15 @@ impl Keys for KeyRing {
     }
 
     fn sign<T: Statement>(&self, statement: &T) -> Signature {
-        let Some(secret) = &self.0.secret else {
+        if !self.0.keys.has_secret() {
             return Signature::default();
-        };
+        }
         self.0.counts.made.fetch_add(1, Ordering::Relaxed);
-        self.timed(|| Signature(secret.sign(&self.signed_bytes(statement)).to_vec()))
+        self.timed(|| self.0.keys.sign(&encode(statement)))
     }
 
     fn verify<T: Statement>(&self, by: NodeId, statement: &T, signature: &Signature) -> bool {
-        let genuine = self.timed(|| {
-            let key = self.0.id.public.get(&by);
-            key.is_some_and(|key| key.verify(&self.signed_bytes(statement), &signature.0))
-        });
+        let genuine = self.timed(|| self.0.keys.verify(by, &encode(statement), signature));
         let counts = &self.0.counts;
         let count = if genuine {
             &counts.verified
@@ -205,7 +203,7 @@ impl Keys for KeyRing {
 /// matter.
 impl PartialEq for KeyRing {
     fn eq(&self, other: &Self) -> bool {
-        self.0.id == other.0.id && self.0.secret.is_some() == other.0.secret.is_some()
+        self.0.id == other.0.id && self.0.keys.has_secret() == other.0.keys.has_secret()
     }
 }
 

@@ -1,0 +1,56 @@
+//! The types of signatures.
+
+use alloc::vec::Vec;
+use core::fmt::{self, Debug, Write as _};
+
+use serde::{Deserialize, Serialize};
+
+use crate::NodeId;
+
+/// A signature of one statement.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Signature(pub Vec<u8>);
+
+/// Prints a slash and the first four bytes in hexadecimal. Prints nothing if the signature is empty
+/// or begins with four zeros, as the checker's do, which keeps traces readable.
+impl Debug for Signature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() || self.0.starts_with(&[0; 4]) {
+            return Ok(());
+        }
+        f.write_char('/')?;
+        let first = self.0.iter().take(4);
+        first.copied().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+/// A statement, its author and the signature. After a change of any field, the signature no longer
+/// verifies.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Signed<T> {
+    /// The author.
+    pub by: NodeId,
+    /// The content that `signature` covers.
+    pub value: T,
+    /// The author's signature.
+    pub signature: Signature,
+}
+
+/// Prints one line, which ends with what [`Signature`] prints.
+impl<T: Debug> Debug for Signed<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} by {}{:?}", self.value, self.by, self.signature)
+    }
+}
+
+/// One node's secret key, and the public keys of all members.
+///
+/// Both methods must be pure functions. A signature must verify only for the node that made it, for
+/// the same bytes, and in the same protocol and cluster.
+pub trait Signer: Debug + Send + Sync + 'static {
+    /// This node's signature of `statement`.
+    fn sign(&self, statement: &[u8]) -> Signature;
+
+    /// True if the member `by` signed `statement`.
+    fn verify(&self, by: NodeId, statement: &[u8], signature: &Signature) -> bool;
+}
