@@ -84,7 +84,8 @@ pub use crate::world::transition_kind::TransitionKind;
 ///
 /// The methods that build a world are grouped by subject: [clients](#clients), [faults](#faults),
 /// [safety](#safety), [refinement](#refinement), [progress](#progress), [bounds](#bounds),
-/// [reductions](#reductions) and [seeded bugs](#seeded-bugs).
+/// [calls and answers](#calls-and-answers), [reductions](#reductions) and
+/// [seeded bugs](#seeded-bugs).
 ///
 /// No method of the builder panics. A mistake, such as two properties with one name, is reported
 /// when the world is checked: see [`AnyWorld::validate`].

@@ -1,7 +1,8 @@
-//! Worlds for a [`Protocol`]: the numbering of calls, the history of the clients' calls and
-//! answers, and the properties that apply to every protocol.
+//! Worlds whose clients wait for answers, such as those of a [`Protocol`]: the numbering of calls,
+//! the history of the clients' calls and answers, and the properties that apply to every protocol.
 
 use std::fmt;
+use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use quorate_histories::{
     Event, History, Limits, Operation, OperationId, Report, Verdict, check_function,
 };
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
-use quorate_machine::{CallId, NodeId, NodeSet, Value};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, Value};
 
 use crate::reductions::permutation::Permutation;
 use crate::world::World;
@@ -58,30 +59,75 @@ pub type OperationOf<'a, P> = Operation<'a, <P as Protocol>::Call, <P as Protoco
 /// A function that checks a history for linearizability against the sequential specification that
 /// [`World::linearizable`] was given. The second argument converts each reply of the specification
 /// into an `AnyValue`, so that it can be compared with the replies in the history.
-pub type Specification<P> = Arc<
-    dyn Fn(
-            &[Operation<'_, <P as Protocol>::Call, AnyValue>],
-            fn(<P as Protocol>::Reply) -> AnyValue,
-            Limits,
-        ) -> Report
-        + Send
-        + Sync,
->;
+pub type HistoryCheck<C, R> =
+    Arc<dyn Fn(&[Operation<'_, C, AnyValue>], fn(R) -> AnyValue, Limits) -> Report + Send + Sync>;
 
-/// The ghost (history variable) of [`World::of`]: all calls and answers, in their order.
+/// The [`HistoryCheck`] for the calls and replies of a protocol.
+pub type Specification<P> = HistoryCheck<<P as Protocol>::Call, <P as Protocol>::Reply>;
+
+/// The ghost (history variable) of [`World::of`].
+pub type Calls<P> = CallHistory<<P as Protocol>::Call, <P as Protocol>::Reply>;
+
+/// A ghost that keeps a [`CallHistory`]. A world with such a ghost has the methods
+/// [`World::linearizable`], [`World::returns_within`], [`World::tolerates`] and
+/// [`World::serves_despite`].
+///
+/// Those methods take calls and replies in the user's types. If these are not a [`Value`], as
+/// with a third-party library, the history stores them in another form.
+#[diagnostic::on_unimplemented(
+    message = "the clients of this world do not wait for answers",
+    note = "build the world with `World::of`, or for a library with `Cluster::answering_world`"
+)]
+pub trait RecordsCalls<M: Machine>: Ghost<M> {
+    /// A call, as the user writes it.
+    type Call: Clone;
+    /// A reply, as the user writes it.
+    type Reply;
+    /// A call, as the history stores it.
+    type StoredCall: Value;
+    /// A reply, as the history stores it.
+    type StoredReply: Value;
+
+    /// The calls and answers so far.
+    fn calls(&self) -> &CallHistory<Self::StoredCall, Self::StoredReply>;
+
+    /// Converts a call of the history to the user's type.
+    fn load(call: &Self::StoredCall) -> Self::Call;
+
+    /// Converts a reply to the form that the history stores.
+    fn store(reply: Self::Reply) -> Self::StoredReply;
+
+    /// The machine's input for the call with this id.
+    fn input(id: CallId, call: Self::Call) -> M::Call;
+
+    /// True if `event` answers a call with a reply, and not with a refusal or an unknown outcome.
+    fn is_reply(event: &M::Event) -> bool;
+}
+
+/// All calls of type `C`, and their answers with replies of type `R`, in their order.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Calls<P: Protocol> {
-    history: History<P::Call, Answer<P::Reply>>,
+pub struct CallHistory<C, R> {
+    history: History<C, Answer<R>>,
     /// The unanswered calls, sorted by id, each with the node that was called. The node is `None`
     /// if it has crashed since the call.
     open: Vec<(CallId, Option<NodeId>)>,
     has_stray_answer: bool,
 }
 
-impl<P: Protocol> Calls<P> {
+impl<C, R> Default for CallHistory<C, R> {
+    fn default() -> Self {
+        Self {
+            history: History::default(),
+            open: Vec::new(),
+            has_stray_answer: false,
+        }
+    }
+}
+
+impl<C: Value, R: Value> CallHistory<C, R> {
     /// The calls that were not refused, with their replies so far. A call whose outcome is unknown
     /// stays without a reply: it may take effect at any later time, or never.
-    pub fn operations(&self) -> Vec<OperationOf<'_, P>> {
+    pub fn operations(&self) -> Vec<Operation<'_, C, R>> {
         let all = self.history.operations().into_iter();
         let accepted = all.filter_map(|one| {
             let reply = match one.reply {
@@ -97,9 +143,55 @@ impl<P: Protocol> Calls<P> {
         });
         accepted.collect()
     }
+
+    /// True if the call with this id has had a reply.
+    pub fn has_reply(&self, id: CallId) -> bool {
+        let mut events = self.history.events().iter();
+        let id = operation_id(id);
+        events.any(|event| matches!(event, Event::Returned(of, Answer::Reply(_)) if *of == id))
+    }
+
+    /// Records that a client calls `node`. Ids count from 1.
+    pub fn record_call(&mut self, node: NodeId, id: CallId, call: C) {
+        let operation = operation_id(id);
+        let before = std::mem::take(&mut self.history);
+        // A refused call is retried under the same id, so remove its earlier attempt from the
+        // history.
+        let others = before
+            .events()
+            .iter()
+            .filter(|event| event.id() != operation);
+        for event in others.cloned().chain([Event::Called(operation, call)]) {
+            self.history
+                .record(event)
+                .expect("each call has an id of its own");
+        }
+        self.open.push((id, Some(node)));
+        self.open.sort_unstable();
+    }
+
+    /// Records that `node` answers the call with this id.
+    pub fn record_answer(&mut self, node: NodeId, id: CallId, answer: Answer<R>) {
+        if let Ok(at) = self.open.binary_search(&(id, Some(node))) {
+            self.open.remove(at);
+            let returned = self.history.returned(operation_id(id), answer);
+            returned.expect("an open call has not returned");
+        } else {
+            // An answer to a call whose node has crashed is ignored, since no client waits for it.
+            // Any other unexpected answer violates `RETURNS_ONCE`.
+            self.has_stray_answer |= !self.open.contains(&(id, None));
+        }
+    }
+
+    /// Records that `node` crashes, so that nobody waits for its answers any longer.
+    pub fn record_crash(&mut self, node: NodeId) {
+        for (_, called) in &mut self.open {
+            called.take_if(|called| *called == node);
+        }
+    }
 }
 
-impl<P: Protocol> fmt::Debug for Calls<P> {
+impl<C: fmt::Debug, R: fmt::Debug> fmt::Debug for CallHistory<C, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.history.fmt(f)
     }
@@ -110,11 +202,7 @@ fn operation_id(id: CallId) -> OperationId {
 }
 
 impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
-    const HAS_REPLY: Option<fn(&Self, CallId) -> bool> = Some(|calls, id| {
-        let mut events = calls.history.events().iter();
-        let id = operation_id(id);
-        events.any(|event| matches!(event, Event::Returned(of, Answer::Reply(_)) if *of == id))
-    });
+    const HAS_REPLY: Option<fn(&Self, CallId) -> bool> = Some(Self::has_reply);
 
     fn is_refusal(answer: &Numbered<Answer<P::Reply>>) -> bool {
         answer.1 == Answer::Refused
@@ -133,42 +221,15 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
     }
 
     fn on_call(&mut self, _: usize, node: NodeId, Numbered(id, call): &Numbered<P::Call>) {
-        let operation = operation_id(*id);
-        let before = std::mem::take(&mut self.history);
-        // A refused call is retried under the same id, so remove its earlier attempt from the
-        // history.
-        let others = before
-            .events()
-            .iter()
-            .filter(|event| event.id() != operation);
-        for event in others
-            .cloned()
-            .chain([Event::Called(operation, call.clone())])
-        {
-            self.history
-                .record(event)
-                .expect("each call has an id of its own");
-        }
-        self.open.push((*id, Some(node)));
-        self.open.sort_unstable();
+        self.record_call(node, *id, call.clone());
     }
 
     fn on_event(&mut self, node: NodeId, Numbered(id, answer): &Numbered<Answer<P::Reply>>) {
-        if let Ok(at) = self.open.binary_search(&(*id, Some(node))) {
-            self.open.remove(at);
-            let returned = self.history.returned(operation_id(*id), answer.clone());
-            returned.expect("an open call has not returned");
-        } else {
-            // An answer to a call whose node has crashed is ignored, since no client waits for it.
-            // Any other unexpected answer violates `RETURNS_ONCE`.
-            self.has_stray_answer |= !self.open.contains(&(*id, None));
-        }
+        self.record_answer(node, *id, answer.clone());
     }
 
     fn on_crash(&mut self, node: NodeId) {
-        for (_, called) in &mut self.open {
-            called.take_if(|called| *called == node);
-        }
+        self.record_crash(node);
     }
 
     fn permuted(&self, permutation: &Permutation) -> Self {
@@ -177,6 +238,33 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
             *called = called.map(|node| permutation.node(node));
         }
         calls
+    }
+}
+
+impl<P: Protocol> RecordsCalls<Variant<Member<P>>> for Calls<P> {
+    type Call = P::Call;
+    type Reply = P::Reply;
+    type StoredCall = P::Call;
+    type StoredReply = P::Reply;
+
+    fn calls(&self) -> &Self {
+        self
+    }
+
+    fn load(call: &P::Call) -> P::Call {
+        call.clone()
+    }
+
+    fn store(reply: P::Reply) -> P::Reply {
+        reply
+    }
+
+    fn input(id: CallId, call: P::Call) -> Numbered<P::Call> {
+        Numbered(id, call)
+    }
+
+    fn is_reply(answer: &Numbered<Answer<P::Reply>>) -> bool {
+        matches!(answer.1, Answer::Reply(_))
     }
 }
 
@@ -190,20 +278,31 @@ impl<P: Protocol> WorldOf<P> {
             let member = Member::new(protocol.clone(), NodeId(id), members);
             Variant::correct(member.with_signer(Symbolic(NodeId(id))))
         };
-        let calls = Calls {
-            history: History::default(),
-            open: Vec::new(),
-            has_stray_answer: false,
-        };
+        let calls = CallHistory::default();
         // A world has at most 64 nodes. Building at most 65 is enough for validation to report a
         // larger `count`, however large it is.
         Self::new(name, (0..=64).take(count).map(member).collect(), calls)
             .with(|world| world.faults.has_signatures = P::SIGNS)
             .describe(&format!("{count} nodes of {protocol:?}"))
-            .always(observed(RETURNS_ONCE), |world| {
-                !world.ghost.has_stray_answer
-            })
-            .returns_within(PATIENCE)
+            .expects_answers()
+    }
+
+    /// The linearizability check that [`World::linearizable`] installed, if any, so that it can
+    /// also be applied to the history of a deployed cluster.
+    pub fn specification(&self) -> Option<Specification<P>> {
+        self.specification.as_ref()?.downcast_ref().cloned()
+    }
+}
+
+/// # Calls and answers
+impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
+    /// Adds the properties [`RETURNS_ONCE`] and [`RETURNS`]. [`World::of`] has already done so.
+    #[must_use]
+    pub fn expects_answers(self) -> Self {
+        self.always(observed(RETURNS_ONCE), |world| {
+            !world.ghost.calls().has_stray_answer
+        })
+        .returns_within(PATIENCE)
     }
 
     /// Sets how soon after the last fault all clients must have finished, as a time or as a number
@@ -271,7 +370,7 @@ impl<P: Protocol> WorldOf<P> {
     /// # }
     /// ```
     #[must_use]
-    pub fn serves_despite(self, cuts: Vec<Cut>, to_settle: Duration, call: P::Call) -> Self {
+    pub fn serves_despite(self, cuts: Vec<Cut>, to_settle: Duration, call: G::Call) -> Self {
         let all = NodeSet::first(self.len());
         let world = self.with(|world| {
             if let Some(cut) = cuts.iter().find(|cut| cut.with_majority(all).is_empty()) {
@@ -280,16 +379,15 @@ impl<P: Protocol> WorldOf<P> {
                 ));
             }
         });
-        let is_reply = |Numbered(id, answer): &Numbered<Answer<P::Reply>>| {
-            *id == NEW_CALL && matches!(answer, Answer::Reply(_))
-        };
+        let is_reply =
+            |event: &M::Event| G::finished(event) == Some(NEW_CALL) && G::is_reply(event);
         world.tolerates_cuts(
             SERVES_WHILE_CUT,
             PATIENCE,
             cuts,
             |_, _| true,
             |recovery, cut| {
-                let call = Numbered(NEW_CALL, call.clone());
+                let call = G::input(NEW_CALL, call.clone());
                 recovery
                     .without_history()
                     .then_keeps(to_settle, |_| ())
@@ -319,22 +417,25 @@ impl<P: Protocol> WorldOf<P> {
     /// # }
     /// ```
     #[must_use]
-    pub fn linearizable<S: Value + Default>(
+    pub fn linearizable<S: Clone + Default + Eq + Hash>(
         self,
-        apply: impl Fn(&mut S, P::Call) -> P::Reply + Send + Sync + 'static,
+        apply: impl Fn(&mut S, G::Call) -> G::Reply + Send + Sync + 'static,
     ) -> Self {
-        let check: Specification<P> = Arc::new(move |operations, form, limits| {
-            let apply = |object: &mut S, call: &P::Call| form(apply(object, call.clone()));
-            check_function(S::default(), apply, |_| (), operations, limits)
-        });
+        let check: HistoryCheck<G::StoredCall, G::StoredReply> =
+            Arc::new(move |operations, form, limits| {
+                let apply = |object: &mut S, call: &G::StoredCall| {
+                    form(G::store(apply(object, G::load(call))))
+                };
+                check_function(S::default(), apply, |_| (), operations, limits)
+            });
         self.with(|world| world.specification = Some(Arc::new(Arc::clone(&check))))
             .except(REPLIES)
             .sometimes(observed(REPLIES), |world| {
-                let operations = world.ghost.operations();
+                let operations = world.ghost.calls().operations();
                 operations.iter().any(|one| one.reply.is_some())
             })
             .always(observed(LINEARIZABLE), move |world| {
-                let operations = world.ghost.operations();
+                let operations = world.ghost.calls().operations();
                 let replies: Vec<_> = operations
                     .iter()
                     .map(|one| one.reply.cloned().map(AnyValue::new))
@@ -351,11 +452,5 @@ impl<P: Protocol> WorldOf<P> {
                 .verdict()
                     == Verdict::Valid
             })
-    }
-
-    /// The linearizability check that [`World::linearizable`] installed, if any, so that it can
-    /// also be applied to the history of a deployed cluster.
-    pub fn specification(&self) -> Option<Specification<P>> {
-        self.specification.as_ref()?.downcast_ref().cloned()
     }
 }
