@@ -8,14 +8,17 @@ use std::fmt::{self, Debug};
 use std::hash::Hash;
 use std::sync::{Arc, Mutex};
 
+use quorate_checker::error::CheckError;
 use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::prefix::{Pattern, PrefixStep};
 use quorate_checker::scope::observed;
-use quorate_checker::state::Snapshot;
+use quorate_checker::state::{Envelope, Snapshot};
+use quorate_checker::symmetry::Permutation;
 use quorate_checker::world::World;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget};
+use crate::forgers::{Forge, Forger, typed};
 use crate::hosted::{Event, Timer};
 use crate::replay::{Cause, ConnectionBroke, Outcome, Replay, Seeded, Step};
 use crate::states::States;
@@ -37,35 +40,52 @@ pub trait History<L: Library>: Clone + Debug + Eq + Hash + Send + Sync + 'static
 
 impl<L: Library> History<L> for NoGhost {}
 
-/// The complete history variable (ghost) of a library's world: the user's [`History`], and the
-/// remaining budgets of timers.
+/// The complete history variable (ghost) of a library's world: the user's [`History`], the
+/// remaining budgets of timers, and, if clients wait for answers, their [`Calls`](crate::Calls).
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Observer<H> {
+pub struct Observer<H, C = NoGhost> {
     /// The history variable that was given to [`Cluster::world_with`].
     pub history: H,
+    pub(crate) calls: C,
     budgets: Vec<u32>,
     /// True after a step that exceeded a timer's budget. The world assumes that this is false, so
     /// the search discards such steps.
     is_excluded: bool,
 }
 
-impl<H: Debug> Debug for Observer<H> {
+impl<H: Debug, C: Debug> Debug for Observer<H, C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.history.fmt(f)
+        let mut parts = vec![format!("{:?}", self.history), format!("{:?}", self.calls)];
+        parts.retain(|part| !part.is_empty());
+        f.write_str(&parts.join("; "))
     }
 }
 
-impl<L: Library, H: History<L>> Ghost<Hosted<L>> for Observer<H> {
-    fn call_id(_: &Opaque) -> Option<CallId> {
-        None
+impl<L: Library, H: History<L>, C: Ghost<Hosted<L>>> Ghost<Hosted<L>> for Observer<H, C> {
+    const HAS_REPLY: Option<fn(&Self, CallId) -> bool> = match C::HAS_REPLY {
+        Some(_) => Some(|observer, id| C::HAS_REPLY.is_some_and(|it| it(&observer.calls, id))),
+        None => None,
+    };
+
+    fn assign_id(call: &mut Opaque, id: CallId) {
+        C::assign_id(call, id);
     }
 
-    fn finished(_: &Event) -> Option<CallId> {
-        None
+    fn call_id(call: &Opaque) -> Option<CallId> {
+        C::call_id(call)
     }
 
-    fn on_call(&mut self, _: usize, node: NodeId, call: &Opaque) {
-        self.history.on_call(node, call.get());
+    fn finished(event: &Event) -> Option<CallId> {
+        C::finished(event)
+    }
+
+    fn is_refusal(event: &Event) -> bool {
+        C::is_refusal(event)
+    }
+
+    fn on_call(&mut self, client: usize, node: NodeId, call: &Opaque) {
+        self.history.on_call(node, call.as_call().1);
+        self.calls.on_call(client, node, call);
     }
 
     fn on_event(&mut self, node: NodeId, event: &Event) {
@@ -73,7 +93,19 @@ impl<L: Library, H: History<L>> Ghost<Hosted<L>> for Observer<H> {
             Event::View(view) => self.history.on_view(node, view.get()),
             Event::Spent(index) if self.budgets[index] > 0 => self.budgets[index] -= 1,
             Event::Spent(_) => self.is_excluded = true,
+            Event::Answer(_) => self.calls.on_event(node, event),
         }
+    }
+
+    fn on_crash(&mut self, node: NodeId) {
+        self.calls.on_crash(node);
+    }
+
+    fn permuted(&self, _: &Permutation) -> Self {
+        CheckError::InvalidWorld(
+            "the ids inside a library's core cannot be renamed: remove `.symmetric(..)`".into(),
+        )
+        .raise()
     }
 }
 
@@ -87,6 +119,7 @@ pub struct Cluster<L: Library> {
     bounds: Bounds<L>,
     clients: Vec<(NodeSet, Vec<Opaque>)>,
     prefix: Vec<PrefixStep<L::Message, L::Timer>>,
+    forgers: Vec<(NodeSet, Forge<L::Message>)>,
     notices_broken_connections: bool,
 }
 
@@ -106,12 +139,14 @@ impl<L: Library> Cluster<L> {
             },
             clients: Vec::new(),
             prefix: Vec::new(),
+            forgers: Vec::new(),
             notices_broken_connections: false,
         }
     }
 
-    /// Adds a client that makes these calls in order, each at any node and at any time. The client
-    /// does not wait for answers, so its calls may overlap.
+    /// Adds a client that makes these calls in order, each at any node and at any time. Only in
+    /// an [answering world](Cluster::answering_world) does the client wait for the answer to each
+    /// call. In other worlds its calls may overlap.
     pub fn client(self, calls: impl IntoIterator<Item = L::Call>) -> Self {
         let nodes = self.seeded.nodes;
         self.client_at(nodes, calls)
@@ -181,6 +216,57 @@ impl<L: Library> Cluster<L> {
         self
     }
 
+    /// Makes `nodes` Byzantine. They run no core, and may send any of `messages` to any correct
+    /// node at any time, in their own names.
+    ///
+    /// ```
+    /// # use quorate_foreign::prelude::*;
+    /// # fn lie<L: Library<Message = bool>>(cluster: Cluster<L>) -> Cluster<L> {
+    /// // n3 may tell each node either value, or both.
+    /// cluster.byzantine_any_of(NodeId(3), [false, true])
+    /// # }
+    /// ```
+    pub fn byzantine_any_of(
+        self,
+        nodes: impl Into<NodeSet>,
+        messages: impl IntoIterator<Item = L::Message>,
+    ) -> Self {
+        let nodes = nodes.into();
+        let messages: Vec<_> = messages.into_iter().collect();
+        let receivers = self.seeded.nodes.difference(nodes).iter();
+        let to_one = |to| messages.iter().map(move |message| (to, message.clone()));
+        let forged: Vec<_> = receivers.flat_map(to_one).collect();
+        self.byzantine(nodes, move |_, _| forged.clone())
+    }
+
+    /// Makes `nodes` Byzantine. They run no core. `forge` gets the id of such a node and the
+    /// messages that were sent to it, and lists every message that the node could send next, with
+    /// its receiver. The list must depend on nothing else, and must respect the library's
+    /// signatures: see [`Byzantine`](quorate_checker::world::Byzantine).
+    ///
+    /// Name all Byzantine nodes in one call. A second call is reported when the world is checked.
+    ///
+    /// ```
+    /// # use quorate_foreign::prelude::*;
+    /// # fn lie<L: Library>(cluster: Cluster<L>) -> Cluster<L> {
+    /// // n3 may pass any message that it has seen on to n0, in its own name.
+    /// cluster.byzantine(NodeId(3), |_me, seen| {
+    ///     seen.iter().map(|sent| (NodeId(0), sent.message.clone())).collect()
+    /// })
+    /// # }
+    /// ```
+    pub fn byzantine(
+        mut self,
+        nodes: impl Into<NodeSet>,
+        forge: impl Fn(NodeId, &[Envelope<'_, L::Message>]) -> Vec<(NodeId, L::Message)>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        self.forgers.push((nodes.into(), Box::new(forge)));
+        self
+    }
+
     /// Seeds a bug that changes the disk from which a node restarts, such as a forgotten vote.
     /// A second call replaces the bug of the first.
     pub fn bug_at_restart(mut self, bug: fn(&mut L::Durable)) -> Self {
@@ -205,8 +291,19 @@ impl<L: Library> Cluster<L> {
     /// A world has only one assumption, and timer budgets need it. If the cluster has any, do not
     /// call `assuming` on the result.
     pub fn world_with<H: History<L>>(self, name: &str, history: H) -> LibraryWorld<L, H> {
+        self.build(name, history, NoGhost)
+    }
+
+    /// Builds a world in which the ghost `calls` decides whether clients wait for answers.
+    pub(crate) fn build<H: History<L>, C: Ghost<Hosted<L>>>(
+        self,
+        name: &str,
+        history: H,
+        calls: C,
+    ) -> World<Hosted<L>, Observer<H, C>> {
         let nodes = self.seeded.nodes;
-        let library: Arc<dyn Replay> = Arc::new(self.seeded);
+        let seeded = Arc::new(self.seeded);
+        let library: Arc<dyn Replay> = seeded.clone();
         let bounds = Arc::new(self.bounds);
         let has_digest = L::DIGESTS_INPUTS || has_digest(&*library);
         let host = |id| Hosted {
@@ -224,6 +321,7 @@ impl<L: Library> Cluster<L> {
         let budgets = bounds.budgets.iter().map(|it| it.times).collect();
         let observer = Observer {
             history,
+            calls,
             budgets,
             is_excluded: false,
         };
@@ -239,31 +337,17 @@ impl<L: Library> Cluster<L> {
                 |message| message.downcast(),
                 Timer::of_library,
             );
-        if !bounds.budgets.is_empty() {
-            world = world
-                .assuming("timers keep to their budgets", |observer| {
-                    !observer.is_excluded
-                })
-                .always(observed("`assuming` is not called again"), |it| {
-                    !it.ghost.is_excluded
-                });
-        }
         if self.notices_broken_connections {
             world = world.notices_broken_connections(Opaque::new(ConnectionBroke));
+        }
+        for (nodes, forge) in self.forgers {
+            let library = Arc::clone(&seeded);
+            world = world.byzantine(nodes, Forger { library, forge });
         }
         for (contacts, calls) in self.clients {
             world = world.client_at(contacts, calls);
         }
-        for (index, Budget { timers, times }) in bounds.budgets.iter().enumerate() {
-            let timers = timers.text();
-            let name = format!("the budget of `{timers}` timers is used up").leak();
-            world = world
-                .rests_on(&format!("a budget of {times} for `{timers}` timers"))
-                .sometimes(observed(name), move |state| state.ghost.budgets[index] == 0);
-        }
-        if !bounds.conditions.is_empty() {
-            world = world.rests_on("the bound of `timers_fire_if`");
-        }
+        world = with_bounds(world, &bounds);
         let types = std::any::type_name::<(L::Call, L::Message, L::Timer, L::Durable, L::View)>();
         if types.contains("::ByDebug<") {
             world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
@@ -275,6 +359,33 @@ impl<L: Library> Cluster<L> {
         }
         world
     }
+}
+
+/// Enforces the budgets of timers, and names all limits on timers in the verdict.
+fn with_bounds<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
+    mut world: World<Hosted<L>, Observer<H, C>>,
+    bounds: &Bounds<L>,
+) -> World<Hosted<L>, Observer<H, C>> {
+    if !bounds.budgets.is_empty() {
+        world = world
+            .assuming("timers keep to their budgets", |observer| {
+                !observer.is_excluded
+            })
+            .always(observed("`assuming` is not called again"), |it| {
+                !it.ghost.is_excluded
+            });
+    }
+    for (index, Budget { timers, times }) in bounds.budgets.iter().enumerate() {
+        let timers = timers.text();
+        let name = format!("the budget of `{timers}` timers is used up").leak();
+        world = world
+            .rests_on(&format!("a budget of {times} for `{timers}` timers"))
+            .sometimes(observed(name), move |state| state.ghost.budgets[index] == 0);
+    }
+    if !bounds.conditions.is_empty() {
+        world = world.rests_on("the bound of `timers_fire_if`");
+    }
+    world
 }
 
 /// Starts a core to see whether the glue has a digest. If the start fails or needs too many random
@@ -291,10 +402,20 @@ fn has_digest(library: &dyn Replay) -> bool {
 }
 
 /// The views of the nodes that run in a state, in the order of their ids.
-pub fn views<'a, L: Library, H: History<L>>(
-    state: &Snapshot<'a, Hosted<L>, Observer<H>>,
-) -> impl Iterator<Item = (NodeId, &'a L::View)> + use<'a, L, H> {
+pub fn views<'a, L: Library, G: Ghost<Hosted<L>>>(
+    state: &Snapshot<'a, Hosted<L>, G>,
+) -> impl Iterator<Item = (NodeId, &'a L::View)> + use<'a, L, G> {
     state
         .running()
         .filter_map(|(id, node)| Some((id, node.volatile.view?.get())))
+}
+
+/// The messages in flight in a state, in the library's type. On the default network, which can
+/// repeat any message, these are all that were ever sent. Notices of broken connections are left
+/// out, and so are forged messages, which arrive at once. A property that reads messages is
+/// evaluated in every state, which makes the search slower.
+pub fn messages<'a, L: Library, G: Ghost<Hosted<L>>>(
+    state: &Snapshot<'a, Hosted<L>, G>,
+) -> impl Iterator<Item = Envelope<'a, L::Message>> + use<'a, L, G> {
+    state.messages().filter_map(typed)
 }

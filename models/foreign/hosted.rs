@@ -11,6 +11,7 @@ use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use quorate_machine::protocol::{Answer, Numbered};
 use quorate_machine::{Machine, NodeId, Outbox, State};
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +55,8 @@ pub enum Event {
     View(Opaque),
     /// A timer has fired that counts against the budget with this index.
     Spent(usize),
+    /// The node answers a call.
+    Answer(Numbered<Answer<Opaque>>),
 }
 
 impl fmt::Debug for Event {
@@ -61,6 +64,7 @@ impl fmt::Debug for Event {
         match self {
             Self::View(view) => view.fmt(f),
             Self::Spent(_) => f.write_str("TimerCounted"),
+            Self::Answer(answer) => answer.fmt(f),
         }
     }
 }
@@ -186,6 +190,7 @@ impl<L: Library> Hosted<L> {
                     out.set_timer(Timer::Library(timer, delay));
                 }
                 Output::CancelTimer(_) => {}
+                Output::Answer(id, answer) => out.emit(Event::Answer(Numbered(id, answer))),
             }
         }
     }

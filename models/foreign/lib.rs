@@ -2,7 +2,8 @@
 //!
 //! The library must have a *core*: one node of its protocol, which takes one input at a time and
 //! does no I/O of its own. You write the *glue*, an implementation of [`Library`], and describe a
-//! [`Cluster`]. For a replicated log, the properties are ready-made: see [`log`].
+//! [`Cluster`]. For a replicated log, the properties are ready-made: see [`log`]. Glue that is
+//! [`Answering`] replies to clients, so that a world can require linearizability.
 //!
 //! The core needs no `Clone`, `Eq` or `Hash`. To take a step, the search builds a new core and
 //! replays the inputs that led to the present state. This is affordable because a world of millions
@@ -52,10 +53,12 @@
 //! world.assert_holds();
 //! ```
 
+mod answers;
 mod bounds;
 mod canonical;
 mod cluster;
 mod draw;
+mod forgers;
 mod hosted;
 mod library;
 pub mod log;
@@ -63,23 +66,27 @@ mod opaque;
 mod replay;
 mod states;
 
-pub use cluster::{Cluster, History, LibraryWorld, Observer, views};
+pub use answers::{Answering, AnsweringWorld, Calls};
+pub use cluster::{Cluster, History, LibraryWorld, Observer, messages, views};
 pub use draw::choose;
 pub use hosted::Hosted;
 pub use library::{ByDebug, Fallible, Input, Io, Library, Plain};
 pub use opaque::Opaque;
 pub use quorate_checker as checker;
+pub use quorate_machine::protocol::Numbered;
 
 /// The names that glue and its worlds need.
 pub mod prelude {
     pub use std::process::ExitCode;
     pub use std::time::Duration;
 
+    pub use quorate_checker::calls::{LINEARIZABLE, RETURNS, SERVES_WHILE_CUT, TOLERATES};
     pub use quorate_checker::error::CheckError;
     pub use quorate_checker::prefix::pattern;
     pub use quorate_checker::prelude::{Check, Cut, Main, Network, observed, of_clients, of_nodes};
-    pub use quorate_machine::{NodeId, NodeSet};
+    pub use quorate_machine::{CallId, NodeId, NodeSet};
 
+    pub use crate::{Answering, AnsweringWorld, messages};
     pub use crate::{ByDebug, Cluster, Fallible, History, Input, Io, Library, LibraryWorld};
     pub use crate::{choose, log, views};
 }

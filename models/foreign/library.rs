@@ -7,7 +7,10 @@ use std::fmt::{self, Debug};
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::protocol::Answer;
+use quorate_machine::{CallId, NodeId, NodeSet};
+
+use crate::Opaque;
 
 /// The result of a method of the glue. An error ends the run and is reported with a trace, as a
 /// panic is. So return an error only for what should never happen; a refused call should return
@@ -144,12 +147,15 @@ pub(crate) enum Output<M, T> {
     Send(NodeId, M),
     SetTimer(T, Range<Duration>),
     CancelTimer(T),
+    Answer(CallId, Answer<Opaque>),
 }
 
-/// A node's identity, network and timers during one step.
+/// A node's identity, network, timers and clients during one step.
 pub struct Io<L: Library> {
     pub(crate) id: NodeId,
     pub(crate) nodes: NodeSet,
+    /// The id of the call that is this step's input, if a client waits for its answer.
+    pub(crate) call: Option<CallId>,
     pub(crate) outputs: Vec<Output<L::Message, L::Timer>>,
     pub(crate) ignores_input: bool,
 }

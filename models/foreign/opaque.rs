@@ -10,7 +10,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorate_checker::error::CheckError;
-use quorate_machine::Data;
+use quorate_machine::protocol::Numbered;
+use quorate_machine::{CallId, Data};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::Plain;
@@ -39,8 +40,8 @@ fn table() -> MutexGuard<'static, BTreeMap<u128, Opaque>> {
     TABLE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A library's value as the checker holds it. You need this type only where a method of `World`
-/// takes a call or shows a message.
+/// A library's value as the checker holds it. You need this type only for the few methods of
+/// `World` that [`Cluster`](crate::Cluster) has no counterpart of, such as `drop_obsolete`.
 ///
 /// ```
 /// let call = quorate_foreign::Opaque::new(7_u8);
@@ -100,6 +101,15 @@ impl Opaque {
     pub fn get<T: Plain>(self) -> &'static T {
         let value = self.downcast();
         value.unwrap_or_else(|| panic!("{self:?} is not a `{}`", type_name::<T>()))
+    }
+
+    /// Returns a call of type `C`, and its id if a client waits for the answer. Such a call is held
+    /// as a `Numbered<C>`.
+    pub(crate) fn as_call<C: Plain>(self) -> (Option<CallId>, &'static C) {
+        match self.downcast() {
+            Some(Numbered(id, call)) => (Some(*id), call),
+            None => (None, self.get()),
+        }
     }
 
     pub(crate) fn text(self) -> &'static str {

@@ -82,6 +82,7 @@ pub(crate) struct Seeded<L: Library> {
 
 impl<L: Library> Seeded<L> {
     fn take(&self, cause: Cause, core: Option<L::Core>, io: &mut Io<L>) -> Fallible<L::Core> {
+        io.call = None;
         let mut input = match cause {
             Cause::Start(durable) => {
                 let mut durable = durable.map(|durable| durable.get::<L::Durable>().clone());
@@ -90,7 +91,11 @@ impl<L: Library> Seeded<L> {
                 }
                 return self.library.start(durable, io);
             }
-            Cause::Call(call) => Input::Call(call.get::<L::Call>().clone()),
+            Cause::Call(call) => {
+                let (id, call) = call.as_call::<L::Call>();
+                io.call = id;
+                Input::Call(call.clone())
+            }
             Cause::Message(peer, sent) if sent.downcast::<ConnectionBroke>().is_some() => {
                 let mut core = core.expect("the first step is a start");
                 self.library.on_disconnect(&mut core, peer, io)?;
@@ -109,6 +114,7 @@ impl<L: Library> Seeded<L> {
         let mut io = Io {
             id,
             nodes: self.nodes,
+            call: None,
             outputs: Vec::new(),
             ignores_input: false,
         };
@@ -125,10 +131,12 @@ impl<L: Library> Seeded<L> {
         }
         let core = core.expect("there is at least a start");
         // The order of messages to different nodes has no effect, and often follows a hash map.
-        // The sort is stable, so each link keeps its order, as do the timers.
+        // The same goes for answers to different calls. The sort is stable, so each link keeps its
+        // order, as do the timers.
         io.outputs.sort_by_key(|output| match output {
-            Output::Send(to, _) => Some(*to),
-            Output::SetTimer(..) | Output::CancelTimer(_) => None,
+            Output::Send(to, _) => (Some(*to), None),
+            Output::Answer(id, _) => (None, Some(*id)),
+            Output::SetTimer(..) | Output::CancelTimer(_) => (None, None),
         });
         let digest = self.digest(&core, heeded);
         let effect = Effect {
@@ -156,12 +164,17 @@ impl<L: Library> Seeded<L> {
         ))
     }
 
+    /// The description is part of a message's identity, so honest and forged messages must both be
+    /// wrapped here.
+    pub(crate) fn erase_message(&self, message: L::Message) -> Opaque {
+        let description = self.library.describe(&message);
+        Opaque::described(message, Some(description))
+    }
+
     fn erase(&self, output: Output<L::Message, L::Timer>) -> Output<Opaque, Opaque> {
         match output {
-            Output::Send(to, message) => {
-                let description = self.library.describe(&message);
-                Output::Send(to, Opaque::described(message, Some(description)))
-            }
+            Output::Send(to, message) => Output::Send(to, self.erase_message(message)),
+            Output::Answer(id, answer) => Output::Answer(id, answer),
             Output::SetTimer(timer, delay) => Output::SetTimer(Opaque::new(timer), delay),
             Output::CancelTimer(timer) => Output::CancelTimer(Opaque::new(timer)),
         }
