@@ -21,6 +21,7 @@ mod membership;
 mod merkle;
 mod paxos_commit;
 mod pbft;
+mod pbft_transfer;
 mod raft;
 mod raft_timing;
 mod rebalance;

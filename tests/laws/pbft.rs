@@ -655,6 +655,7 @@ fn messages() -> impl Strategy<Value = Message> {
             },
             executed: Sequence(executed),
             long_batches: Vec::new(),
+            declined: NodeSet::EMPTY,
         }),
         pages.prop_map(move |page| Message::State {
             stable: Stable {

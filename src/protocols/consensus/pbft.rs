@@ -28,6 +28,9 @@
 //!   - *serves while a cut lasts*: while one link is down in one or both directions, or one replica
 //!     is deaf, mute or cut off, each replica that is connected to a quorum serves its clients, and
 //!     keeps its view. *timeouts shrink again* in a view that works, even if no client calls.
+//!   - *a state outlasts its transfer*: a correct replica that stays up can send the rest of a
+//!     state that it has begun to send, whatever checkpoints become stable meanwhile. It then sends
+//!     only what has changed, so a lagging replica catches up under steady load.
 //!   - In each step, *invalid messages have no effect*, and neither do stale or repeated votes. All
 //!     *sent messages are valid*. *no step is put off*: a node acts, answers and tells the others
 //!     as soon as it can. *retransmission is exact*: a replica resends what another may lack, and
@@ -41,12 +44,12 @@
 //!   and restart from a disk that keeps what it acknowledged. Progress also assumes that the
 //!   primary keeps up with its clients. The rate of requests is not limited, so a lasting flood can
 //!   delay a request beyond the timeout, and cause a view change. A cut counts as one of the f
-//!   faults.
+//!   faults. To catch up under load, a replica needs a link that is faster than the writes, and a
+//!   round trip that is shorter than the time between two checkpoints.
 //! - **Leaves out.** MACs instead of signatures, and with them the set Q and the acknowledgements
 //!   in the thesis's view change, which replace signatures. Tentative execution (§5.1). Proactive
-//!   recovery. Incremental state transfer (thesis §5.3.2): a state is sent whole, page by page, so
-//!   with a large state a lagging replica may catch up only when the others pause, as they do once
-//!   they need that replica for a quorum.
+//!   recovery. The thesis's tree of digests (§5.3.2): the first round of a state transfer sends the
+//!   whole state, even to a replica that has most of it.
 //! - **Limits of the check.** Only the worlds `pbft/served-*` have the settings of [`Pbft::new`],
 //!   with smaller sizes: batches of two or three requests, and states of up to three pages. Only
 //!   they deliver forgeries, and check each step of a node. Each begins after one fixed run and
@@ -88,6 +91,8 @@
 //! | votes for checkpoints | A stable checkpoint. At most window / interval + 1 of each replica. |
 //! | view changes | The start of their view, or of a later one. At most one of each replica. |
 //! | a state that is being received | Its last page, or execution that overtakes it. At most one. |
+//! | the state that patches refer to | The next round, or a checkpoint at which the replica has caught up. At most one. |
+//! | states that are being sent | The receiver's vote for a later checkpoint. At most two for each other replica. |
 //!
 //! A replica that has left a view alone executes nothing until the others change views too, and
 //! catches up only at their checkpoints. In an idle cluster it keeps its pending requests and its
@@ -112,15 +117,18 @@ mod keys;
 mod ordering;
 mod repair;
 mod statements;
+mod transfer;
 mod view_change;
 
-pub use durable::{Change, Durable, Service, Slot, Snapshot, Stage, Start, client};
+pub use durable::{Change, Durable, Service, Slot, Snapshot, Stage, client};
 pub use keys::{Digest, Keys, Kind, Proof, Signature, Signed, Statement};
 pub use quorate_values::kv::{Operation, Reply, RequestId};
 pub use statements::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Client, Commit, Entry, Message, NewView,
-    Page, PrePrepare, Prepare, Reading, Request, Sequence, Stable, View, ViewChange, ViewStatus,
+    Page, Patch, Piece, PrePrepare, Prepare, Reading, Request, Sequence, Stable, Start, View,
+    ViewChange, ViewStatus,
 };
+pub use transfer::{Fetching, Loan, ROUNDS_MAX, Source};
 
 /// The [`Pbft::waiting_max`] of a deployment.
 pub const WAITING_MAX: usize = 1024;
@@ -155,9 +163,9 @@ quorate_values::timeouts! {
         /// The interval at which a replica repeats long batches and requests unasked. A small
         /// value fills a slow link with copies.
         resend_long_ms = 500,
-        /// The time for which a replica waits for a page of a state before it asks all others. It
-        /// should cover the transmission of a page. A large value lets a dead or faulty sender
-        /// delay the transfer.
+        /// The time for which a replica waits for a page of a state before it asks again. After
+        /// twice this time, another sender may take over. It should cover the transmission of a
+        /// page. A large value lets a dead or faulty sender delay the transfer.
         fetch_ms = 3_000,
         /// The time after which a node sends the unanswered requests of its clients to all
         /// replicas, which then watch the primary.
@@ -470,6 +478,10 @@ pub struct Volatile {
     pub reads: Map<Client, Signed<Request>>,
     /// The state that is being received.
     pub fetching: Option<Fetching>,
+    /// The replica that sends states to this one, until this one has caught up.
+    pub source: Option<Source>,
+    /// The states that this replica is sending, by receiver.
+    pub loans: Map<NodeId, Loan>,
     /// The number of times that [`Timer::Resend`] has held back a long message or the request for a
     /// long page, since the last progress or the last repetition.
     pub held_rounds: u32,
@@ -497,19 +509,6 @@ impl Volatile {
         self.arrivals
             .retain(|client| self.pending.contains_key(client));
     }
-}
-
-/// A state that is received page by page.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Fetching {
-    /// The checkpoint, with its proof.
-    pub stable: Stable,
-    /// The content of the pages received.
-    pub service: Service,
-    /// The number of pages received.
-    pub pages: u64,
-    /// The digest of the next page.
-    pub next: Digest,
 }
 
 /// Votes of other replicas for the batch at one sequence number.
@@ -593,7 +592,8 @@ impl<K: Keys> Machine for Pbft<K> {
             | Message::Status { .. }
             | Message::State { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. } => self.on_replica_message(state, from, message, out),
+            | Message::Page { .. }
+            | Message::Patches { .. } => self.on_replica_message(state, from, message, out),
         }
     }
 
@@ -711,16 +711,25 @@ impl<K: Keys> Pbft<K> {
                 status,
                 executed,
                 long_batches,
-            } => self.on_status(state, from, (view, status), executed, &long_batches, out),
+                declined,
+            } => {
+                let unwanted = (long_batches.as_slice(), declined);
+                self.on_status(state, from, (view, status), executed, unwanted, out);
+            }
             Message::State { stable, page } => self.on_state(state, from, stable, page, out),
             Message::Fetch { checkpoint, index } => {
-                self.on_fetch(state, from, checkpoint, index, out);
+                self.on_fetch(state, from, (checkpoint, index), out);
             }
             Message::Page {
                 checkpoint,
                 index,
                 page,
-            } => self.on_page(state, from, checkpoint, index, page, out),
+            } => self.on_page(state, from, (checkpoint, index), page, out),
+            Message::Patches {
+                stable,
+                index,
+                patches,
+            } => self.on_patches(state, from, (stable, index), patches, out),
         }
         self.update_timers(&before, state, out);
     }
@@ -827,7 +836,7 @@ impl<K: Keys> Pbft<K> {
                     .filter(|change| durable.view <= change.value.view)
                     .count()
         } else {
-            open || !state.volatile.pending.is_empty()
+            (open || !state.volatile.pending.is_empty()) && !self.awaits_state(state)
         };
         // A correct replica has passed a checkpoint that this one has not reached.
         let executed = durable.service.executed;
@@ -837,8 +846,7 @@ impl<K: Keys> Pbft<K> {
         let is_replica = self.is_replica(self.me);
         Progress {
             waits: is_replica && waits,
-            lacks: is_replica
-                && (waits || is_changing || behind || state.volatile.fetching.is_some()),
+            lacks: is_replica && (waits || is_changing || behind || self.awaits_state(state)),
             failed_views: state.volatile.failed_views,
             view: durable.view,
             executed: durable.service.executed,

@@ -205,7 +205,8 @@ impl Replica {
             | Message::Reading(_)
             | Message::State { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. } => {}
+            | Message::Page { .. }
+            | Message::Patches { .. } => {}
         }
         self.replay(message);
     }

@@ -1,7 +1,7 @@
 //! The longest messages, and states that are transferred in pages.
 
 use fastrand::Rng;
-use quorate_machine::{NodeId, Output, boot};
+use quorate_machine::{NodeId, NodeSet, Output, boot};
 use quorate_protocols::consensus::pbft::{
     Assignment, BATCH_BYTES_MAX, Batch, Certificate, Checkpoint, Digest, Durable, Entry, Keys as _,
     Message, NewView, OPERATION_BYTES_MAX, PAGE_BYTES_MAX, Page, PrePrepare, Proof, Request,
@@ -101,6 +101,7 @@ fn a_large_state_is_transferred_page_by_page() {
         status: ViewStatus::Active,
         executed: Sequence(0),
         long_batches: Vec::new(),
+        declined: NodeSet::EMPTY,
     });
     let mut pages = 0;
     let mut altered = 0;

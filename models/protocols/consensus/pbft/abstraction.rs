@@ -232,6 +232,9 @@ impl<K: Keys> Facts<'_, '_, K> {
         for change in volatile.view_changes.values() {
             self.view_change(change);
         }
+        for loan in volatile.loans.values() {
+            self.stable(&loan.stable);
+        }
         if let Some(fetching) = &volatile.fetching {
             self.stable(&fetching.stable);
         }
@@ -245,7 +248,7 @@ impl<K: Keys> Facts<'_, '_, K> {
             Message::Checkpoint(vote) => self.checkpoint(vote),
             Message::ViewChange(change) => self.view_change(change),
             Message::NewView(new_view) => self.new_view(new_view),
-            Message::State { stable, .. } => self.stable(stable),
+            Message::State { stable, .. } | Message::Patches { stable, .. } => self.stable(stable),
             Message::Request(_)
             | Message::Read(_)
             | Message::Answer(_)

@@ -130,7 +130,8 @@ fn affects_safety(replica: &Replica, durable: &Durable, message: &Message) -> bo
         | Message::Checkpoint(_)
         | Message::NewView(_)
         | Message::State { .. }
-        | Message::Page { .. } => true,
+        | Message::Page { .. }
+        | Message::Patches { .. } => true,
     }
 }
 

@@ -93,6 +93,9 @@ pub(super) enum Bug {
     CommitsWithheld,
     /// A replica keeps fetching a state that it has reached by execution.
     TransferNeverAbandoned,
+    /// A replica drops a state that it is sending once a later checkpoint is stable, so the
+    /// transfer begins again.
+    TransferRestarts,
     /// A node takes any number of calls.
     CallsUnlimited,
     /// A request whose id claims a future sequence number is not marked as done after its
@@ -211,16 +214,7 @@ impl Modification<Replica> for Bug {
                 Output::SetTimer(timer(state)),
             ]);
         }
-        if *self == Self::TransferNeverAbandoned && state.volatile.fetching.is_none() {
-            let is_installed =
-                |output: &_| matches!(output, Output::Event(Event::Transferred { .. }));
-            if !outputs.iter().any(is_installed) {
-                state
-                    .volatile
-                    .fetching
-                    .clone_from(&before.volatile.fetching);
-            }
-        }
+        self.modify_transfer(before, state, &outputs);
         if *self == Self::CommitsWithheld {
             outputs.retain(|output| {
                 !matches!(
@@ -267,6 +261,28 @@ impl Modification<Replica> for Bug {
 }
 
 impl Bug {
+    /// Applies the bugs of state transfer to the state after a step.
+    fn modify_transfer(
+        self,
+        before: &State<Replica>,
+        state: &mut State<Replica>,
+        outputs: &[Output<Replica>],
+    ) {
+        if self == Self::TransferNeverAbandoned && state.volatile.fetching.is_none() {
+            let is_installed =
+                |output: &_| matches!(output, Output::Event(Event::Transferred { .. }));
+            if !outputs.iter().any(is_installed) {
+                state
+                    .volatile
+                    .fetching
+                    .clone_from(&before.volatile.fetching);
+            }
+        }
+        if self == Self::TransferRestarts && before.durable.low() < state.durable.low() {
+            state.volatile.loans = Map::default();
+        }
+    }
+
     /// Removes certificates from a replica's own view change.
     fn drop_certificates(self, durable: &Durable, change: &mut ViewChange) {
         let executed = durable.service.executed;

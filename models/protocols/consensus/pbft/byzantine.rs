@@ -105,7 +105,8 @@ impl Received {
                 | Message::Status { .. }
                 | Message::State { .. }
                 | Message::Fetch { .. }
-                | Message::Page { .. } => {}
+                | Message::Page { .. }
+                | Message::Patches { .. } => {}
             }
         }
         received

@@ -18,7 +18,7 @@ use quorate_consensus::pbft::{
     Request, RequestId, Sequence, Signed, Snapshot, Stable, Statement, View, ViewChange,
     ViewStatus,
 };
-use quorate_machine::{Map, NodeId};
+use quorate_machine::{Map, NodeId, NodeSet};
 
 use super::Replica;
 use super::symbolic::{forged, signature};
@@ -52,6 +52,7 @@ impl Byzantine<Variant<Replica>> for Forgeries {
             status: ViewStatus::Active,
             executed: Sequence(0),
             long_batches: Vec::new(),
+            declined: NodeSet::EMPTY,
         };
         let fetch = Message::Fetch {
             checkpoint: self.checkpoint,

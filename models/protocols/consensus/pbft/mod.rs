@@ -97,6 +97,8 @@ pub const SENDS_VALID: &str = "sent messages are valid";
 pub const PROMPT: &str = "no step is put off";
 /// A retransmission consists of exactly the messages that the receiver may lack.
 pub const REPAIRS: &str = "retransmission is exact";
+/// A correct replica that stays up can send the rest of a state that it has begun to send.
+pub const OUTLASTS: &str = "a state outlasts its transfer";
 /// The state of a node, in memory and on disk, holds nothing that the node no longer needs, and
 /// stays within its limits.
 pub const TIDY: &str = "nothing obsolete is kept";

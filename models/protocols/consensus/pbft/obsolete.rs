@@ -124,7 +124,8 @@ impl Obsolete {
             | Message::Read(_)
             | Message::Status { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. } => false,
+            | Message::Page { .. }
+            | Message::Patches { .. } => false,
         }
     }
 
@@ -167,7 +168,8 @@ impl Obsolete {
             | Message::Status { .. }
             | Message::State { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. } => true,
+            | Message::Page { .. }
+            | Message::Patches { .. } => true,
         }
     }
 }

@@ -13,8 +13,8 @@ mod states;
 mod timers;
 
 use quorate_consensus::pbft::{
-    Answer, Assignment, Batch, Call, Client, Digest, Durable, Event, Message, Refusal, Reply,
-    Request, Sequence, Service, Signed, Slot, Stage, View, ViewStatus, Waiting,
+    Answer, Assignment, Batch, Call, Checkpoint, Client, Digest, Durable, Event, Message, Refusal,
+    Reply, Request, Sequence, Service, Signed, Slot, Stable, Stage, View, ViewStatus, Waiting,
 };
 use quorate_machine::{Input, Map, NodeId, Output, State};
 
@@ -151,6 +151,7 @@ impl Step<'_> {
                     && slot.is_some_and(|slot| slot.stage != Stage::Committed)
                     && votes.is_none_or(|votes| !votes.commits.contains(vote.by))
             }
+            Message::Checkpoint(vote) if self.ends_loan(vote) => true,
             Message::Checkpoint(vote) => {
                 let votes = volatile.checkpoints.get(&vote.value.sequence);
                 vote.by != me
@@ -164,7 +165,10 @@ impl Step<'_> {
                     && known.is_none_or(|known| known.value.view < change.value.view)
             }
             Message::NewView(start) => start.by != me && is_ahead(durable, start.value.view),
-            Message::State { stable, .. } => self.awaits_state(stable.checkpoint.sequence),
+            Message::State { stable, .. } => {
+                self.awaits_state(stable.checkpoint.sequence) && self.listens_to(from)
+            }
+            Message::Patches { stable, index, .. } => self.awaits_patches(from, stable, *index),
             Message::Page {
                 checkpoint,
                 index,
@@ -173,6 +177,7 @@ impl Step<'_> {
                 fetching.stable.checkpoint == *checkpoint
                     && fetching.pages == *index
                     && fetching.next == digest(page)
+                    && self.listens_to(from)
             }),
         };
         if is_news { Duty::Record } else { Duty::Ignore }
@@ -226,6 +231,32 @@ impl Step<'_> {
         durable.service.executed < sequence
             && durable.low() <= sequence
             && fetching.all(|fetching| fetching.stable.checkpoint.sequence < sequence)
+    }
+
+    /// True if the vote shows that its signer has passed the state that is lent to it.
+    fn ends_loan(&self, vote: &Signed<Checkpoint>) -> bool {
+        let loan = self.before.volatile.loans.get(&vote.by);
+        loan.is_some_and(|loan| loan.stable.checkpoint.sequence < vote.value.sequence)
+    }
+
+    /// True if the node takes pages from this replica. No world has enough checkpoints for a source
+    /// to use up its rounds.
+    fn listens_to(&self, from: NodeId) -> bool {
+        let source = self.before.volatile.source.as_ref();
+        source.is_some_and(|source| source.node == from)
+            || !sending::declined(self.replica, self.before).contains(from)
+    }
+
+    /// True if the node needs these patches. In the worlds, only correct replicas send patches.
+    fn awaits_patches(&self, from: NodeId, stable: &Stable, index: u64) -> bool {
+        let volatile = &self.before.volatile;
+        let source = volatile.source.as_ref();
+        let is_next = match &volatile.fetching {
+            _ if index == 0 => self.awaits_state(stable.checkpoint.sequence),
+            Some(it) => it.stable.checkpoint == stable.checkpoint && it.pages == index,
+            None => false,
+        };
+        is_next && source.is_some_and(|source| source.node == from && source.base.is_some())
     }
 
     /// Checks those effects of a valid message that the rules in `states` do not already cover.

@@ -22,7 +22,7 @@ use quorate_checker::world::{NO_PANIC, TransitionKind, World, kind};
 use quorate_consensus::pbft::{
     Assignment, Batch, Call, Checkpoint, Commit, Durable, Event, Message, OPERATION_BYTES_MAX,
     Operation, Pbft, PrePrepare, Prepare, Reading, Reply, Request, RequestId, Sequence, Signed,
-    Sizes, Snapshot, Timer, View, ViewStatus, Volatile, Watermarks,
+    Sizes, Snapshot, Timeouts, Timer, View, ViewStatus, Volatile, Watermarks,
 };
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State, handle};
 use quorate_proofs::Refinement;
@@ -42,6 +42,7 @@ use crate::kv::RETRY;
 
 mod cuts;
 mod long;
+mod moving;
 mod requests;
 
 type Model = World<Variant<Replica>, History>;
@@ -71,6 +72,11 @@ fn scaled(me: NodeId, replicas: usize) -> Replica {
         // Room for two puts with one-letter keys and values.
         batch_bytes_max: 4,
         page_bytes_max: PAGE_BYTES_MAX,
+        // Pages are short, so each firing of the resend timer is a timeout of their source.
+        timeouts: Timeouts {
+            fetch_ms: Timeouts::DEFAULT.resend_ms,
+            ..Timeouts::DEFAULT
+        },
         ..Pbft::new(me, Sizes::of(replicas), watermarks, Symbolic::Of(me))
     }
 }
@@ -1073,6 +1079,7 @@ pub(super) fn worlds() -> Vec<Check> {
     worlds.extend(requests::worlds());
     worlds.extend(cuts::worlds());
     worlds.extend(long::worlds());
+    worlds.extend(moving::worlds());
     worlds
 }
 
@@ -1115,5 +1122,6 @@ pub(super) fn bugs() -> Vec<Check> {
     bugs.extend(requests::bugs());
     bugs.extend(cuts::bugs());
     bugs.extend(long::bugs());
+    bugs.extend(moving::bugs());
     bugs
 }

@@ -67,6 +67,8 @@ pub(super) fn is_valid(replica: &Replica, message: &Message) -> bool {
                 && is_proven_stable(replica, stable)
         }
         Message::Page { page, .. } => fits(replica, page),
+        // Only the receiver's earlier state tells whether a patch is true.
+        Message::Patches { stable, .. } => is_proven_stable(replica, stable),
         Message::Status { .. } | Message::Fetch { .. } => true,
     }
 }

@@ -1,4 +1,4 @@
-//! Checkpoints (§4.3) and state transfer (thesis §5.3.2).
+//! Checkpoints (§4.3).
 //!
 //! A replica must keep its log until enough other replicas no longer need it. At each sequence
 //! number that is a multiple of the checkpoint interval, it therefore signs the digest of its
@@ -14,17 +14,15 @@
 //! A replica may learn of a stable checkpoint before it has executed that far. While the other
 //! replicas still have the batches, it can catch up by executing them. So it keeps its own log
 //! until it has reached the checkpoint itself, or until a new view starts after the checkpoint. If
-//! the others have dropped the batches, it requests their state, which is sent in pages. The
-//! checkpoint's proof authenticates the digest, the digest authenticates the first page, and each
-//! page authenticates the next. So a single replica can send the state, and need not be trusted.
+//! the others have dropped the batches, it requests their state: see `transfer.rs`.
 
 use alloc::vec::Vec;
 
-use super::durable::{Durable, Service, Snapshot};
+use super::durable::{Durable, Snapshot};
 use super::keys::{Keys, Signed};
-use super::statements::{Checkpoint, Message, Page, Sequence, Stable};
-use super::{Event, Fetching, Pbft};
-use quorate_machine::{Map, NodeId, Outbox, State};
+use super::statements::{Checkpoint, Message, Sequence, Stable};
+use super::{Event, Pbft};
+use quorate_machine::{Map, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
     /// True if a checkpoint is taken at this sequence number.
@@ -56,10 +54,12 @@ impl<K: Keys> Pbft<K> {
         let sequence = checkpoint.value.sequence;
         let low = state.durable.low();
         let is_theirs = self.is_replica(checkpoint.by) && checkpoint.by != self.me;
-        if !is_theirs || !self.is_checkpoint(sequence) || sequence <= low {
+        if !is_theirs || !self.is_checkpoint(sequence) {
             return;
         }
-        if !self.keys.is_genuine(&checkpoint) {
+        // A replica that has just caught up often votes after the checkpoint is stable.
+        self.end_loan(state, &checkpoint);
+        if sequence <= low || !self.keys.is_genuine(&checkpoint) {
             return;
         }
         if !self.is_within(low, sequence) {
@@ -110,8 +110,13 @@ impl<K: Keys> Pbft<K> {
 
     /// Adopts a stable checkpoint within a view. The high watermark rises, so a primary may be able
     /// to order more requests.
-    fn stabilise(&self, state: &mut State<Self>, stable: Stable, out: &mut Outbox<Self>) {
-        Self::adopt_checkpoint(state, stable, out);
+    pub(super) fn stabilise(
+        &self,
+        state: &mut State<Self>,
+        stable: Stable,
+        out: &mut Outbox<Self>,
+    ) {
+        self.adopt_checkpoint(state, stable, out);
         self.order(state, out);
     }
 
@@ -119,6 +124,7 @@ impl<K: Keys> Pbft<K> {
     /// pre-prepare, prepare, and commit messages with sequence number less than or equal to n from
     /// its log … all earlier checkpoints".
     pub(super) fn adopt_checkpoint(
+        &self,
         state: &mut State<Self>,
         stable: Stable,
         out: &mut Outbox<Self>,
@@ -143,6 +149,8 @@ impl<K: Keys> Pbft<K> {
             .checkpoints
             .retain(|sequence, _| low < *sequence);
         Self::abandon_obsolete_transfer(state);
+        self.dismiss_needless_source(state);
+        self.begin_rounds(state, out);
         out.emit(Event::Stabilised { checkpoint });
     }
 
@@ -153,150 +161,5 @@ impl<K: Keys> Pbft<K> {
         let enough = self.sizes.checkpoints;
         self.is_checkpoint(checkpoint.sequence)
             && self.keys.proves(proof, checkpoint, nodes, enough)
-    }
-
-    /// Handles the first page of a state transfer (thesis §5.3.2).
-    pub(super) fn on_state(
-        &self,
-        state: &mut State<Self>,
-        from: NodeId,
-        stable: Stable,
-        page: Page,
-        out: &mut Outbox<Self>,
-    ) {
-        let checkpoint = stable.checkpoint;
-        if checkpoint.sequence <= Self::reached(state) {
-            return; // This replica has, or is receiving, a state at least as late.
-        }
-        if checkpoint.sequence < state.durable.low() {
-            return; // The low watermark never falls: the log below it is gone.
-        }
-        let is_first = page.executed == checkpoint.sequence;
-        if !is_first || self.keys.digest(&page) != checkpoint.digest || !self.is_stable(&stable) {
-            return; // No quorum signed this.
-        }
-        state.volatile.fetching = Some(Fetching {
-            stable,
-            service: Service::default(),
-            pages: 0,
-            next: checkpoint.digest,
-        });
-        self.add_page(state, from, page, out);
-    }
-
-    /// Handles a later page of the state transfer in progress.
-    pub(super) fn on_page(
-        &self,
-        state: &mut State<Self>,
-        from: NodeId,
-        checkpoint: Checkpoint,
-        index: u64,
-        page: Page,
-        out: &mut Outbox<Self>,
-    ) {
-        let Some(fetching) = &state.volatile.fetching else {
-            return;
-        };
-        let is_next = fetching.stable.checkpoint == checkpoint && fetching.pages == index;
-        if is_next && self.keys.digest(&page) == fetching.next {
-            self.add_page(state, from, page, out);
-        }
-    }
-
-    /// Adds an authenticated page to the state that is being received. Requests the next page, or
-    /// installs the state if this page was the last.
-    fn add_page(&self, state: &mut State<Self>, from: NodeId, page: Page, out: &mut Outbox<Self>) {
-        let Some(fetching) = &mut state.volatile.fetching else {
-            return;
-        };
-        let rest = page.rest;
-        fetching.service.add(page);
-        fetching.pages += 1;
-        state.volatile.held_rounds = 0;
-        if let Some(next) = rest {
-            fetching.next = next;
-            let checkpoint = fetching.stable.checkpoint;
-            let index = fetching.pages;
-            return out.send(from, Message::Fetch { checkpoint, index });
-        }
-        let Some(Fetching {
-            stable, service, ..
-        }) = state.volatile.fetching.take()
-        else {
-            return;
-        };
-        let checkpoint = stable.checkpoint;
-        let snapshot = Snapshot::of(&self.keys, service.clone(), self.page_bytes_max);
-        state.durable.service = service;
-        (state.durable.snapshots).insert(checkpoint.sequence, snapshot);
-        state.volatile.failed_views = 0;
-        let service = &state.durable.service;
-        state
-            .volatile
-            .retain_pending(|request| !service.is_done(request));
-        out.emit(Event::Transferred { checkpoint });
-        self.stabilise(state, stable, out);
-        self.execute(state, out);
-    }
-
-    /// Abandons a state transfer that execution or the low watermark has overtaken. Installing that
-    /// state would undo requests. The other replicas may also have discarded the state, in which
-    /// case this replica would ask for the next page forever.
-    pub(super) fn abandon_obsolete_transfer(state: &mut State<Self>) {
-        let durable = &state.durable;
-        state.volatile.fetching.take_if(|fetching| {
-            let sequence = fetching.stable.checkpoint.sequence;
-            sequence <= durable.service.executed || sequence < durable.low()
-        });
-    }
-
-    /// Returns the last sequence number that this replica has executed. During a state transfer,
-    /// returns the sequence number of the state that is being received.
-    pub(super) fn reached(state: &State<Self>) -> Sequence {
-        match &state.volatile.fetching {
-            Some(fetching) => fetching.stable.checkpoint.sequence,
-            None => state.durable.service.executed,
-        }
-    }
-
-    /// Sends the first page of the state at the last stable checkpoint, if this replica has it.
-    pub(super) fn send_state(&self, durable: &Durable, to: NodeId, out: &mut Outbox<Self>) {
-        if let Some(stable) = &durable.stable
-            && let Some(snapshot) = durable.snapshots.get(&stable.checkpoint.sequence)
-            && let Some(page) = snapshot.page(0, self.page_bytes_max)
-        {
-            let stable = stable.clone();
-            out.send(to, Message::State { stable, page });
-        }
-    }
-
-    /// Answers another replica's request for one page of the state at `checkpoint`.
-    pub(super) fn on_fetch(
-        &self,
-        state: &State<Self>,
-        from: NodeId,
-        checkpoint: Checkpoint,
-        index: u64,
-        out: &mut Outbox<Self>,
-    ) {
-        if !self.is_replica(from) || from == self.me {
-            return;
-        }
-        let durable = &state.durable;
-        let snapshot = durable.snapshots.get(&checkpoint.sequence);
-        let page = snapshot
-            .filter(|snapshot| snapshot.checkpoint() == checkpoint)
-            .and_then(|snapshot| snapshot.page(index, self.page_bytes_max));
-        if let Some(page) = page {
-            let message = Message::Page {
-                checkpoint,
-                index,
-                page,
-            };
-            out.send(from, message);
-        } else if checkpoint.sequence < durable.low() {
-            // The requested state is gone, but a later one is available.
-            self.send_state(durable, from, out);
-        }
     }
 }

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::{Digest, Keys, Signature, Signed};
 use super::statements::{
-    Batch, Certificate, Checkpoint, Client, Entry, NewView, Page, Request, Sequence, Stable, View,
-    ViewStatus,
+    Batch, Certificate, Checkpoint, Client, Entry, NewView, Page, Patch, Piece, Request, Sequence,
+    Stable, Start, View, ViewStatus,
 };
 use quorate_machine::{Element, Map};
 use quorate_values::kv::{Record, Records, Reply, Seen};
@@ -99,26 +99,45 @@ impl Service {
     }
 }
 
+/// An upper bound on the size of the numbers and length prefixes of an entry or a patch, in bytes.
+const NUMBERS: usize = 64;
+
+impl Page {
+    /// Returns an upper bound on the encoded size of the entries, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.entries.iter().map(Entry::bytes).sum()
+    }
+}
+
+impl Patch {
+    /// Returns an upper bound on the encoded size of the patch, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        let pieces = self.pieces.iter().map(|piece| match piece {
+            Piece::New(entry) => entry.bytes(),
+            Piece::Kept(Start::Value(key), _) => NUMBERS + key.len(),
+            Piece::Kept(Start::Session(_), _) => NUMBERS,
+        });
+        NUMBERS + pieces.sum::<usize>()
+    }
+}
+
 impl Entry {
+    /// The position of the entry in a state.
+    fn start(&self) -> Start {
+        match self {
+            Self::Value(key, _) => Start::Value(key.clone()),
+            Self::Session(client, _) => Start::Session(*client),
+        }
+    }
+
     /// Returns an upper bound on the encoded size of the entry, in bytes.
     fn bytes(&self) -> usize {
-        /// An upper bound on the size of an entry's numbers and length prefixes.
-        const NUMBERS: usize = 64;
         let chosen = match self {
             Self::Value(key, value) => key.len() + value.len(),
             Self::Session(_, last) => last.reply.bytes(),
         };
         NUMBERS + chosen
     }
-}
-
-/// The start of a page. Values precede sessions, each in the order of their keys.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Start {
-    /// The first value at or after this key.
-    Value(Bytes),
-    /// The first session at or after this client.
-    Session(Client),
 }
 
 /// The state at a checkpoint, divided into pages.
@@ -131,10 +150,8 @@ pub struct Snapshot {
 }
 
 impl Service {
-    /// Returns the entries of the page that begins at `start`, and the start of the next page if
-    /// there is one. The entries take at most `bytes_max` bytes, except that a page always takes
-    /// its first entry.
-    pub fn entries(&self, start: &Start, bytes_max: usize) -> (Vec<Entry>, Option<Start>) {
+    /// Returns all entries from `start` on, in their order.
+    fn entries_from(&self, start: &Start) -> impl Iterator<Item = Entry> + use<'_> {
         let (values, sessions) = match start {
             Start::Value(key) => (
                 Some(self.values.rows().range(key.clone()..)),
@@ -145,16 +162,19 @@ impl Service {
         let values = values.into_iter().flatten();
         let values = values.map(|(key, value)| Entry::Value(key.clone(), value.clone()));
         let sessions = sessions.map(|(client, last)| Entry::Session(*client, last.clone()));
+        values.chain(sessions)
+    }
+
+    /// Returns the entries of the page that begins at `start`, and the start of the next page if
+    /// there is one. The entries take at most `bytes_max` bytes, except that a page always takes
+    /// its first entry.
+    pub fn entries(&self, start: &Start, bytes_max: usize) -> (Vec<Entry>, Option<Start>) {
         let mut bytes = 0;
         let mut entries = Vec::new();
-        for entry in values.chain(sessions) {
+        for entry in self.entries_from(start) {
             bytes += entry.bytes();
             if bytes_max < bytes && !entries.is_empty() {
-                let next = match entry {
-                    Entry::Value(key, _) => Start::Value(key),
-                    Entry::Session(client, _) => Start::Session(client),
-                };
-                return (entries, Some(next));
+                return (entries, Some(entry.start()));
             }
             entries.push(entry);
         }
@@ -225,6 +245,59 @@ impl Snapshot {
             forgotten: self.service.sessions.forgotten(),
             entries,
             rest: self.pages.get(index + 1).map(|(_, digest)| *digest),
+        })
+    }
+
+    /// Describes a page of a later state to a replica that has this state.
+    pub(super) fn patch(&self, page: Page) -> Patch {
+        let first = page.entries.first().map(Entry::start);
+        let known = first.iter().flat_map(|it| self.service.entries_from(it));
+        let mut known = known.peekable();
+        let mut pieces = Vec::new();
+        for entry in page.entries {
+            let start = entry.start();
+            let mut is_adjacent = true;
+            while known.next_if(|old| old.start() < start).is_some() {
+                is_adjacent = false;
+            }
+            if known.next_if_eq(&entry).is_none() {
+                pieces.push(Piece::New(entry));
+            } else if is_adjacent && let Some(Piece::Kept(_, count)) = pieces.last_mut() {
+                *count += 1;
+            } else {
+                pieces.push(Piece::Kept(start, 1));
+            }
+        }
+        Patch {
+            forgotten: page.forgotten,
+            pieces,
+            rest: page.rest,
+        }
+    }
+
+    /// Returns the page that `patch` describes, of the state after `executed`. Returns `None` if
+    /// the entries do not fit into a page. The caller must verify the page's digest.
+    pub(super) fn apply(&self, patch: Patch, executed: Sequence, bytes_max: usize) -> Option<Page> {
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut add = |entry: Entry| {
+            bytes += entry.bytes();
+            (bytes <= bytes_max || entries.is_empty()).then(|| entries.push(entry))
+        };
+        for piece in patch.pieces {
+            match piece {
+                Piece::New(entry) => add(entry)?,
+                Piece::Kept(start, count) => {
+                    let kept = self.service.entries_from(&start);
+                    kept.take(count as usize).try_for_each(&mut add)?;
+                }
+            }
+        }
+        Some(Page {
+            executed,
+            forgotten: patch.forgotten,
+            entries,
+            rest: patch.rest,
         })
     }
 }

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use super::durable::{Durable, Stage};
 use super::keys::{Keys, Signed};
 use super::statements::{Batch, Commit, Message, Prepare, Sequence, View, ViewStatus};
-use quorate_machine::{NodeId, Outbox, State};
+use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// The maximum number of sequence numbers whose messages are retransmitted at a time.
 const SLOTS_MAX: usize = 8;
@@ -27,6 +27,7 @@ impl<K: Keys> Pbft<K> {
     /// Handles the resend timer: broadcasts this replica's status, and retransmits the messages
     /// that other replicas may lack.
     pub(super) fn resend(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        self.wait_for_source(state, out);
         let durable = &state.durable;
         let fetching = state.volatile.fetching.as_ref();
         let awaits_long_page = fetching.is_some() && self.short_bytes_max < self.page_bytes_max;
@@ -42,11 +43,7 @@ impl<K: Keys> Pbft<K> {
         // compete with the page for the link.
         if is_due || !awaits_long_page {
             out.broadcast(self.others(), &self.status(state));
-            if let Some(fetching) = fetching {
-                let checkpoint = fetching.stable.checkpoint;
-                let index = fetching.pages;
-                out.broadcast(self.others(), &Message::Fetch { checkpoint, index });
-            }
+            self.request_page_again(state, out);
         }
         if durable.status == ViewStatus::Changing {
             let change = self.view_change(durable);
@@ -97,7 +94,8 @@ impl<K: Keys> Pbft<K> {
         let executed = if state.volatile.fetching.is_some() {
             Self::reached(state)
         } else {
-            settled(durable)
+            // A state below the low watermark would be of no use, so none is invited.
+            settled(durable).max(Sequence(durable.low().0.saturating_sub(1)))
         };
         let later = durable.slots.range(executed.next()..);
         let long = later.filter(|(_, slot)| {
@@ -109,6 +107,7 @@ impl<K: Keys> Pbft<K> {
             status: durable.status,
             executed,
             long_batches: long.map(|(sequence, _)| *sequence).collect(),
+            declined: self.declined(state),
         }
     }
 
@@ -142,7 +141,7 @@ impl<K: Keys> Pbft<K> {
         from: NodeId,
         (view, status): (View, ViewStatus),
         executed: Sequence,
-        long_batches: &[Sequence],
+        (long_batches, declined): (&[Sequence], NodeSet),
         out: &mut Outbox<Self>,
     ) {
         if !self.is_replica(from) || from == self.me {
@@ -166,9 +165,10 @@ impl<K: Keys> Pbft<K> {
         {
             out.send(from, Message::NewView(Signed::clone(new_view)));
         }
-        if executed < durable.low() {
-            self.send_state(durable, from, out);
+        if !declined.contains(self.me) {
+            self.offer_state(state, from, executed, out);
         }
+        let durable = &state.durable;
         for (sequence, snapshot) in durable.snapshots.range(durable.low()..) {
             // The sender may need this replica's vote to make the checkpoint stable.
             let checkpoint = snapshot.checkpoint();

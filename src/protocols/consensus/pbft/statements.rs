@@ -6,7 +6,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::keys::{Digest, Kind, Proof, Signature, Signed, Statement};
-use quorate_machine::{Map, NodeId};
+use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_values::bytes::Bytes;
 use quorate_values::kv::{self, Operation, Record, Reply, RequestId};
 
@@ -333,6 +333,36 @@ impl fmt::Debug for Page {
     }
 }
 
+/// The start of a page, or of a part of one. Values precede sessions, each in the order of their
+/// keys.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Start {
+    /// The first value at or after this key.
+    Value(Bytes),
+    /// The first session at or after this client.
+    Session(Client),
+}
+
+/// A [`Page`], described for a receiver that has an earlier state.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Patch {
+    /// The page's [`Page::forgotten`].
+    pub forgotten: u64,
+    /// The entries of the page, in their order.
+    pub pieces: Vec<Piece>,
+    /// The page's [`Page::rest`].
+    pub rest: Option<Digest>,
+}
+
+/// Successive entries of a [`Patch`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Piece {
+    /// An entry that the earlier state lacks.
+    New(Entry),
+    /// This many successive entries of the earlier state, from this start on.
+    Kept(Start, u32),
+}
+
 /// A message between nodes. A signed statement is attributed to its signer, whichever node sent the
 /// message.
 ///
@@ -379,6 +409,8 @@ pub enum Message {
         /// The sequence numbers after `executed` for which the replica already has the pre-prepare
         /// and a long batch. The receivers do not retransmit those batches.
         long_batches: Vec<Sequence>,
+        /// The replicas that must not offer a state, because a transfer is in progress.
+        declined: NodeSet,
     },
     /// The first page of a state at a stable checkpoint, for a replica that lags too far behind
     /// (thesis §5.3.2).
@@ -392,7 +424,8 @@ pub enum Message {
     Fetch {
         /// The checkpoint whose state is being transferred.
         checkpoint: Checkpoint,
-        /// The index of the page, from 0.
+        /// The index of the page, from 0. The index after the last page requests the next stable
+        /// state, as patches to this one.
         index: u64,
     },
     /// A later page of a state.
@@ -403,6 +436,16 @@ pub enum Message {
         index: u64,
         /// The page. The previous page contains its digest.
         page: Page,
+    },
+    /// Successive pages of a state, for a replica that has received an earlier state from the same
+    /// sender.
+    Patches {
+        /// The checkpoint whose state is being transferred, with its proof.
+        stable: Stable,
+        /// The index of the first of these pages, from 0.
+        index: u64,
+        /// One patch for each page.
+        patches: Vec<Patch>,
     },
 }
 
@@ -428,10 +471,14 @@ impl fmt::Debug for Message {
                 status,
                 executed,
                 long_batches,
+                declined,
             } => {
                 write!(f, "Status {status:?} in {view:?}, executed {executed:?}")?;
                 if !long_batches.is_empty() {
                     write!(f, ", has {long_batches:?}")?;
+                }
+                if !declined.is_empty() {
+                    write!(f, ", wants no state from {declined:?}")?;
                 }
                 Ok(())
             }
@@ -442,6 +489,11 @@ impl fmt::Debug for Message {
                 index,
                 page,
             } => write!(f, "Page {index} of {checkpoint:?}: {page:?}"),
+            Self::Patches {
+                stable,
+                index,
+                patches,
+            } => write!(f, "Patches from page {index} of {stable:?}: {patches:?}"),
         }
     }
 }

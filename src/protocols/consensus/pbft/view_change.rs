@@ -307,7 +307,7 @@ impl<K: Keys> Pbft<K> {
         {
             // A primary must not order requests yet: the numbers after the checkpoint look unused
             // until the view's pre-prepares are in their slots (`pbft/served-late-checkpoint`).
-            Self::adopt_checkpoint(state, stable, out);
+            self.adopt_checkpoint(state, stable, out);
         }
         let primary = self.is_primary(&state.durable);
         for (assignment, signature) in pre_prepares {

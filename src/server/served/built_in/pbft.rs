@@ -172,7 +172,7 @@ pub(super) const PROFILE: Profile = Profile {
 
 impl<K: MemberKeys> FromSettings for Pbft<K> {
     const VERSION: &'static str = "pbft/4";
-    const REVISION: u32 = 2;
+    const REVISION: u32 = 3;
     type ClusterParameters = ClusterParameters;
 
     fn cluster_parameters(cluster: &Cluster) -> ClusterParameters {

@@ -3,13 +3,14 @@
 //! An *order* is a pre-prepare. A batch, request or page is *long* if it exceeds `short_bytes_max`.
 //! Long messages are retransmitted less often, so that they do not flood a slow link.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use quorate_consensus::pbft::{
-    Assignment, Checkpoint, Client, Durable, Event, Message, Request, Sequence, Signed, Stage,
-    Timer, View, ViewStatus,
+    Assignment, Checkpoint, Client, Durable, Event, Loan, Message, Request, Sequence, Signed,
+    Stage, Timer, View, ViewStatus,
 };
-use quorate_machine::{Input, NodeId, State};
+use quorate_machine::{Input, NodeId, NodeSet, State};
 
 use super::{Breaches, Duty, Step, client_of, has_batch, has_had_its_turn, is_ahead, is_settled};
 use crate::pbft::validity::{is_valid, primary};
@@ -35,6 +36,7 @@ enum Topic {
         view: View,
         status: ViewStatus,
         executed: Sequence,
+        declined: NodeSet,
     },
     State(Checkpoint),
     Fetch {
@@ -66,17 +68,25 @@ fn topic(message: &Message) -> Topic {
             view,
             status,
             executed,
+            declined,
             ..
         } => Topic::Status {
             view,
             status,
             executed,
+            declined,
         },
         Message::State { ref stable, .. } => Topic::State(stable.checkpoint),
         Message::Fetch { checkpoint, index } => Topic::Fetch { checkpoint, index },
         Message::Page {
             checkpoint, index, ..
         } => Topic::Page { checkpoint, index },
+        Message::Patches {
+            ref stable, index, ..
+        } => Topic::Page {
+            checkpoint: stable.checkpoint,
+            index,
+        },
     }
 }
 
@@ -94,6 +104,10 @@ pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
     if let Some(mut lacking) = retransmission(step) {
         let mut expected = step.before.clone();
         expected.volatile.held_rounds = hold_back(step, &mut lacking);
+        // The effects of these two show in later steps, and in *a state outlasts its transfer*.
+        let volatile = &step.after.volatile;
+        expected.volatile.loans.clone_from(&volatile.loans);
+        expected.volatile.source.clone_from(&volatile.source);
         let is_exact = sent == lacking && expected == *step.after;
         found.require(
             REPAIRS,
@@ -104,6 +118,7 @@ pub(super) fn check(step: &Step<'_>, found: &mut Breaches) {
     }
     let mut due = announcements(step);
     due.extend(forwarded(step));
+    due.extend(next_rounds(step));
     found.require(
         PROMPT,
         "news and requests are sent at once",
@@ -424,8 +439,9 @@ fn forwarded(step: &Step<'_>) -> Mail {
             {
                 mail.insert((primary(replica, durable.view), topic(message)));
             }
-            if matches!(message, Message::State { .. } | Message::Page { .. }) {
-                mail.extend(next_fetch(step.after).map(|fetch| (*from, fetch)));
+            if matches!(topic(message), Topic::State(_) | Topic::Page { .. }) {
+                let fetch = next_fetch(step.after).or_else(|| next_round(step.after));
+                mail.extend(fetch.map(|fetch| (*from, fetch)));
             }
         }
     }
@@ -484,6 +500,77 @@ fn next_fetch(state: &State<Replica>) -> Option<Topic> {
     })
 }
 
+/// The request for the state after the one that the source has sent last.
+fn next_round(state: &State<Replica>) -> Option<Topic> {
+    let base = state.volatile.source.as_ref()?.base.as_ref()?;
+    Some(Topic::Fetch {
+        checkpoint: base.checkpoint(),
+        index: base.pages.len() as u64,
+    })
+}
+
+/// The first patches of a new stable state, for each replica that waits for one.
+fn next_rounds(step: &Step<'_>) -> Mail {
+    let loans = step.before.volatile.loans.iter();
+    let waiting =
+        loans.filter(|(to, loan)| loan.is_delivered && step.after.volatile.loans.contains_key(to));
+    let first = |(to, loan): (&NodeId, &Loan)| {
+        let checkpoint = stable_after(&step.after.durable, loan.stable.checkpoint.sequence)?;
+        Some((*to, first_page(checkpoint)))
+    };
+    waiting.filter_map(first).collect()
+}
+
+fn first_page(checkpoint: Checkpoint) -> Topic {
+    Topic::Page {
+        checkpoint,
+        index: 0,
+    }
+}
+
+/// The number of timeouts that the source has let pass without a page.
+fn timeouts_of_source(replica: &Replica, state: &State<Replica>) -> u32 {
+    let timeouts = replica.timeouts;
+    state.volatile.source.as_ref().map_or(0, |source| {
+        let is_one_page = source.base.iter().any(|base| base.pages.len() == 1);
+        let wait_ms = if is_one_page && state.volatile.fetching.is_none() {
+            timeouts.resend_long_ms
+        } else {
+            timeouts.fetch_ms
+        };
+        source.silence / wait_ms.div_ceil(timeouts.resend_ms)
+    })
+}
+
+/// The replicas that may not take over as the source. From the second timeout on, each timeout
+/// admits the next replica after the source.
+pub(super) fn declined(replica: &Replica, state: &State<Replica>) -> NodeSet {
+    let Some(source) = &state.volatile.source else {
+        return NodeSet::EMPTY;
+    };
+    let count = replica.sizes.replicas.len() as u64;
+    let ring = (1..=count).map(|distance| NodeId((source.node.0 + distance) % count));
+    let admitted = timeouts_of_source(replica, state).saturating_sub(1);
+    let others = ring.filter(|node| *node != replica.me);
+    others.skip(admitted as usize).collect()
+}
+
+/// The requests for pages that a firing of the resend timer repeats.
+fn repeated_fetches(step: &Step<'_>) -> Mail {
+    let Step { replica, after, .. } = *step;
+    let Some(source) = &after.volatile.source else {
+        return Mail::new();
+    };
+    let is_timeout = timeouts_of_source(replica, step.before) < timeouts_of_source(replica, after);
+    let declined = declined(replica, after);
+    let mut mail = to_others(replica, next_fetch(after));
+    mail.retain(|(to, _)| *to == source.node || !declined.contains(*to));
+    if is_timeout && after.volatile.fetching.is_none() {
+        mail.extend(next_round(after).map(|fetch| (source.node, fetch)));
+    }
+    mail
+}
+
 /// The sequence number up to which the replica has executed all batches and needs no more votes of
 /// this view.
 fn finished(durable: &Durable) -> Sequence {
@@ -493,12 +580,15 @@ fn finished(durable: &Durable) -> Sequence {
     before_open.fold(durable.service.executed, Sequence::min)
 }
 
-fn status(state: &State<Replica>) -> Topic {
+fn status(replica: &Replica, state: &State<Replica>) -> Topic {
     let fetching = state.volatile.fetching.as_ref();
+    let below_low = Sequence(state.durable.low().0.saturating_sub(1));
+    let executed = finished(&state.durable).max(below_low);
     Topic::Status {
         view: state.durable.view,
         status: state.durable.status,
-        executed: fetching.map_or(finished(&state.durable), |it| it.stable.checkpoint.sequence),
+        executed: fetching.map_or(executed, |it| it.stable.checkpoint.sequence),
+        declined: declined(replica, state),
     }
 }
 
@@ -510,11 +600,46 @@ fn log_after(replica: &Replica, durable: &Durable, executed: Sequence) -> Vec<To
     topics.collect()
 }
 
-/// The first page of the stable state, if the replica has that state and its checkpoint is later
-/// than `sequence`.
-fn state_after(durable: &Durable, sequence: Sequence) -> Option<Topic> {
+/// The stable checkpoint, if the replica has its state and it is later than `sequence`.
+fn stable_after(durable: &Durable, sequence: Sequence) -> Option<Checkpoint> {
     let snapshot = durable.snapshots.get(&durable.low())?;
-    (sequence < durable.low()).then(|| Topic::State(snapshot.checkpoint()))
+    (sequence < durable.low()).then(|| snapshot.checkpoint())
+}
+
+/// The first page of a state that is later than `sequence`: of the state that is lent to `to`, or
+/// else of the stable one.
+fn offer(state: &State<Replica>, to: NodeId, sequence: Sequence) -> Option<Topic> {
+    let lent = state.volatile.loans.get(&to).map(|it| it.stable.checkpoint);
+    let lent = lent.filter(|lent| sequence < lent.sequence);
+    lent.or_else(|| stable_after(&state.durable, sequence))
+        .map(Topic::State)
+}
+
+/// The reply to a request for a page, or for the state after the last page.
+fn reply_to_fetch(
+    state: &State<Replica>,
+    from: NodeId,
+    (checkpoint, index): (Checkpoint, u64),
+) -> Option<Topic> {
+    let durable = &state.durable;
+    let loan = state.volatile.loans.get(&from);
+    if let Some(loan) = loan.filter(|it| checkpoint.sequence < it.stable.checkpoint.sequence) {
+        let base = loan.base.as_ref()?;
+        let is_repeated = base.checkpoint() == checkpoint && base.pages.len() as u64 == index;
+        return is_repeated.then(|| first_page(loan.stable.checkpoint));
+    }
+    let lent = loan.map(|loan| &loan.snapshot);
+    let mut kept = lent
+        .into_iter()
+        .chain(durable.snapshots.get(&durable.low()));
+    let Some(snapshot) = kept.find(|it| it.checkpoint() == checkpoint) else {
+        return offer(state, from, checkpoint.sequence);
+    };
+    match index.cmp(&(snapshot.pages.len() as u64)) {
+        Ordering::Less => Some(Topic::Page { checkpoint, index }),
+        Ordering::Equal => stable_after(durable, checkpoint.sequence).map(first_page),
+        Ordering::Greater => None,
+    }
 }
 
 /// The messages that the step must send, if it is a pure retransmission (thesis §5.2).
@@ -527,11 +652,11 @@ fn retransmission(step: &Step<'_>) -> Option<Mail> {
     let (from, message) = match step.input {
         Input::Message { from, message } => (*from, topic(message)),
         Input::Timer(Timer::Resend) => {
-            topics.push(status(state));
-            topics.extend(next_fetch(state));
+            topics.push(status(replica, step.after));
             topics.extend(is_changing.then_some(Topic::ViewChange(durable.view)));
             topics.extend(log_after(replica, durable, finished(durable)));
             let mut mail = to_others(replica, topics);
+            mail.extend(repeated_fetches(step));
             let primary = primary(replica, durable.view);
             if !is_changing && primary != replica.me {
                 let pending = state.volatile.pending.keys();
@@ -545,6 +670,7 @@ fn retransmission(step: &Step<'_>) -> Option<Mail> {
         view,
         status: theirs,
         executed,
+        declined,
     } = message
     {
         let is_outside =
@@ -552,20 +678,16 @@ fn retransmission(step: &Step<'_>) -> Option<Mail> {
         if is_changing {
             topics.extend((view <= durable.view).then_some(Topic::ViewChange(durable.view)));
         } else if is_ahead(durable, view) {
-            topics.push(status(state));
+            topics.push(status(replica, state));
         } else if is_outside && durable.new_view.is_some() {
             topics.push(Topic::NewView(durable.view));
         }
-        topics.extend(state_after(durable, executed));
+        topics.extend(offer(state, from, executed).filter(|_| !declined.contains(replica.me)));
         let snapshots = durable.snapshots.values();
         topics.extend(snapshots.map(|snapshot| Topic::Checkpoint(snapshot.checkpoint())));
         topics.extend(log_after(replica, durable, executed));
     } else if let Topic::Fetch { checkpoint, index } = message {
-        let mut snapshots = durable.snapshots.values();
-        if snapshots.any(|it| it.checkpoint() == checkpoint && index < it.pages.len() as u64) {
-            topics.push(Topic::Page { checkpoint, index });
-        }
-        topics.extend(state_after(durable, checkpoint.sequence));
+        topics.extend(reply_to_fetch(state, from, (checkpoint, index)));
     } else {
         return None;
     }

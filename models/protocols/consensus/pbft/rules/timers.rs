@@ -16,8 +16,13 @@ fn needed(replica: &Replica, state: &State<Replica>) -> BTreeSet<Timer> {
     if !volatile.waiting.is_empty() {
         timers.insert(Timer::Retry);
     }
+    let ahead = volatile.checkpoints.range(executed.next()..);
+    let ahead: BTreeSet<_> = ahead.flat_map(|(_, votes)| votes.keys()).collect();
+    let waits_for_state = volatile.fetching.is_some()
+        || volatile.source.is_some() && replica.sizes.checkpoints <= ahead.len();
     let waits_for_primary = match durable.status {
         ViewStatus::Changing => replica.sizes.view_changes <= volatile.view_changes.len(),
+        ViewStatus::Active if waits_for_state => false,
         ViewStatus::Active => {
             !volatile.pending.is_empty()
                 || durable.slots.keys().any(|sequence| executed < *sequence)
@@ -33,7 +38,7 @@ fn needed(replica: &Replica, state: &State<Replica>) -> BTreeSet<Timer> {
     }
     let mut checkpoints = volatile.checkpoints.iter();
     let lags = executed < durable.low()
-        || volatile.fetching.is_some()
+        || waits_for_state
         || checkpoints.any(|(at, votes)| executed < *at && replica.sizes.honest <= votes.len());
     if waits_for_primary || lags || durable.status == ViewStatus::Changing {
         timers.insert(Timer::Resend);

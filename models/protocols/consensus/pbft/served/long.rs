@@ -3,7 +3,7 @@
 
 use quorate_checker::check::Check;
 use quorate_checker::world::kind;
-use quorate_consensus::pbft::{Message, Timer};
+use quorate_consensus::pbft::{Message, Timeouts, Timer};
 use quorate_machine::Input;
 
 use super::{Model, N0, N1, N2, Past, Scenario, call, message, put, since, three_puts, without};
@@ -16,6 +16,7 @@ fn scale_down(scenario: &mut Scenario) {
     for node in &mut scenario.nodes {
         node.short_bytes_max = 2;
         node.flight_bytes_max = 6;
+        node.timeouts = Timeouts::DEFAULT;
     }
 }
 
