@@ -11,6 +11,7 @@ mod clock;
 mod crdt;
 mod database;
 mod detector;
+mod expired;
 mod gossip;
 mod harness;
 mod keyspace;

@@ -17,8 +17,9 @@
 //! retried and whichever node leads. Its reply is stored in the key's version as a *completion
 //! record* ([`quorate_values::kv::Records`]), and later writes carry that record along. So a key
 //! can safely be a counter. A leader queries a key before each write, so that it finds out whether
-//! it has been deposed before it has stored anything. Meanwhile other commands may displace the
-//! records that show a command to be new, but *a waiting command is not forgotten* in its epoch.
+//! it has been deposed before it has stored anything. The leader remembers the records that
+//! [expire](crate::expired) in its epoch, so *a new command is not forgotten*, however many others
+//! write the key between the choice of its request id and its execution.
 //!
 //! **AP** ([`Setting::AP`]). Every node answers at once from its own copy. Anti-entropy later sends
 //! the copy to the other nodes, a batch at a time. Of two versions of a key the later wins, by
@@ -62,8 +63,9 @@
 //!   moves between AP nodes has neither *read your writes* (`cap/ap-moving-writer`) nor *reads of a
 //!   client do not go back* (`cap/ap-moving-reader`). Neither setting is *linearizable and
 //!   available* during a cut. Also left out: a stable leader (so clients should all use the same
-//!   node); leases; removing tombstones, and digests instead of whole versions, for which see
-//!   [`crate::gossip`].
+//!   node); passing the expired completion records on to the next leader, which refuses a request
+//!   id that is older than any of them; leases; removing tombstones, and digests instead of whole
+//!   versions, for which see [`crate::gossip`].
 //! - **Limits of the check.** The worlds `cap/served-*` use [`Setting::CP`] and [`Setting::AP`]
 //!   unchanged, with up to three nodes and one crash, or five nodes and one put. Only in a cluster
 //!   of two do competing nodes use up all eight claims of a call. In CP, the worlds of lasting cuts
@@ -79,6 +81,7 @@
 //! | pending operations | The answer, or a timeout: *pending operations are freed*, and *serves while a cut lasts*. At most [`PENDING_MAX`]. |
 //! | positions of anti-entropy | The end of a round. At most one key for each peer. |
 //! | completion records | A newer client displaces the oldest. At most `clients_max` for each key. |
+//! | expired completion records, at a leader | The end of the epoch, or newer ones. At most twice [`EXPIRED_MIN`](crate::expired::EXPIRED_MIN). |
 //! | tombstones | Nothing: one stays for each deleted key. Its tag outranks the value at a node that missed the delete (`cap/no-tombstones`). |
 
 use alloc::string::String;
@@ -88,6 +91,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::expired::Expired;
 use crate::register::too_long;
 pub use crate::register::{KEY_BYTES_MAX, Phase, VALUE_BYTES_MAX};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
@@ -389,6 +393,8 @@ pub struct Volatile {
     pub pending: Map<u64, Pending>,
     /// Progress of anti-entropy: the last key sent to each peer.
     pub spread: Map<NodeId, String>,
+    /// The completion records that this node has expired as the leader of the current epoch.
+    pub expired: Expired,
 }
 
 /// A pending operation.
@@ -409,12 +415,8 @@ pub struct Pending {
     /// In the query phase, the latest version received so far; in the store phase, the version
     /// being stored.
     pub version: Version,
-    /// The reply to a [`Goal::Apply`], from the store phase on.
+    /// The reply to a [`Goal::Once`] or a [`Goal::Apply`], from the store phase on.
     pub reply: Option<Reply>,
-    /// For a [`Goal::Once`], a Lamport time up to which the versions that this epoch builds on have
-    /// not executed the command, or 0. It outlasts the completion records that showed this. Another
-    /// epoch may build on other versions, so a restart resets it.
-    pub new_until: u64,
 }
 
 /// Kind of the operation.
@@ -586,6 +588,7 @@ impl Cap {
             next,
             pending,
             spread,
+            expired: _,
         } = &state.volatile;
         let epoch = state.durable.epoch;
         let led = match self.setting {

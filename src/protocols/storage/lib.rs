@@ -6,6 +6,7 @@ extern crate alloc;
 pub mod cap;
 pub mod causal;
 pub mod database;
+pub mod expired;
 pub mod gossip;
 pub mod rebalance;
 pub mod register;

@@ -23,9 +23,9 @@
 //!
 //! A key has one round in progress at a time. The requests that arrive meanwhile share the next
 //! round, and their effects become one version. Only a command with a request id ends such a
-//! *group*, because a key keeps few completion records. While that command waits, newer records may
-//! displace those that show it to be new, so the leader notes that it was new before they expire:
-//! *a waiting command is not forgotten*.
+//! *group*, because a key keeps few completion records. The leader remembers the records that
+//! [expire](crate::expired) in its term, so *a new command is not forgotten*, however many others
+//! write the key between the choice of its request id and its execution.
 //!
 //! Unlike Raft (`consensus::raft`) there is no log: each key has one record, and writes to
 //! different keys are not ordered. So any member can lead, and a new leader brings keys up to date
@@ -69,7 +69,8 @@
 //! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of
 //!   several keys, for which see `commit::two_phase_commit`; removing the records of
 //!   deleted keys; changing the members; repairing a member that missed both phases of a write,
-//!   which stays stale until the key is next written. Relaying:
+//!   which stays stale until the key is next written; passing the expired completion records on to
+//!   the next leader, which refuses a request id that is older than any of them. Relaying:
 //!   a member whose own link to the leader is down serves no call, even if it reaches a majority. A
 //!   [`Store`] without its server has neither pre-votes nor quorum checks.
 //! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] with all
@@ -93,6 +94,7 @@
 //! | serial numbers, and the leader's last answers | The end of the term. At most [`server::SLOTS`] for each member. |
 //! | prepared records | The commit, or the next write of the key. A key has only one record. |
 //! | completion records | A newer client displaces the oldest. At most [`CLIENTS_MAX`] for each key. |
+//! | expired completion records, at a leader | The end of the term, or newer ones. At most twice [`EXPIRED_MIN`](crate::expired::EXPIRED_MIN). |
 //! | records of deleted keys | Nothing: one stays for each key. Its version outranks the value at a member that missed the delete, and request ids for the key refer to that version. |
 
 use alloc::string::String;

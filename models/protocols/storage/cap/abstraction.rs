@@ -13,7 +13,7 @@ use quorate_proofs::{Refinement, Value, pair};
 use quorate_storage::cap::{
     self, Call, Cap, Effect, Epoch, Event, Goal, Message, Pending, Setting,
 };
-use quorate_values::kv::{Operation, Reply, Seen};
+use quorate_values::kv::{Operation, Reply};
 
 use crate::store::abstraction::{
     Answer, Key, KeyPaxos, Member, Owner, Phase, Request, Role, Round, Rules, SPECIFICATION, Said,
@@ -211,19 +211,7 @@ fn due_reply(pending: &Pending) -> Option<Reply> {
     match &pending.goal {
         Goal::Put(_) => Some(Reply::Done),
         Goal::Get => Some(Reply::Value(version.value.clone())),
-        Goal::Apply(_) => pending.reply.clone(),
-        Goal::Once {
-            request_id: id,
-            operation,
-        } => {
-            let time = version.tag.time();
-            let seen = version.sessions.look(&id.client, *id, operation, time);
-            Some(match seen {
-                Seen::Done(reply) => reply.clone(),
-                Seen::Conflict => Reply::Conflict,
-                Seen::Forgotten | Seen::Fresh => Reply::Forgotten,
-            })
-        }
+        Goal::Once { .. } | Goal::Apply(_) => pending.reply.clone(),
     }
 }
 

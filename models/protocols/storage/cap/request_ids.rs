@@ -3,6 +3,7 @@
 
 use quorate_checker::prefix::{N0, client_calls};
 use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Setting, Timer};
+use quorate_storage::expired::Expired;
 use quorate_values::kv::{self, Reply, RequestId};
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
@@ -16,8 +17,9 @@ use crate::kv::{
 };
 use crate::prelude::*;
 
-/// A command that was new when it reached the leader is executed, however many others go first.
-const WAITING: &str = "a waiting command is not forgotten";
+/// Under one leader, a new command is executed, however many others have written its key since its
+/// request id was chosen.
+const STAYS_NEW: &str = "a new command is not forgotten";
 const OUTLASTED: &str = "a command is executed after the records of its time have expired";
 
 /// The commands of clients, and their replies.
@@ -145,20 +147,27 @@ pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-/// Three increments wait at a node that keeps the record of one client.
-fn waiting(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
-    world(2, 1, &[&[Increment], &[Increment], &[Increment]], make)
-        .always(observed(WAITING), |seen| !seen.ghost.0.forgotten)
-        .begins_after(&[0, 1, 2].map(|client| client_calls(client, N0)))
+/// Three clients increment at one node, which keeps the record of one client. All have chosen their
+/// request ids before the first write.
+fn new_commands(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
+    let setting = Setting::Leader {
+        claims_max: 1,
+        clients_max: 1,
+    };
+    let mut world = without_clients(machines(2, setting, make));
+    let mut call_ids = 0;
+    for client in 0..3 {
+        world = world.client_at(N0, script(client, &[Increment], &mut call_ids));
+    }
+    world.always(observed(STAYS_NEW), |seen| !seen.ghost.0.forgotten)
 }
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            waiting(&Variant::correct)
-                .named("cp-waiting-commands")
-                .describe("CP: two nodes that keep the record of one client; three increments wait")
-                .never(kind!(call Call::Command))
+            new_commands(&Variant::correct)
+                .named("cp-new-commands")
+                .describe("CP: two nodes that keep the record of one client; three increment at n0")
                 .never(kind!(fire Timer::Retry))
         }),
         Check::holds(|| {
@@ -259,10 +268,16 @@ pub(super) fn bugs() -> Vec<Check> {
             .named("cp-expired-session-accepted")
             .describe("a client whose record is forgotten counts as a new one")
         }),
-        Check::violates(WAITING, || {
-            waiting(&with(Bug::IdsExpireInQueue))
+        Check::violates(STAYS_NEW, || {
+            new_commands(&with(Bug::IdsExpireInQueue))
+                .begins_after(&[0, 1, 2].map(|client| client_calls(client, N0)))
                 .named("cp-ids-expire-in-queue")
                 .describe("a request id expires while its command waits for a majority")
+        }),
+        Check::violates(STAYS_NEW, || {
+            new_commands(&with(Bug::IdsExpireUnused))
+                .named("cp-ids-expire-unused")
+                .describe("a request id expires before its command reaches the leader")
         }),
     ]
 }
@@ -275,6 +290,7 @@ enum Bug {
     RetryAnsweredLocally,
     ExpiredSessionAccepted,
     IdsExpireInQueue,
+    IdsExpireUnused,
 }
 
 impl Modification<Cap> for Bug {
@@ -337,12 +353,11 @@ impl Modification<Cap> for Bug {
         state: &mut State<Cap>,
         mut outputs: Vec<Output<Cap>>,
     ) -> Vec<Output<Cap>> {
-        if *self == Self::IdsExpireInQueue {
-            for number in state.volatile.pending.clone().keys() {
-                if let Some(pending) = state.volatile.pending.get_mut(number) {
-                    pending.new_until = 0;
-                }
-            }
+        let volatile = &mut state.volatile;
+        if *self == Self::IdsExpireInQueue
+            || (*self == Self::IdsExpireUnused && volatile.pending.is_empty())
+        {
+            volatile.expired = Expired::default();
         }
         let known = state.durable.version(KEY);
         if *self == Self::ExpiredSessionAccepted && known.sessions.forgotten() > 0 {

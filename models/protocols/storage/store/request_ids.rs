@@ -2,6 +2,7 @@
 //! between.
 
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, fire, pattern};
+use quorate_storage::expired::Expired;
 use quorate_storage::store::{
     Action, Call, Event, Message, Phase, Purpose, Role, Store, Timer, Work,
 };
@@ -14,8 +15,9 @@ use super::{Cluster, Model, THREE, TWO, correct, reduced, world};
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, ignore_conflict, without_expiry};
 use crate::prelude::*;
 
-/// A command that was new when it reached the leader is executed, however many others go first.
-const WAITING: &str = "a waiting command is not forgotten";
+/// Under one leader, a new command is executed, however many others have written its key since its
+/// request id was chosen.
+pub(super) const STAYS_NEW: &str = "a new command is not forgotten";
 const OUTLASTED: &str = "a command is executed after the records of its time have expired";
 const GROUPED: &str = "two increments become one version";
 
@@ -25,32 +27,31 @@ const ONE_TERM: Cluster = Cluster { terms: 1, ..TWO };
 /// the client's last request id and reply, by which a retry is recognized.
 const ONE_RECORD: Cluster = Cluster { clients: 1, ..TWO };
 
-/// Three increments wait at a leader that keeps the record of one client.
-fn waiting(make: Make<'_, Store>) -> Model {
+/// Three clients increment under one leader, which keeps the record of one client. All have chosen
+/// their request ids before the first write, and the first `waiting` of them have already called.
+fn new_commands(waiting: usize, make: Make<'_, Store>) -> Model {
+    let mut prefix = vec![
+        fire(N0, pattern!(Timer::Election)),
+        deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+        deliver(N1, N0, pattern!(Message::Vote { .. })),
+    ];
+    prefix.extend((0..waiting).map(|client| client_calls(client, N0)));
     let cluster = Cluster {
         terms: 1,
         ..ONE_RECORD
     };
     world(cluster, &[&[Increment], &[Increment], &[Increment]], make)
-        .always(observed(WAITING), |seen| !seen.ghost.clients.forgotten)
-        .begins_after(&[
-            fire(N0, pattern!(Timer::Election)),
-            deliver(N0, N1, pattern!(Message::RequestVote { .. })),
-            deliver(N1, N0, pattern!(Message::Vote { .. })),
-            client_calls(0, N0),
-            client_calls(1, N0),
-            client_calls(2, N0),
-        ])
+        .always(observed(STAYS_NEW), |seen| !seen.ghost.clients.forgotten)
+        .begins_after(&prefix)
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            waiting(&Variant::correct)
-                .named("waiting-commands")
-                .describe("two members keep the record of one client; three increments wait")
-                .never(kind!(call Call::Command))
+            new_commands(0, &Variant::correct)
+                .named("new-commands")
+                .describe("two members keep the record of one client; three increment in one term")
                 .never(kind!(fire Timer::Election))
                 .never(kind!(fire Timer::Heartbeat))
                 .never(kind!(deliver Message::RequestVote))
@@ -166,10 +167,15 @@ pub(super) fn bugs() -> Vec<Check> {
             )
             .describe("a client whose record is forgotten counts as a new one")
         }),
-        Check::violates(WAITING, || {
-            waiting(&with(Bug::IdsExpireInQueue))
+        Check::violates(STAYS_NEW, || {
+            new_commands(3, &with(Bug::IdsExpireInQueue))
                 .named(&name_of(Bug::IdsExpireInQueue))
                 .describe("a request id expires while its command waits at the leader")
+        }),
+        Check::violates(STAYS_NEW, || {
+            new_commands(0, &with(Bug::IdsExpireUnused))
+                .named(&name_of(Bug::IdsExpireUnused))
+                .describe("a request id expires before its command reaches the leader")
         }),
     ]
 }
@@ -182,6 +188,7 @@ enum Bug {
     FinishesWithoutRecords,
     ExpiredSessionAccepted,
     IdsExpireInQueue,
+    IdsExpireUnused,
 }
 
 impl Modification<Store> for Bug {
@@ -211,18 +218,11 @@ impl Modification<Store> for Bug {
         state: &mut State<Store>,
         mut outputs: Vec<Output<Store>>,
     ) -> Vec<Output<Store>> {
-        if *self == Self::IdsExpireInQueue
-            && let Role::Leader(leader) = &mut state.volatile.role
-            && let Some(work) = leader.work.get_mut(&"x".into())
+        if let Role::Leader(leader) = &mut state.volatile.role
+            && (*self == Self::IdsExpireInQueue
+                || (*self == Self::IdsExpireUnused && leader.work.is_empty()))
         {
-            // Every client of this world chose its id before the first write.
-            let as_sent = work.requests.iter().cloned().map(|mut request| {
-                if let Action::Once { request_id, .. } = &mut request.action {
-                    request_id.since = 0;
-                }
-                request
-            });
-            work.requests = as_sent.collect();
+            leader.expired = Expired::default();
         }
         let dropped: Vec<String> = match &state.volatile.role {
             Role::Leader(leader) => (leader.work.iter())
@@ -280,7 +280,8 @@ impl Bug {
             Self::NoRequestIds
             | Self::IdConflictIgnored
             | Self::ExpiredSessionAccepted
-            | Self::IdsExpireInQueue => false,
+            | Self::IdsExpireInQueue
+            | Self::IdsExpireUnused => false,
         }
     }
 }

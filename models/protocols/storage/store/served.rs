@@ -15,13 +15,14 @@ use super::history::History;
 use super::properties::{
     DECIDED, FENCED_CALLED, FINISHED, MISMATCHED, SEEN, SERVES, finishes, has_leader, invariants,
 };
+use super::request_ids::STAYS_NEW;
 use super::rules::{
     catches_up, has_its_timers, ignores_invalid_messages, is_busy_when_full,
     recovers_before_it_writes, refuses_exactly, tells_outcomes,
 };
 use super::script;
 use super::script::Op::{Get, Increment, Put, Retry, Swap};
-use crate::kv::{FORGOTTEN, RETRIED};
+use crate::kv::RETRIED;
 use crate::prelude::*;
 use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS};
 
@@ -307,7 +308,7 @@ fn small_worlds() -> Vec<Check> {
                     NodeId(1),
                     increments.chain(script(0, &[Put("A")], &mut (10..))),
                 )
-                .sometimes(observed(FORGOTTEN), |seen| seen.ghost.clients.forgotten)
+                .always(observed(STAYS_NEW), |seen| !seen.ghost.clients.forgotten)
                 .named("served-expiry")
                 .describe(
                     "as served, with the record of one client: two members, after the election of \

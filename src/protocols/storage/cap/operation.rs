@@ -9,6 +9,7 @@ use super::{
     Cap, Effect, Epoch, Event, Goal, Level, Message, Operation, Pending, Phase, Refusal, Setting,
     Timer, Version, Volatile,
 };
+use crate::expired::{EXPIRED_MIN, Expired};
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 use quorate_values::kv::{self, Record, Records, Reply, RequestId, Seen};
 
@@ -97,6 +98,8 @@ impl Cap {
         if state.durable.epoch < epoch {
             state.durable.epoch = epoch;
             state.volatile.role = Role::Follower;
+            // The new leader will expire records that this node does not see.
+            state.volatile.expired = Expired::default();
         }
         state.durable.epoch == epoch
     }
@@ -216,7 +219,6 @@ impl Cap {
             value,
             sessions,
         } = pending.version.clone();
-        let base = pending.version.clone();
         let mut stored = match (&pending.goal, self.setting) {
             // Every member has the initial version or a newer one, so nothing needs storing.
             (Goal::Get, _) if tag.stamp.is_none() => self.members,
@@ -248,8 +250,10 @@ impl Cap {
                 },
                 _,
             ) => {
-                let request_id = renewed(*request_id, pending.new_until);
-                let done = self.once(durable.time, (value, sessions), request_id, operation);
+                let (content, expired) = ((value, sessions), &mut volatile.expired);
+                let (reply, done) =
+                    self.once(durable.time, content, expired, *request_id, operation);
+                pending.reply = Some(reply);
                 let known = tag.epoch == durable.epoch && tag.stamp.is_some();
                 pending.version = match done {
                     // Nothing was executed, and the version is from this epoch. Storing it again
@@ -268,40 +272,44 @@ impl Cap {
             stored.insert(self.me);
         }
         pending.phase = Phase::Store { stored };
-        let forgotten = pending.version.sessions.forgotten();
-        if base.sessions.forgotten() < forgotten {
-            let key = pending.key.clone();
-            renew_request_ids(volatile, &key, &base, forgotten);
-        }
         if !self.end_store(state, number, out) {
             self.send(state, number, out);
         }
     }
 
-    /// Executes a command on a key's value and records its reply. Returns `Ok` with the new
-    /// content, or `Err` with the unchanged content if the command was executed before or must not
-    /// be executed.
+    /// Executes a command on a key's value and records its reply. Returns the reply, and
+    /// either `Ok` with the new content, or `Err` with the unchanged content if the command was
+    /// executed before or must not be executed.
     fn once(
         &self,
         time: u64,
-        (value, mut sessions): Content,
+        (value, before): Content,
+        expired: &mut Expired,
         request_id: RequestId,
         operation: &kv::Operation,
-    ) -> Result<Content, Content> {
-        let client = request_id.client;
+    ) -> (Reply, Result<Content, Content>) {
         let moment = time.saturating_add(1);
-        if sessions.look(&client, request_id, operation, moment) != Seen::Fresh {
-            return Err((value, sessions));
+        let settled = match expired.look(&before, request_id, operation, moment) {
+            Seen::Done(reply) => Some(reply.clone()),
+            Seen::Conflict => Some(Reply::Conflict),
+            Seen::Forgotten => Some(Reply::Forgotten),
+            Seen::Fresh => None,
+        };
+        if let Some(reply) = settled {
+            return (reply, Err((value, before)));
         }
         let (value, reply) = operation.apply(value.as_ref());
         let last = Record {
             serial: request_id.serial,
             digest: operation.digest(),
-            reply,
+            reply: reply.clone(),
             moment,
         };
-        sessions.record(client, last, self.clients_max() as usize);
-        Ok((value, sessions))
+        let mut sessions = before.clone();
+        sessions.record(request_id.client, last, self.clients_max() as usize);
+        // Every later version of the key in this epoch builds on this one.
+        expired.note(operation.key(), &before, &sessions, EXPIRED_MIN);
+        (reply, Ok((value, sessions)))
     }
 
     /// Counts the acknowledgement of a member.
@@ -340,7 +348,7 @@ impl Cap {
         let tag = pending.version.tag;
         out.emit(match &pending.goal {
             Goal::Put(_) => Event::Done { call_id, tag },
-            Goal::Apply(_) => Event::Replied {
+            Goal::Once { .. } | Goal::Apply(_) => Event::Replied {
                 call_id,
                 tag,
                 reply: pending.reply.clone().unwrap_or(Reply::Forgotten),
@@ -350,23 +358,6 @@ impl Cap {
                 tag,
                 value: pending.version.value.clone(),
             },
-            Goal::Once {
-                request_id,
-                operation,
-            } => {
-                let sessions = &pending.version.sessions;
-                let seen = sessions.look(&request_id.client, *request_id, operation, tag.time());
-                let reply = match seen {
-                    Seen::Done(reply) => reply.clone(),
-                    Seen::Conflict => Reply::Conflict,
-                    Seen::Forgotten | Seen::Fresh => Reply::Forgotten,
-                };
-                Event::Replied {
-                    call_id,
-                    tag,
-                    reply,
-                }
-            }
         });
         Self::end(state, number, out);
         true
@@ -536,7 +527,6 @@ impl Pending {
             },
             version: Version::default(),
             reply: None,
-            new_until: 0,
         }
     }
 
@@ -548,46 +538,6 @@ impl Pending {
                 Effect::Unknown
             }
             (Goal::Get, _) | (_, Phase::Query { .. }) => Effect::None,
-        }
-    }
-}
-
-/// The request id of a command that is known not to have been executed up to `new_until`.
-fn renewed(request_id: RequestId, new_until: u64) -> RequestId {
-    let since = request_id.since.max(new_until);
-    RequestId {
-        since,
-        ..request_id
-    }
-}
-
-/// Keeps the waiting commands of a key executable, although the successor of its version `base` has
-/// expired the completion records up to `forgotten`. Every later version of the key in this epoch
-/// builds on `base`, so a command that is new in `base` is new up to its time.
-fn renew_request_ids(volatile: &mut Volatile, key: &str, base: &Version, forgotten: u64) {
-    let time = base.tag.time();
-    let is_due = |pending: &Pending| {
-        let (
-            Goal::Once {
-                request_id,
-                operation,
-            },
-            Phase::Query { .. },
-        ) = (&pending.goal, pending.phase)
-        else {
-            return false;
-        };
-        let id = renewed(*request_id, pending.new_until);
-        pending.key == key
-            && id.since < forgotten
-            && base
-                .sessions
-                .look(&id.client, id, operation, time.saturating_add(1))
-                == Seen::Fresh
-    };
-    for (number, _) in volatile.pending.clone().iter().filter(|(_, it)| is_due(it)) {
-        if let Some(pending) = volatile.pending.get_mut(number) {
-            pending.new_until = time;
         }
     }
 }

@@ -346,9 +346,9 @@ fn inner(state: &State<Server>) -> State<Store> {
     State { durable, volatile }
 }
 
-/// Sends a key's record to a member whose request id is based on so old a version that the command
-/// will be refused. Without the record, that member would keep choosing expired ids until the key's
-/// next write.
+/// Sends a key's record to a member whose request id is older than the key's completion records. A
+/// leader that has not seen those records expire refuses the command. Without the record, a stale
+/// member would keep choosing such ids until the key's next write.
 fn catch_up(durable: &Durable, to: NodeId, call: &Call, out: &mut Outbox<Server>) {
     if let Call::Command {
         request_id,

@@ -9,6 +9,7 @@ use super::{
     Event, KEYS_MAX, Leader, Message, Phase, Purpose, Record, Refusal, Request, Role, Status,
     Store, Term, Timer, Work, Write,
 };
+use crate::expired::EXPIRED_MIN;
 use quorate_machine::{NodeId, NodeSet, Outbox, Seq, State};
 
 impl Store {
@@ -71,7 +72,10 @@ impl Store {
         let is_known = own.is_some_and(|record| {
             (record.term, record.status) == (state.durable.term, Status::Committed)
         });
-        if is_known && let (answers, Some(write)) = work.execute(own, self.clients_max) {
+        if is_known
+            && let Some(leader) = leader(state)
+            && let (answers, Some(write)) = work.execute(own, &leader.expired, self.clients_max)
+        {
             work.answers = answers;
             return self.prepare(state, key, work, write, Purpose::Request, out);
         }
@@ -90,8 +94,12 @@ impl Store {
         purpose: Purpose,
         out: &mut Outbox<Self>,
     ) {
-        if let (Purpose::Request, Some(current)) = (purpose, state.durable.records.get(key)) {
-            work.renew_request_ids(current, &write);
+        // If this write is not decided, the term ends, and the leader's expired records with it.
+        if purpose == Purpose::Request
+            && let Some(current) = state.durable.records.get(key)
+            && let Role::Leader(Leader { expired, .. }) = &mut state.volatile.role
+        {
+            expired.note(key, &current.sessions, &write.sessions, EXPIRED_MIN);
         }
         let record = Record::prepared(state.durable.term, write);
         state.durable.records.insert(key.clone(), record);
@@ -234,10 +242,12 @@ impl Store {
     /// Answers the group, or starts its write. The key's record is decided, and a majority has
     /// confirmed the term since the group's requests arrived.
     fn answer(&self, state: &mut State<Self>, key: &String, out: &mut Outbox<Self>) {
-        let Some(work) = leader(state).and_then(|leader| leader.work.get(key)) else {
+        let Some((work, expired)) =
+            leader(state).and_then(|leader| Some((leader.work.get(key)?, &leader.expired)))
+        else {
             return;
         };
-        match work.execute(state.durable.records.get(key), self.clients_max) {
+        match work.execute(state.durable.records.get(key), expired, self.clients_max) {
             (answers, Some(write)) => {
                 let work = Work {
                     answers,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::too_long;
 use super::{COMMANDS_MAX, Event, REQUESTS_MAX, Record, Reply, Status, Store, Term, Write};
+use crate::expired::Expired;
 use quorate_machine::{CallId, Map, NodeSet, Seq};
 use quorate_values::kv::{self, Operation, Records, RequestId, Seen};
 
@@ -17,6 +18,8 @@ pub struct Leader {
     pub next: u64,
     /// Pending work by key.
     pub work: Map<String, Work>,
+    /// The completion records that the writes of this term have expired.
+    pub expired: Expired,
 }
 
 /// Pending requests of one key.
@@ -110,6 +113,7 @@ impl Work {
     pub(super) fn execute(
         &self,
         current: Option<&Record>,
+        expired: &Expired,
         clients_max: u32,
     ) -> (Vec<Event>, Option<Write>) {
         let mut write = Write {
@@ -120,37 +124,11 @@ impl Work {
         let mut has_written = false;
         let mut answers = Vec::new();
         for request in self.requests.iter().take(self.group) {
-            let (answer, writes) = request.execute(&mut write, clients_max);
+            let (answer, writes) = request.execute(&mut write, expired, clients_max);
             answers.push(answer);
             has_written |= writes;
         }
         (answers, has_written.then_some(write))
-    }
-
-    /// Keeps the waiting commands executable although `write` expires completion records. A command
-    /// that the decided record `current` shows to be new was not executed up to that version, which
-    /// is all that [`RequestId::since`] says.
-    pub(super) fn renew_request_ids(&mut self, current: &Record, write: &Write) {
-        let forgotten = write.sessions.forgotten();
-        if forgotten == current.sessions.forgotten() {
-            return;
-        }
-        let renewed = self.requests.iter().cloned().map(|mut request| {
-            if let Action::Once {
-                request_id: id,
-                operation,
-            } = &mut request.action
-                && id.since < forgotten
-                && current
-                    .sessions
-                    .look(&id.client, *id, operation, write.version)
-                    == Seen::Fresh
-            {
-                id.since = current.version;
-            }
-            request
-        });
-        self.requests = renewed.collect();
     }
 }
 
@@ -163,7 +141,7 @@ impl Request {
     /// Executes the request on the key's next version. Returns the answer, and whether that version
     /// must be written. A new command with a request id always writes, even if it leaves the value
     /// unchanged, because the write records the reply for retries.
-    fn execute(&self, next: &mut Write, clients_max: u32) -> (Event, bool) {
+    fn execute(&self, next: &mut Write, expired: &Expired, clients_max: u32) -> (Event, bool) {
         let call_id = self.call_id;
         let replied = |reply| Event::Replied { call_id, reply };
         match &self.action {
@@ -190,7 +168,7 @@ impl Request {
                 request_id: id,
                 operation,
             } => {
-                match next.sessions.look(&id.client, *id, operation, next.version) {
+                match expired.look(&next.sessions, *id, operation, next.version) {
                     Seen::Done(reply) => return (replied(reply.clone()), false),
                     Seen::Conflict => return (replied(Reply::Conflict), false),
                     Seen::Forgotten => return (replied(Reply::Forgotten), false),

@@ -17,6 +17,7 @@ use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::cap::{
     Call, Cap, Effect, Event, KEY_BYTES_MAX, Refusal, Role, Setting, Timeouts, VALUE_BYTES_MAX,
 };
+use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::kv::Operation;
@@ -197,6 +198,7 @@ impl Health for Cap {
         std::vec![
             Stored::freed("pending_operations", volatile.pending.len()),
             Stored::at_most("anti_entropy_positions", volatile.spread.len(), peers),
+            Stored::at_most("expired_records", volatile.expired.len(), 2 * EXPIRED_MIN),
             Stored::per_key("completion_records", completions.sum()),
             Stored::per_key("tombstones", tombstones.count()),
         ]

@@ -17,6 +17,7 @@ use crate::served::{
 use crate::settings::Cluster;
 use crate::settings::profile::{Deduplication, Profile};
 use quorate_machine::{CallId, NodeId, NodeSet, State};
+use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::storage::store::server::{SLOTS, Server};
 use quorate_protocols::storage::store::{Call, Event, Message, Refusal, Role, Status};
@@ -221,9 +222,12 @@ impl Health for Server {
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {
         let volatile = &state.volatile;
-        let queued = match &volatile.role {
-            Role::Leader(leader) => leader.work.values().map(|work| work.requests.len()).sum(),
-            Role::Follower { .. } | Role::Candidate { .. } => 0,
+        let (queued, expired) = match &volatile.role {
+            Role::Leader(leader) => {
+                let queues = leader.work.values().map(|work| work.requests.len());
+                (queues.sum(), leader.expired.len())
+            }
+            Role::Follower { .. } | Role::Candidate { .. } => (0, 0),
         };
         let records = || state.durable.records.values();
         let tombstones = records().filter(|record| record.value.is_none());
@@ -235,6 +239,7 @@ impl Health for Server {
             Stored::freed("forwarded_calls", volatile.pending.len()),
             Stored::at_most("slot_serials", volatile.serials.len(), slots),
             Stored::at_most("slot_answers", volatile.slots.len(), slots_of_others),
+            Stored::at_most("expired_records", expired, 2 * EXPIRED_MIN),
             Stored::per_key("completion_records", completions.sum()),
             Stored::per_key("tombstones", tombstones.count()),
         ]

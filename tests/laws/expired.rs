@@ -1,0 +1,57 @@
+//! The completion records that a leader keeps after their keys have expired them.
+
+use std::collections::BTreeMap;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use quorate_protocols::storage::expired::Expired;
+use quorate_protocols::values::kv::{Operation, Record, Records, Reply, RequestId, Seen};
+
+const KEYS: [&str; 2] = ["x", "y"];
+
+proptest! {
+    /// Each step names a request id by its key, client and serial number. The first such step only
+    /// takes the id, and the later ones send its command. So ids grow old, and are used in any
+    /// order. No command takes effect twice, and the memory is bounded. A command is forgotten only
+    /// if its client has sent a later one, or if a whole generation of records has expired since.
+    #[test]
+    fn a_leader_tells_new_commands_from_retries_in_bounded_memory(
+        clients_max in 0..3_usize,
+        generation_max in 1..8_usize,
+        steps in vec((0..2_usize, 0..5_u64, 0..3_u64), 0..200),
+    ) {
+        let mut expired = Expired::default();
+        let mut kept = KEYS.map(|_| Records::<u64>::default());
+        let mut taken = BTreeMap::new();
+        let mut executed = BTreeMap::new();
+        for step @ (key, client, serial) in steps {
+            let last = executed.len() as u64;
+            let Some(&since) = taken.get(&step) else {
+                taken.insert(step, last);
+                continue;
+            };
+            let id = RequestId { client, serial, since };
+            let operation = Operation::Delete { key: KEYS[key].into() };
+            let moment = last + 1;
+            match expired.look(&kept[key], id, &operation, moment) {
+                Seen::Fresh => {
+                    let reply = Reply::Value(Some(moment.to_string()));
+                    prop_assert!(executed.insert(step, reply.clone()).is_none(), "only once");
+                    let before = kept[key].clone();
+                    let record = Record { serial, digest: operation.digest(), reply, moment };
+                    kept[key].record(client, record, clients_max);
+                    expired.note(KEYS[key], &before, &kept[key], generation_max);
+                }
+                Seen::Done(reply) => prop_assert_eq!(executed.get(&step), Some(reply)),
+                Seen::Conflict => prop_assert!(false, "each id has one command"),
+                Seen::Forgotten => {
+                    let mut later = executed.range(step..=(key, client, u64::MAX));
+                    let is_superseded = later.any(|(other, _)| *other != step);
+                    let is_old = last - since > generation_max as u64;
+                    prop_assert!(is_superseded || is_old || clients_max == 0);
+                }
+            }
+            prop_assert!(expired.len() <= 2 * generation_max);
+        }
+    }
+}
