@@ -125,7 +125,9 @@ fn constraint(action: &Action) -> Option<String> {
         | Action::Crash(_)
         | Action::Cut(_)
         | Action::Forge(_)
-        | Action::Reset { .. } => None,
+        | Action::Reset { .. }
+        | Action::Disconnect(..) => None,
+        Action::Choosing { action, .. } => constraint(action),
     }
 }
 
