@@ -494,7 +494,8 @@ fn execute(node: &mut Replica, commit: usize) {
         let Request { client, number, .. } = *request;
         let reply = request.operation.execute(store);
         log.commit += 1;
-        (node.volatile.client_table).insert(client, (number, reply.clone()));
+        let client_table = &mut node.volatile.client_table;
+        client_table.insert(client, (number, reply.clone()));
         if leads(node) {
             deliver(node, client, Message::Reply { number, reply });
         }
