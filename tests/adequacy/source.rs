@@ -43,7 +43,7 @@ pub struct Source {
 }
 
 pub struct Function {
-    /// The file, the type and the function, as in `consensus/raft.rs Raft::new`.
+    /// The file, the type and the function, as in `consensus/raft.rs Raft::boot`.
     pub name: String,
     pub lines: RangeInclusive<usize>,
 }

@@ -56,6 +56,41 @@ impl<A: Application> Raft<A> {
         out.set_timer(Timer::election(doublings));
     }
 
+    /// Restarts the election timer after it has fired, for the election that may begin now.
+    pub(super) fn restart_election_timer(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        // Pre-votes that arrive late also count for the next attempt, which asks for the same term.
+        // So repeated attempts can use the shortest timeout, and the node soon notices when a
+        // partition heals.
+        let is_repeated = matches!(state.volatile.role, Role::PreCandidate { .. });
+        let doublings = if self.may_campaign(state) && !is_repeated {
+            self.doublings(state.durable.term.next(), state.durable.log.last())
+        } else {
+            0
+        };
+        Self::set_election_timer(state, doublings, out);
+    }
+
+    /// Gives a new candidate the whole of its timeout, if earlier elections have failed. The
+    /// pre-votes may have used up most of it.
+    pub(super) fn lengthen_election_timer(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let doublings = self.doublings(state.durable.term, state.durable.log.last());
+        if doublings > 0 {
+            Self::set_election_timer(state, doublings, out);
+        }
+    }
+
+    /// Cancels the election timer, whatever its length.
+    pub(super) fn cancel_election_timer(state: &mut State<Self>, out: &mut Outbox<Self>) {
+        out.cancel_timer(Timer::election(state.volatile.doublings));
+        state.volatile.doublings = 0;
+    }
+
+    /// Returns the number of quorum checks that the new leader of `term` may fail at first, if its
+    /// log ends at `last`. The first answers to its entries may take as long as its election did.
+    pub(super) fn grace_checks(&self, term: Term, last: Position) -> u32 {
+        factor(self.doublings(term, last)) - 1
+    }
+
     /// True if this node should refuse a pre-vote to `rival`, whose log ends at `last`. That is the
     /// case if this node is itself asking for pre-votes after a failed election, its log ends at
     /// the same position, and it has the lower id.
@@ -71,7 +106,7 @@ impl<A: Application> Raft<A> {
         last: Position,
     ) -> bool {
         matches!(state.volatile.role, Role::PreCandidate { .. })
-            && 0 < state.volatile.doublings
+            && state.volatile.doublings > 0
             && self.me < rival
             && state.durable.log.last() == last
     }

@@ -53,7 +53,7 @@ impl<A: Application> Leader<A> {
             if let Some(progress) = self.progress.get_mut(&node)
                 && let Some(round) = &mut progress.catch_up
             {
-                round.has_kept_pace = round.target <= progress.matching;
+                round.has_kept_pace = progress.matching >= round.target;
                 round.target = commit;
             }
         }
@@ -65,9 +65,9 @@ impl<A: Application> Raft<A> {
     pub(super) fn has_caught_up(&self, progress: &Progress<A>, commit: Index) -> bool {
         match (self.leadership, progress.catch_up) {
             (Leadership::CheckQuorum, Some(round)) => {
-                round.has_kept_pace || round.target <= progress.matching
+                round.has_kept_pace || progress.matching >= round.target
             }
-            (Leadership::UntilDeposed, _) | (_, None) => commit <= progress.matching,
+            (Leadership::UntilDeposed, _) | (_, None) => progress.matching >= commit,
         }
     }
 }

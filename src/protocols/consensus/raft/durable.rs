@@ -11,14 +11,14 @@ use quorate_machine::NodeId;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Durable<A: Application = KeyValues> {
-    /// The latest term that this node has seen.
+    /// `currentTerm`: the latest term that this node has seen.
     pub term: Term,
-    /// The candidate that this node voted for in the current term.
+    /// `votedFor`: the candidate that this node voted for in the current term.
     pub vote: Option<NodeId>,
     /// The state after some committed entry (§7). The snapshot covers all compacted entries, and
     /// possibly some entries that are still in the log.
     pub snapshot: Snapshot<A>,
-    /// The entries that have not been compacted.
+    /// `log[]`: the entries that have not been compacted.
     pub log: Log<A>,
 }
 
@@ -61,7 +61,7 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
         // If the log has all entries between the two snapshots, recovery can rebuild the new
         // snapshot from the old one, so the journal need not store its content.
         let is_taken = is_another
-            && old.position.index < new.position.index
+            && new.position.index > old.position.index
             && self.log.base().index <= old.position.index
             && self.log.contains(new.position);
         if is_another && !is_taken {
@@ -87,7 +87,7 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
             let sessions = &new.store.sessions;
             // The limit matters only if sessions were dropped, and then the store has exactly as
             // many as the limit allows.
-            let forgets = old.store.sessions.forgotten() < sessions.forgotten();
+            let forgets = sessions.forgotten() > old.store.sessions.forgotten();
             let clients = forgets.then(|| u32::try_from(sessions.len()).ok());
             changes.push(Change::SnapshotTaken {
                 position: new.position,
@@ -123,7 +123,7 @@ impl<A: Application> Durable<A> {
         while index <= position.index
             && let Some(entry) = self.log.get(index)
         {
-            (snapshot.store).apply(index, &entry.command, clients_max);
+            snapshot.store.apply(index, &entry.command, clients_max);
             index = index.next();
         }
         snapshot.members = self.log.members_at(position.index).or(snapshot.members);

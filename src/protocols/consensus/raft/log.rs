@@ -81,7 +81,24 @@ fn varint(number: u64) -> usize {
     bits.div_ceil(7).max(1)
 }
 
+impl Term {
+    /// The next term. The last possible term has none, and is returned unchanged.
+    pub(super) fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+
+    /// The previous term, or 0 for term 0.
+    pub(super) fn previous(self) -> Self {
+        Self(self.0.saturating_sub(1))
+    }
+}
+
 impl Index {
+    /// The previous index, or 0 for index 0.
+    pub(super) fn previous(self) -> Self {
+        Self(self.0.saturating_sub(1))
+    }
+
     /// The next index.
     #[must_use]
     pub fn next(self) -> Self {
@@ -132,6 +149,24 @@ impl<A: Application> Log<A> {
         self.position(position.index) == Some(position)
     }
 
+    /// Compares the log after the index `previous` with `entries`. Returns the last index up to
+    /// which the two agree, and the rest of `entries`.
+    pub(super) fn skip_shared<'e>(
+        &self,
+        previous: Index,
+        mut entries: &'e [Entry<A>],
+    ) -> (Index, &'e [Entry<A>]) {
+        let mut last_shared = previous;
+        while let [entry, rest @ ..] = entries
+            && let Some(present) = self.get(last_shared.next())
+            && present.term == entry.term
+        {
+            last_shared = last_shared.next();
+            entries = rest;
+        }
+        (last_shared, entries)
+    }
+
     /// Returns the position of the last compacted entry. The log holds the entries after it.
     pub fn base(&self) -> Position {
         self.base
@@ -152,7 +187,7 @@ impl<A: Application> Log<A> {
         let mut batch = Vec::new();
         for entry in self.entries.suffix(offset).take(limit as usize) {
             bytes += entry.bytes();
-            if bytes_max as usize <= bytes && !batch.is_empty() {
+            if bytes >= bytes_max as usize && !batch.is_empty() {
                 break;
             }
             batch.push(entry.clone());
@@ -241,10 +276,10 @@ impl<A: Application> Log<A> {
         let mut bytes = 0;
         while let Some(entry) = self.get(base) {
             bytes += bytes_of(entry);
-            if bytes_max < bytes {
+            if bytes > bytes_max {
                 break;
             }
-            base = Index(base.0 - 1);
+            base = base.previous();
         }
         base
     }

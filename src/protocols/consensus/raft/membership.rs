@@ -35,7 +35,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Application, Command, Durable, Event, Index, MemberChanges, Progress, Raft, Refusal, Role,
+    Application, Command, Durable, Entry, Event, Index, Leading, MemberChanges, Message, Progress,
+    Raft, Refusal, Role, Term, Volatile,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 
@@ -90,7 +91,7 @@ impl Membership {
     /// True if `nodes` contains a majority of the voters. During joint consensus, `nodes` must also
     /// contain a majority of the old voters.
     pub fn is_quorum(&self, nodes: NodeSet) -> bool {
-        let majority = |of: NodeSet| of.majority() <= nodes.intersection(of).len();
+        let majority = |of: NodeSet| nodes.intersection(of).len() >= of.majority();
         majority(self.voters) && (!self.is_joint() || majority(self.outgoing))
     }
 
@@ -108,6 +109,13 @@ impl Membership {
     pub fn everyone(&self) -> NodeSet {
         self.voters.union(self.outgoing).union(self.learners)
     }
+
+    /// All voters and learners except `node`.
+    pub(super) fn everyone_but(&self, node: NodeId) -> NodeSet {
+        let mut others = self.everyone();
+        others.remove(node);
+        others
+    }
 }
 
 /// Prints the membership on one line, to keep states and traces readable.
@@ -124,7 +132,15 @@ impl fmt::Debug for Membership {
     }
 }
 
+// The membership that a node uses.
 impl<A: Application> Raft<A> {
+    /// True if messages from `node` are accepted. Only the initial members and the spares take
+    /// part. This node's current membership is not consulted, because it may be older than the
+    /// sender's (thesis §4.1).
+    pub(super) fn is_peer(&self, node: NodeId) -> bool {
+        node != self.me && self.members.union(self.spares).contains(node)
+    }
+
     /// Returns the membership in force at `index`. That is the latest one in the log up to `index`,
     /// or else the snapshot's, or else the initial one from the configuration.
     pub fn members_at(&self, durable: &Durable<A>, index: Index) -> CurrentMembership {
@@ -136,34 +152,60 @@ impl<A: Application> Raft<A> {
     }
 
     /// Restores the membership from the log and the snapshot.
-    pub(crate) fn reload_members(&self, state: &mut State<Self>) {
+    pub(super) fn reload_members(&self, state: &mut State<Self>) {
         state.volatile.members = self.members_at(&state.durable, state.durable.log.last().index);
     }
 
-    /// Switches to the membership of the entry at `index`, which takes effect as soon as it is in
-    /// the log (§6). A leader also adjusts the set of nodes that it replicates to.
-    pub(super) fn adopt_membership(
-        &self,
-        state: &mut State<Self>,
-        index: Index,
-        membership: Membership,
-    ) {
-        state.volatile.members = CurrentMembership { index, membership };
-        let Role::Leader(leader) = &mut state.volatile.role else {
-            return;
-        };
-        let mut others = membership.everyone();
-        others.remove(self.me);
-        leader.progress.retain(|node, _| others.contains(*node));
-        for node in others {
-            leader
-                .progress
-                .entry_or_insert_with(node, || Progress::new(index, leader.round));
+    /// Switches to the membership in `entry`, if it has one. A follower has just appended that
+    /// entry, and a membership takes effect as soon as it is in the log (§6).
+    pub(super) fn adopt_received_membership(state: &mut State<Self>, entry: &Entry<A>) {
+        if let Command::Members(membership) = entry.command {
+            let index = state.durable.log.last().index;
+            state.volatile.members = CurrentMembership { index, membership };
         }
-        leader.track_learners(membership.learners, index);
     }
 
-    /// Handles a call to change the membership.
+    /// Returns to the previous membership, if the entry of the current one has just been deleted.
+    pub(super) fn revert_deleted_membership(&self, state: &mut State<Self>) {
+        if state.volatile.members.index > state.durable.log.last().index {
+            self.reload_members(state);
+        }
+    }
+
+    /// True if this node is a voter, or was a voter before a membership change that it does not yet
+    /// know to be committed.
+    ///
+    /// A removed node may still be needed (thesis §4.2.2). Suppose that the leader of a two-node
+    /// cluster appends its own removal, and loses its leadership before the other node has that
+    /// entry. The other node needs the removed node's vote, and cannot get it with the shorter log.
+    /// So the removed node campaigns, without counting its own vote, commits the change and steps
+    /// down. A restart loses the commit index, so a removed node may campaign again. Pre-votes keep
+    /// it from disturbing the leader.
+    pub(super) fn may_campaign(&self, state: &State<Self>) -> bool {
+        let members = state.volatile.members;
+        let previous = || self.members_at(&state.durable, members.index.previous());
+        members.membership.has_voter(self.me)
+            || members.index > state.volatile.commit && previous().membership.has_voter(self.me)
+    }
+
+    /// Handles the election timeout of a node that may not campaign.
+    pub(super) fn wait_as_non_voter(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        // A learner that adopted the term of a failed election ignores the leader of the previous
+        // term. If stale messages are not answered, that leader would not learn of the higher term
+        // from this node, so this node announces the term.
+        let term = state.durable.term;
+        if !self.answers_stale() && term > Term(1) {
+            let mut peers = self.members.union(self.spares);
+            peers.remove(self.me);
+            out.broadcast(peers, &Message::Stale { term });
+        }
+        self.become_follower(state, None, out);
+    }
+}
+
+// Changing the membership.
+impl<A: Application> Raft<A> {
+    /// Handles a call to change the membership. The call is answered once the change is committed.
     pub(super) fn on_change(
         &self,
         state: &mut State<Self>,
@@ -171,71 +213,43 @@ impl<A: Application> Raft<A> {
         change: MemberChange,
         out: &mut Outbox<Self>,
     ) {
-        match self.changed(state, change) {
-            Ok(membership) => self.append_change(state, call_id, membership, out),
-            Err(refusal) => out.emit(Event::Refused { call_id, refusal }),
-        }
-    }
-
-    /// Appends a membership change that has been [checked](Raft::changed). The call is answered
-    /// once the change is committed.
-    pub(super) fn append_change(
-        &self,
-        state: &mut State<Self>,
-        call_id: CallId,
-        membership: Membership,
-        out: &mut Outbox<Self>,
-    ) {
-        let index = state.durable.log.last().index.next();
-        if let Role::Leader(leader) = &mut state.volatile.role {
-            leader.waiting.insert(index, call_id);
-        }
-        self.propose(state, Command::Members(membership), out);
-    }
-
-    /// Returns the membership that `change` would produce, or the reason to refuse the change now.
-    pub(super) fn changed(
-        &self,
-        state: &State<Self>,
-        change: MemberChange,
-    ) -> Result<Membership, Refusal> {
-        let Role::Leader(leader) = &state.volatile.role else {
-            return Err(Refusal::NotLeader);
+        let refuse = |refusal| Event::Refused { call_id, refusal };
+        let Some(mut leading) = self.leading(state) else {
+            return out.emit(refuse(Refusal::NotLeader));
         };
-        if self.changes == MemberChanges::Never {
-            return Err(Refusal::FixedMembers);
+        let membership = match leading.admit_change(change) {
+            Ok(membership) => membership,
+            Err(refusal) => return out.emit(refuse(refusal)),
+        };
+        leading.append_for_call(call_id, Command::Members(membership), out);
+        self.replicate(state, out);
+    }
+
+    /// Takes the next step once a membership change is committed (§6). After a joint membership,
+    /// the leader appends the new membership. A leader that is no longer a voter steps down.
+    pub(super) fn complete_change(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let Some(mut leading) = self.leading(state) else {
+            return;
+        };
+        let CurrentMembership { index, membership } = *leading.members;
+        if index > leading.commit || !leading.has_committed_in_term() {
+            return;
         }
-        if leader.transfer.is_some() {
-            return Err(Refusal::TransferUnderWay);
+        if membership.is_joint() {
+            // The call now waits for the second entry, which completes the change.
+            let waiting = &mut leading.leader.waiting;
+            if let Some(call_id) = waiting.remove(&index) {
+                waiting.insert(leading.log.last().index.next(), call_id);
+            }
+            let after = Membership {
+                outgoing: NodeSet::EMPTY,
+                ..membership
+            };
+            leading.append(Command::Members(after), out);
+            self.replicate(state, out);
+        } else if !membership.voters.contains(self.me) {
+            self.become_follower(state, None, out);
         }
-        if self.pending_max <= leader.waiting.len() {
-            return Err(Refusal::Busy);
-        }
-        let CurrentMembership { index, membership } = state.volatile.members;
-        let commit = state.volatile.commit;
-        // Thesis §4.1: one change at a time.
-        if commit < index || membership.is_joint() {
-            return Err(Refusal::ChangeUnderWay);
-        }
-        // A leader must commit an entry of its own term first. The module documentation shows how a
-        // committed entry could be lost otherwise.
-        let committed = state.durable.log.position(commit);
-        if committed.is_none_or(|position| position.term != state.durable.term) {
-            return Err(Refusal::NoCommitInTerm);
-        }
-        let after = self.after(membership, change).ok_or(Refusal::Invalid)?;
-        // Thesis §4.2.1: commits would wait for a new voter that is far behind.
-        if let MemberChange::Promote(learner) = change
-            && let Some(progress) = leader.progress.get(&learner)
-            && !self.has_caught_up(progress, commit)
-        {
-            return Err(Refusal::LearnerBehind {
-                learner,
-                matching: progress.matching,
-                commit,
-            });
-        }
-        Ok(after)
     }
 
     /// Applies `change` to the membership `before`. Returns `None` if the change is invalid.
@@ -272,34 +286,84 @@ impl<A: Application> Raft<A> {
         }
         Some(after)
     }
+}
 
-    /// Takes the next step once a membership change is committed (§6). After a joint membership,
-    /// the leader appends the new membership. A leader that is no longer a voter steps down.
-    pub(super) fn complete_change(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let CurrentMembership { index, membership } = state.volatile.members;
-        let log = &state.durable.log;
-        let commit = state.volatile.commit;
-        let last = log.last().index;
-        let Role::Leader(leader) = &mut state.volatile.role else {
+impl<A: Application> Leading<'_, A> {
+    /// Returns the membership that `change` would produce, or the reason to refuse the change now.
+    pub(super) fn admit_change(&self, change: MemberChange) -> Result<Membership, Refusal> {
+        if self.raft.changes == MemberChanges::Never {
+            return Err(Refusal::FixedMembers);
+        }
+        self.admit_call()?;
+        // Thesis §4.1: one change at a time.
+        let CurrentMembership { index, membership } = *self.members;
+        if index > self.commit || membership.is_joint() {
+            return Err(Refusal::ChangeUnderWay);
+        }
+        // The module documentation shows how a committed entry could be lost without this rule.
+        if !self.has_committed_in_term() {
+            return Err(Refusal::NoCommitInTerm);
+        }
+        let after = self.raft.after(membership, change);
+        let after = after.ok_or(Refusal::Invalid)?;
+        // Thesis §4.2.1: commits would wait for a new voter that is far behind.
+        if let MemberChange::Promote(learner) = change
+            && let Some(progress) = self.leader.progress.get(&learner)
+            && !self.raft.has_caught_up(progress, self.commit)
+        {
+            return Err(Refusal::LearnerBehind {
+                learner,
+                matching: progress.matching,
+                commit: self.commit,
+            });
+        }
+        Ok(after)
+    }
+
+    /// True if the leader has committed an entry of its own term.
+    fn has_committed_in_term(&self) -> bool {
+        let committed = self.log.position(self.commit);
+        committed.is_some_and(|position| position.term == self.term)
+    }
+
+    /// Switches to the membership in the entry that the leader has just appended, if that entry has
+    /// one (§6). The leader also adjusts the set of nodes that it replicates to.
+    pub(super) fn adopt_appended_membership(&mut self, out: &mut Outbox<Raft<A>>) {
+        let index = self.log.last().index;
+        let command = self.log.get(index).map(|entry| &entry.command);
+        let Some(&Command::Members(membership)) = command else {
             return;
         };
-        let committed = log.position(commit);
-        let own = committed.is_some_and(|position| position.term == state.durable.term);
-        if commit < index || !own {
-            return;
+        // Adding a node begins a new round, so that the leader can ignore the node's replies from
+        // before it was added.
+        let before = self.members.membership.everyone();
+        if !membership.everyone().is_subset(before) {
+            self.begin_round(out);
         }
-        if membership.is_joint() {
-            // The call now waits for the second entry, which completes the change.
-            if let Some(call_id) = leader.waiting.remove(&index) {
-                leader.waiting.insert(last.next(), call_id);
-            }
-            let after = Membership {
-                outgoing: NodeSet::EMPTY,
-                ..membership
-            };
-            self.propose(state, Command::Members(after), out);
-        } else if !membership.voters.contains(self.me) {
-            self.become_follower(state, None, out);
+        *self.members = CurrentMembership { index, membership };
+        let followers = self.followers();
+        let round = self.leader.round;
+        let progress = &mut self.leader.progress;
+        progress.retain(|node, _| followers.contains(*node));
+        for node in followers {
+            progress.entry_or_insert_with(node, || Progress::new(index, round));
         }
+        self.leader.track_learners(membership.learners, index);
+    }
+}
+
+impl<A: Application> Volatile<A> {
+    /// True if `message` is a follower's reply to a round from before this node, as the leader,
+    /// added the follower.
+    pub(super) fn precedes_joining(&self, from: NodeId, message: &Message<A>) -> bool {
+        if let Message::Appended { round, .. }
+        | Message::Conflict { round, .. }
+        | Message::Received { round, .. } = message
+            && let Role::Leader(leader) = &self.role
+            && let Some(progress) = leader.progress.get(&from)
+        {
+            return *round < progress.first_round;
+        }
+        false
     }
 }

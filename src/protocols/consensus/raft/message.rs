@@ -6,10 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{Application, Call, Chunk, Command, Entry, Index, KeyValues, Position, Term};
 
-/// A message between members. Raft's own messages carry a term; the forwarded calls of a server and
-/// their answers do not.
+/// A message between members. The paper's `candidateId` and `leaderId` are the message's sender.
+///
+/// A request carries the sender's current `term`, and a reply repeats the `term` of its request,
+/// unless the field says otherwise. The forwarded calls of a server and their answers have no term.
+/// A follower's reply also repeats the `round` of its request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
+#[expect(missing_docs, reason = "`term` and `round` are explained once, above")]
 pub enum Message<A: Application = KeyValues> {
     /// Asks whether the receiver would vote for the sender in the next term.
     RequestPreVote {
@@ -20,95 +24,75 @@ pub enum Message<A: Application = KeyValues> {
     },
     /// Grants a [`Message::RequestPreVote`]: the sender would vote for the receiver. A refusal has
     /// no message of its own.
-    PreVote {
-        /// The requested term.
-        term: Term,
-    },
+    PreVote { term: Term },
     /// From a candidate: asks for the receiver's vote in the candidate's term (§5.2).
     RequestVote {
-        /// The candidate's term.
         term: Term,
-        /// The last entry of the candidate's log.
+        /// `lastLogIndex` and `lastLogTerm`: the last entry of the candidate's log.
         last: Position,
     },
     /// Requests a vote for the target of a leadership transfer. The leader has given up its lease,
     /// so a follower may grant this vote even if it has promised the leader not to vote. This
     /// message is used only with leases.
     RequestVoteAsTransferee {
-        /// The candidate's term.
         term: Term,
         /// The last entry of the candidate's log.
         last: Position,
     },
-    /// Grants a vote.
-    Vote {
-        /// The term of the election.
-        term: Term,
-    },
+    /// Grants a vote: `voteGranted` is true. A refusal has no message of its own.
+    Vote { term: Term },
     /// Tells a node whose term is out of date about a higher term.
     Stale {
         /// The current term of the node that sends this message.
         term: Term,
     },
-    /// Replicates entries. Without entries it is a heartbeat.
+    /// From a leader: replicates entries (§5.3). Without entries it is a heartbeat (§5.2).
     AppendEntries {
-        /// The leader's term.
         term: Term,
-        /// The entry before the new ones, in the leader's log.
+        /// `prevLogIndex` and `prevLogTerm`: the entry before the new ones, in the leader's log.
         previous: Position,
-        /// The new entries.
+        /// `entries[]`: the entries to store.
         entries: Vec<Entry<A>>,
-        /// The leader's commit index.
+        /// `leaderCommit`: the leader's commit index.
         commit: Index,
         /// The number of the leader's current round of heartbeats, or 0 if it has not begun one.
         /// The reply repeats the number, which lets the leader confirm reads and leases.
         round: u64,
     },
-    /// Confirms that the follower's log matches the leader's up to an index.
+    /// Confirms that the follower's log matches the leader's up to an index: `success` is true.
     Appended {
-        /// The leader's term.
         term: Term,
         /// The last matching index.
         matching: Index,
-        /// The round of the message that this answers.
         round: u64,
     },
     /// Rejects an `AppendEntries`, because the follower's log does not contain its `previous`
-    /// entry.
+    /// entry: `success` is false.
     Conflict {
-        /// The leader's term.
         term: Term,
         /// The index of `previous` in the rejected message.
         at: Index,
-        /// The last entry at which the follower's log might still match (§5.3): see `hint` in
-        /// `replication.rs`.
+        /// The last entry at which the follower's log might still match (§5.3): see `hint.rs`.
         hint: Position,
-        /// The round of the message that this answers.
         round: u64,
     },
     /// Sends a chunk of a snapshot to a follower whose next entry is compacted (§7).
     InstallSnapshot {
-        /// The leader's term.
         term: Term,
         /// A part of the snapshot, with its offset and the last entry that the snapshot includes.
         chunk: Chunk<A>,
     },
     /// Reports how much of an incomplete snapshot the follower has.
     Received {
-        /// The leader's term.
         term: Term,
         /// The last entry that the snapshot includes.
         position: Position,
         /// The number of pieces (values and sessions) of the snapshot that the follower has.
         offset: u64,
-        /// The round of the message that this answers.
         round: u64,
     },
     /// Asks the receiver to campaign at once, to take over the leadership (thesis §3.10).
-    TimeoutNow {
-        /// The leader's term.
-        term: Term,
-    },
+    TimeoutNow { term: Term },
     /// Forwards a client's call to the leader: see [`super::server`]. Raft itself ignores this
     /// message.
     Forward(Call<A>),

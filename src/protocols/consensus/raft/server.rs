@@ -152,7 +152,7 @@ impl Machine for Server {
                 return self.run(state, out, |state, out| self.raft.on_call(state, call, out));
             }
         };
-        if self.raft.pending_max <= state.volatile.pending.len() {
+        if state.volatile.pending.len() >= self.raft.pending_max {
             let refusal = Refusal::Busy;
             return out.emit(Event::Refused { call_id, refusal });
         }
@@ -372,14 +372,9 @@ impl Server {
             operation,
         };
         let mut index = state.volatile.raft.commit.next();
-        while state
-            .durable
-            .log
-            .get(index)
-            .filter(|it| it.term < state.durable.term)?
-            .command
-            != command
-        {
+        let log = &state.durable.log;
+        let is_inherited = |entry: &&super::Entry<Keyspace>| entry.term < state.durable.term;
+        while log.get(index).filter(is_inherited)?.command != command {
             index = index.next();
         }
         Some(index)
@@ -429,7 +424,7 @@ impl Server {
         let mut inner = Outbox::default();
         handler(&mut raft, &mut inner);
         self.pass_on(&mut state.volatile, inner, out);
-        if self.snapshot_bytes <= state.volatile.applied_bytes {
+        if state.volatile.applied_bytes >= self.snapshot_bytes {
             self.compact(&mut raft);
         }
         state.durable = raft.durable;
@@ -474,7 +469,7 @@ impl Server {
         // If the entries after a follower's snapshot are compacted during the transfer, the
         // follower needs another snapshot. A larger store takes longer to send, so more entries
         // must be kept.
-        if log.base().index < base
+        if base > log.base().index
             && let Role::Leader(leader) = &state.volatile.raft.role
             && leader.progress.values().any(|it| it.is_catching_up)
         {

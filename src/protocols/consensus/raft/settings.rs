@@ -1,7 +1,137 @@
 //! The settings of a Raft cluster. All members must use the same settings, except where a setting
 //! says otherwise.
 
+use core::marker::PhantomData;
+
 use serde::{Deserialize, Serialize};
+
+use super::{Application, KeyValues, NO_WINDOW};
+use quorate_machine::{NodeId, NodeSet};
+use quorate_values::kv::CLIENTS_MAX;
+
+/// The value of [`Raft::pending_max`] in a deployment.
+pub const PENDING_MAX: usize = 1024;
+
+/// One member of the cluster, with its settings.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Raft<A: Application = KeyValues> {
+    /// The id of this node.
+    pub me: NodeId,
+    /// The initial voters. If the membership may change, this node need not be one of them.
+    pub members: NodeSet,
+    /// Nodes that may join later.
+    pub spares: NodeSet,
+    /// Whether a node asks for pre-votes before it raises its term (thesis §9.6). Without them, a
+    /// node that returns from a partition deposes a healthy leader.
+    pub elections: Elections,
+    /// Whether a new leader appends a no-op. Without one, the entries of earlier terms are not
+    /// committed until a client sends a command.
+    pub first_entry: FirstEntry,
+    /// Whether a leader steps down when no majority answers it (thesis §6.2).
+    pub leadership: Leadership,
+    /// The method for linearizable reads: through the log, by a round of heartbeats, or by a lease.
+    pub reads: Reads,
+    /// The maximum number of entries in one message. It must not be 0.
+    pub batch_entries_max: u32,
+    /// The maximum total size of the entries, or snapshot pieces, in one message, in bytes. An
+    /// entry or piece that exceeds this size is sent in a message of its own.
+    pub batch_bytes_max: u32,
+    /// Whether the leader waits for each acknowledgement, or keeps several messages in flight.
+    pub flow: Flow,
+    /// The number of bytes in flight to one follower, in entries or snapshot chunks, at which a
+    /// pipelining leader stops sending. It must not be 0. A follower receives about this much per
+    /// round trip.
+    ///
+    /// With a window, the leader also avoids retransmitting messages, since they may be long and
+    /// still in flight. [`NO_WINDOW`] turns off both behaviours, which suits messages that fit into
+    /// a datagram.
+    pub window_bytes_max: u32,
+    /// The policy for taking snapshots and compacting the log.
+    pub snapshots: Snapshots,
+    /// The store keeps the sessions of at least this many clients. The value must be the same at
+    /// all members, since it determines the content of the replicated state.
+    pub clients_max: u32,
+    /// The maximum number of commands in progress at the leader, which refuses further ones as
+    /// [busy](super::Refusal::Busy). The same limit applies separately to reads. It must not be 0.
+    pub pending_max: usize,
+    /// The permitted membership changes.
+    pub changes: MemberChanges,
+    /// The delays of the timers.
+    pub timeouts: Timeouts,
+    /// The number of times that the election timeout may double, once for each election that has
+    /// failed since the last entry of the log. With 0, no leader is elected if a round trip and two
+    /// flushes take longer than twice [`Timeouts::election_ms`].
+    pub election_doublings_max: u8,
+    /// Marks the type of the replicated state. Set this field to `PhantomData`.
+    pub application: PhantomData<A>,
+}
+
+impl<A: Application> Raft<A> {
+    /// Returns a member with the settings of a deployment, which takes a snapshot every
+    /// `snapshot_entries` entries.
+    ///
+    /// Its batches fit into a datagram and its timeouts are fixed, which suits a local network.
+    /// [`Raft::for_slow_links`] adds a window and growing election timeouts.
+    pub fn new(me: NodeId, members: NodeSet, snapshot_entries: u32) -> Self {
+        Self {
+            me,
+            members,
+            spares: NodeSet::EMPTY,
+            elections: Elections::PreVote,
+            first_entry: FirstEntry::NoOp,
+            leadership: Leadership::CheckQuorum,
+            reads: Reads::ReadIndex,
+            batch_entries_max: 256,
+            // A datagram has 1,200 bytes, of which the frame and the other fields take less
+            // than 120.
+            batch_bytes_max: 1080,
+            flow: Flow::Pipelined { messages_max: 8 },
+            window_bytes_max: NO_WINDOW,
+            // Entries since the previous snapshot stay in the log. So the journal need not store
+            // each snapshot in full, and a follower that lags a little needs none.
+            snapshots: Snapshots::Every {
+                entries: snapshot_entries,
+                kept: snapshot_entries.saturating_mul(2),
+                // Half a minute of 10,000 writes a second.
+                kept_max: snapshot_entries.saturating_mul(4).max(300_000),
+                pieces_max: 256,
+            },
+            clients_max: CLIENTS_MAX,
+            pending_max: PENDING_MAX,
+            changes: MemberChanges::OneByOne,
+            timeouts: Timeouts::DEFAULT,
+            election_doublings_max: 0,
+            application: PhantomData,
+        }
+    }
+
+    /// Gives the member long batches, a window of bytes and growing election timeouts, which suit
+    /// links between sites and slow disks.
+    #[must_use]
+    pub fn for_slow_links(mut self) -> Self {
+        self.batch_bytes_max = 64 << 10;
+        self.flow = Flow::Pipelined { messages_max: 1024 };
+        // At most 100 MB/s to a follower whose answers take 20 ms.
+        self.window_bytes_max = 2 << 20;
+        // Up to 16 times the timeout: by default 2.4 to 4.8 s.
+        self.election_doublings_max = 4;
+        if let Snapshots::Every { pieces_max, .. } = &mut self.snapshots {
+            // Small values should fill a chunk, too.
+            *pieces_max = 2048;
+        }
+        self
+    }
+
+    /// Returns advice on what to change if the timeouts contradict each other or the lease, and
+    /// `None` if they are consistent.
+    pub fn timeouts_conflict(&self) -> Option<&'static str> {
+        if self.reads.by_lease() && self.reads.lease_ms(self.timeouts.election_ms) == 0 {
+            return Some("`lease_drift_ms` must be less than `election_ms`, or no lease is left");
+        }
+        self.timeouts.conflict()
+    }
+}
 
 quorate_values::timeouts! {
     /// The timeouts of Raft. Leases are safe only with the same `election_ms` at all members.

@@ -19,10 +19,10 @@ use core::ops::Bound;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Application, CurrentMembership, Event, Index, KeyValues, Leader, Message, Pace, Parts,
-    Position, Progress, Raft, Rest, Role, Snapshots, Store, Term, Volatile,
+    AppendBody, Application, CurrentMembership, Event, Index, KeyValues, Leading, Message, Pace,
+    Parts, Position, Progress, Raft, Rest, Role, Snapshots, Store, Term, Volatile,
 };
-use quorate_machine::{NodeId, NodeSet, Outbox, State, Value};
+use quorate_machine::{NodeId, Outbox, State, Value};
 use quorate_values::kv::Record;
 
 /// The state that results from applying all entries up to a position.
@@ -184,7 +184,7 @@ impl<A: Application> Store<A, Parts<A>> {
 impl<A: Application> Sending<A> {
     /// Returns a chunk without pieces. It serves as a heartbeat, and the follower answers it with
     /// the number of pieces that it has.
-    pub(super) fn empty_chunk(&self, round: u64) -> Chunk<A> {
+    fn empty_chunk(&self, round: u64) -> Chunk<A> {
         Chunk {
             position: self.snapshot.position,
             members: self.snapshot.members,
@@ -221,9 +221,9 @@ impl<A: Application> Sending<A> {
         let Some(cursor) = cursor else {
             return false;
         };
-        let is_forward = self.offset < offset;
+        let is_forward = offset > self.offset;
         self.ahead
-            .retain(|chunk| is_forward && offset < chunk.offset);
+            .retain(|chunk| is_forward && chunk.offset > offset);
         self.offset = offset;
         self.cursor = cursor;
         true
@@ -243,16 +243,42 @@ impl<A: Application> Chunk<A> {
     }
 }
 
+impl<A: Application> AppendBody<A> {
+    /// Removes the entries up to `base`, which the receiver has compacted. Those entries are
+    /// committed, so the leader's are the same.
+    pub(super) fn skip_compacted(&mut self, base: Position) {
+        let compacted = base.index.0.saturating_sub(self.previous.index.0);
+        if compacted > 0 {
+            let compacted = usize::try_from(compacted).unwrap_or(usize::MAX);
+            self.entries.drain(..compacted.min(self.entries.len()));
+            self.previous = base;
+        }
+    }
+}
+
 impl<A: Application> Progress<A> {
+    /// Ends the follower's snapshot transfer, if the follower has all entries that the snapshot
+    /// includes. The leader then returns to sending entries.
+    pub(super) fn finish_snapshot(&mut self) {
+        if let Some(sending) = &self.sending
+            && self.matching >= sending.snapshot.position.index
+        {
+            self.sending = None;
+            self.pace = Pace::Probing;
+        }
+    }
+
     /// Returns the index up to which the log may be compacted, as far as this follower is
     /// concerned. That is `usual`, unless the follower is catching up and needs earlier entries.
     /// The result is never held back below `least`.
     fn hold_log(&mut self, least: Index, usual: Index) -> Index {
-        let has = (self.sending.as_ref())
-            .map_or(self.matching, |sending| sending.snapshot.position.index);
-        if usual <= has {
+        let has = match &self.sending {
+            Some(sending) => sending.snapshot.position.index,
+            None => self.matching,
+        };
+        if has >= usual {
             self.is_catching_up &= self.sending.is_some();
-        } else if self.is_catching_up && least <= has {
+        } else if self.is_catching_up && has >= least {
             return has;
         } else if !self.is_catching_up || self.pace == Pace::Probing {
             // The follower is not answering, so drop its transfer. It gets a later snapshot when it
@@ -295,13 +321,13 @@ impl<A: Application> Raft<A> {
             [kept_max, kept].map(|count| Index(commit.0.saturating_sub(count.into())));
         let mut base = usual;
         if let Role::Leader(leader) = &mut state.volatile.role
-            && kept < kept_max
+            && kept_max > kept
         {
             leader.change_progress(|progress| {
                 base = base.min(progress.hold_log(least.max(log.base().index), usual));
             });
         }
-        if log.base().index < base
+        if base > log.base().index
             && let Some(base) = log.position(base)
         {
             log.compact(base);
@@ -326,7 +352,7 @@ impl<A: Application> Raft<A> {
         for piece in snapshot.store.pieces(cursor) {
             bytes += A::piece_bytes(&piece);
             if !pieces.is_empty()
-                && (self.batch_bytes_max as usize <= bytes || pieces_max <= pieces.len())
+                && (bytes >= self.batch_bytes_max as usize || pieces.len() >= pieces_max)
             {
                 rest = Rest::More;
                 break;
@@ -360,93 +386,11 @@ impl<A: Application> Raft<A> {
         if !self.has_window() {
             return 0;
         }
-        let timeouts = &self.timeouts;
-        (timeouts.snapshot_resend_ms).div_ceil(timeouts.heartbeat_ms.max(1))
+        let heartbeat_ms = self.timeouts.heartbeat_ms.max(1);
+        self.timeouts.snapshot_resend_ms.div_ceil(heartbeat_ms)
     }
 
-    /// Sends the chunks after those in flight, as far as flow control permits.
-    fn send_ahead(
-        &self,
-        state: &mut State<Self>,
-        to: NodeId,
-        out: &mut Outbox<Self>,
-    ) -> Option<()> {
-        let Role::Leader(leader) = &mut state.volatile.role else {
-            return None;
-        };
-        let progress = leader.progress.get_mut(&to)?;
-        let round = self.round_of_chunks(leader.round, progress);
-        let sending = progress.sending.as_mut()?;
-        while sending.ahead.len() < self.flow.ahead()
-            && sending.bytes_ahead() < self.window_bytes_max as usize
-        {
-            progress.pace = Pace::Streaming;
-            let latest = match sending.ahead.last() {
-                Some(last) => self.chunk(&sending.snapshot, last.offset, &last.cursor, round),
-                None => self.chunk(&sending.snapshot, sending.offset, &sending.cursor, round),
-            };
-            let (offset, cursor) = latest.next()?;
-            let chunk = self.chunk(&sending.snapshot, offset, &cursor, round);
-            let bytes = chunk.pieces.iter().map(A::piece_bytes).sum();
-            sending.ahead.push(Ahead {
-                offset,
-                cursor,
-                bytes,
-            });
-            let term = state.durable.term;
-            out.send(to, Message::InstallSnapshot { term, chunk });
-        }
-        Some(())
-    }
-
-    /// Updates each snapshot transfer at a heartbeat. The transfer returns to probing, so that
-    /// until its next progress the leader believes a follower that reports fewer pieces than
-    /// before. The heartbeat also counts towards the timeout after which chunks are considered
-    /// lost.
-    pub(super) fn probe_snapshots(state: &mut State<Self>) {
-        if let Role::Leader(leader) = &mut state.volatile.role {
-            leader.change_progress(|progress| {
-                if let Some(sending) = &mut progress.sending {
-                    sending.heartbeats_left = sending.heartbeats_left.saturating_sub(1);
-                    progress.pace = Pace::Probing;
-                }
-            });
-        }
-    }
-
-    /// §7: sends a chunk of the snapshot, when the follower's next entry is compacted.
-    pub(super) fn send_snapshot(
-        &self,
-        state: &mut State<Self>,
-        to: NodeId,
-        out: &mut Outbox<Self>,
-    ) {
-        if self.snapshots == Snapshots::Never {
-            return;
-        }
-        let Role::Leader(leader) = &mut state.volatile.role else {
-            return;
-        };
-        let Some(progress) = leader.progress.get_mut(&to) else {
-            return;
-        };
-        let round = self.round_of_chunks(leader.round, progress);
-        let snapshot = &state.durable.snapshot;
-        let sending = progress.sending.get_or_insert_with(|| {
-            Box::new(Sending {
-                snapshot: snapshot.with(A::split(&snapshot.store)),
-                offset: 0,
-                cursor: Cursor::Start,
-                ahead: Vec::new(),
-                heartbeats_left: self.heartbeats_until_resend(),
-            })
-        });
-        let chunk = self.chunk(&sending.snapshot, sending.offset, &sending.cursor, round);
-        let term = state.durable.term;
-        out.send(to, Message::InstallSnapshot { term, chunk });
-    }
-
-    /// §7: handles `InstallSnapshot` (receiver implementation).
+    /// Figure 13, `InstallSnapshot`, receiver implementation (§7).
     pub(super) fn on_install_snapshot(
         &self,
         state: &mut State<Self>,
@@ -457,8 +401,9 @@ impl<A: Application> Raft<A> {
     ) {
         // No real log reaches half of the index range, and the indices of the entries after such a
         // snapshot could overflow.
-        let is_forged = term < chunk.position.term || u64::MAX / 2 < chunk.position.index.0;
-        if self.is_stale(state, from, term, out) || is_forged {
+        let is_forged = chunk.position.term > term || chunk.position.index.0 > u64::MAX / 2;
+        // 1. Reply immediately if term < currentTerm.
+        if self.reject_if_stale(state, from, term, out) || is_forged {
             return;
         }
         self.adopt_term(state, term, out);
@@ -468,40 +413,45 @@ impl<A: Application> Raft<A> {
         self.follow(state, from, out);
         let position = chunk.position;
         let round = chunk.round;
-        // A snapshot of entries that this node has already committed adds nothing.
-        let known = position.index <= state.volatile.commit;
-        // §7, step 6: if the log contains the snapshot's last entry, it contains all earlier ones.
-        // The snapshot then only shows that those entries are committed.
-        if !known && state.durable.log.contains(position) {
+        let appended = Message::Appended {
+            term,
+            matching: position.index,
+            round,
+        };
+
+        // 6. If the log has the snapshot's last entry, retain the log and reply. This step comes
+        //    first here, since the snapshot then only shows that those entries are committed.
+        if position.index > state.volatile.commit && state.durable.log.contains(position) {
             self.commit(state, position.index, out);
         }
         if position.index <= state.volatile.commit {
-            return out.send(
-                from,
-                Message::Appended {
-                    term,
-                    matching: position.index,
-                    round,
-                },
-            );
+            return out.send(from, appended);
         }
-        let answer = match self.receive(&mut state.volatile, chunk) {
+
+        // 2, 3. Begin a new snapshot if necessary, and add the chunk to it.
+        match self.receive(&mut state.volatile, chunk) {
+            // 4. Reply, and wait for more chunks.
+            Err(offset) => {
+                let received = Message::Received {
+                    term,
+                    position,
+                    offset,
+                    round,
+                };
+                out.send(from, received);
+            }
+            // 5, 7, 8. Save the snapshot, discard the log, and reset the state machine.
             Ok(snapshot) => {
                 self.install(state, snapshot, out);
-                Message::Appended {
-                    term,
-                    matching: position.index,
-                    round,
-                }
+                out.send(from, appended);
             }
-            Err(offset) => Message::Received {
-                term,
-                position,
-                offset,
-                round,
-            },
-        };
-        out.send(from, answer);
+        }
+    }
+
+    /// Drops an incomplete snapshot once this node has committed all that the snapshot includes.
+    pub(super) fn drop_overtaken_snapshot(state: &mut State<Self>, committed: Index) {
+        let receiving = &mut state.volatile.receiving;
+        receiving.take_if(|receiving| receiving.snapshot.position.index <= committed);
     }
 
     /// Adds a chunk to the incoming snapshot. Returns the snapshot if it is now complete, and
@@ -543,7 +493,7 @@ impl<A: Application> Raft<A> {
                     .into_iter()
                     .for_each(|piece| receiving.snapshot.store.put(piece));
                 rest = chunk.rest;
-            } else if receiving.offset < chunk.offset && early.len() < self.flow.ahead() {
+            } else if chunk.offset > receiving.offset && early.len() < self.flow.ahead() {
                 early.push(chunk);
             }
         }
@@ -556,8 +506,8 @@ impl<A: Application> Raft<A> {
             .ok_or(0)
     }
 
-    /// §7, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures that the
-    /// snapshot is committed and later than this node's state.
+    /// Figure 13, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures
+    /// that the snapshot is committed and later than this node's state.
     pub fn install(&self, state: &mut State<Self>, snapshot: Snapshot<A>, out: &mut Outbox<Self>) {
         let position = snapshot.position;
         state.durable.log.compact(position);
@@ -582,11 +532,7 @@ impl<A: Application> Raft<A> {
         let Snapshots::Every { kept, kept_max, .. } = self.snapshots else {
             return;
         };
-        if term != state.durable.term {
-            return;
-        }
-
-        let Role::Leader(leader) = &mut state.volatile.role else {
+        let Some(mut leading) = self.leading_in(state, term) else {
             return;
         };
         let Some(Progress {
@@ -594,7 +540,7 @@ impl<A: Application> Raft<A> {
             pace,
             is_catching_up,
             ..
-        }) = leader.progress.get_mut(&from)
+        }) = leading.leader.progress.get_mut(&from)
         else {
             return;
         };
@@ -602,7 +548,7 @@ impl<A: Application> Raft<A> {
         // The transfer continues from the follower's offset. That offset is lower than before if
         // the follower restarted, and may be higher if another leader sent it a part. While chunks
         // are streaming, a lower offset is most likely a late reply, and is ignored.
-        let is_news = sending.offset < offset || offset < sending.offset && *pace == Pace::Probing;
+        let is_news = offset > sending.offset || offset < sending.offset && *pace == Pace::Probing;
         let is_sent = sending.ahead.iter().any(|chunk| chunk.offset == offset);
         let moves = this && is_news && sending.seek(offset);
         let is_stalled = this && !moves && self.has_window() && sending.heartbeats_left == 0;
@@ -612,36 +558,99 @@ impl<A: Application> Raft<A> {
         if moves || is_stalled {
             sending.heartbeats_left = self.heartbeats_until_resend();
         }
-        *is_catching_up |= kept < kept_max;
-        self.note_contact(state, from, round);
-        self.answer_reads(state, out);
+        *is_catching_up |= kept_max > kept;
+        leading.note_contact(from, round);
+        leading.answer_reads(out);
         if is_stalled || moves && !is_sent {
-            self.send_snapshot(state, from, out);
+            leading.send_snapshot(from, out);
         }
         if moves {
-            self.send_ahead(state, from, out);
+            leading.send_ahead(from, out);
         }
     }
 }
 
-impl<A: Application> Leader<A> {
-    /// Applies `change` to the progress of each follower.
-    pub fn change_progress(&mut self, mut change: impl FnMut(&mut Progress<A>)) {
-        for follower in self.progress.keys().copied().collect::<NodeSet>() {
-            self.progress.get_mut(&follower).map(&mut change);
+impl<A: Application> Leading<'_, A> {
+    /// Sends a part of the snapshot in place of an `AppendEntries`, to a follower whose next entry
+    /// is compacted (§7).
+    pub(super) fn send_snapshot_instead(&mut self, to: NodeId, out: &mut Outbox<Raft<A>>) {
+        if self.raft.has_window()
+            && let Some(progress) = self.leader.progress.get(&to)
+            && let Some(sending) = &progress.sending
+        {
+            // The chunks may still be in flight, so an empty chunk only asks how much has arrived.
+            let term = self.term;
+            let chunk = sending.empty_chunk(self.leader.round);
+            out.send(to, Message::InstallSnapshot { term, chunk });
+        } else {
+            self.send_snapshot(to, out);
         }
     }
 
-    /// Ends the follower's snapshot transfer, if the follower has all entries that the snapshot
-    /// includes. The leader then returns to sending entries.
-    pub(super) fn finish_snapshot(&mut self, follower: NodeId, matching: Index) {
-        let Some(progress) = self.progress.get_mut(&follower) else {
+    /// Sends the first chunk that the follower lacks. Begins a transfer if none is under way.
+    fn send_snapshot(&mut self, to: NodeId, out: &mut Outbox<Raft<A>>) {
+        let raft = self.raft;
+        if raft.snapshots == Snapshots::Never {
+            return;
+        }
+        let Some(progress) = self.leader.progress.get_mut(&to) else {
             return;
         };
-        let done = |sending: &Sending<A>| sending.snapshot.position.index <= matching;
-        if progress.sending.as_deref().is_some_and(done) {
-            progress.sending = None;
-            progress.pace = Pace::Probing;
+        let round = raft.round_of_chunks(self.leader.round, progress);
+        let snapshot = self.snapshot;
+        let sending = progress.sending.get_or_insert_with(|| {
+            Box::new(Sending {
+                snapshot: snapshot.with(A::split(&snapshot.store)),
+                offset: 0,
+                cursor: Cursor::Start,
+                ahead: Vec::new(),
+                heartbeats_left: raft.heartbeats_until_resend(),
+            })
+        });
+        let chunk = raft.chunk(&sending.snapshot, sending.offset, &sending.cursor, round);
+        let term = self.term;
+        out.send(to, Message::InstallSnapshot { term, chunk });
+    }
+
+    /// Sends the chunks after those in flight, as far as flow control permits. The return value has
+    /// no meaning; it only permits the use of `?`.
+    fn send_ahead(&mut self, to: NodeId, out: &mut Outbox<Raft<A>>) -> Option<()> {
+        let raft = self.raft;
+        let progress = self.leader.progress.get_mut(&to)?;
+        let round = raft.round_of_chunks(self.leader.round, progress);
+        let sending = progress.sending.as_mut()?;
+        while sending.ahead.len() < raft.flow.ahead()
+            && sending.bytes_ahead() < raft.window_bytes_max as usize
+        {
+            progress.pace = Pace::Streaming;
+            let latest = match sending.ahead.last() {
+                Some(last) => raft.chunk(&sending.snapshot, last.offset, &last.cursor, round),
+                None => raft.chunk(&sending.snapshot, sending.offset, &sending.cursor, round),
+            };
+            let (offset, cursor) = latest.next()?;
+            let chunk = raft.chunk(&sending.snapshot, offset, &cursor, round);
+            let bytes = chunk.pieces.iter().map(A::piece_bytes).sum();
+            sending.ahead.push(Ahead {
+                offset,
+                cursor,
+                bytes,
+            });
+            let term = self.term;
+            out.send(to, Message::InstallSnapshot { term, chunk });
         }
+        Some(())
+    }
+
+    /// Updates each snapshot transfer at a heartbeat. The transfer returns to probing, so that
+    /// until its next progress the leader believes a follower that reports fewer pieces than
+    /// before. The heartbeat also counts towards the timeout after which chunks are considered
+    /// lost.
+    pub(super) fn probe_snapshots(&mut self) {
+        self.leader.change_progress(|progress| {
+            if let Some(sending) = &mut progress.sending {
+                sending.heartbeats_left = sending.heartbeats_left.saturating_sub(1);
+                progress.pace = Pace::Probing;
+            }
+        });
     }
 }

@@ -3,8 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::election::Campaign;
-use super::{Application, Event, Message, Raft, Refusal, Role, Term, Timer};
+use super::{
+    Application, Campaign, Event, Leader, Leading, Message, Position, Raft, Refusal, Role, Term,
+    Timer,
+};
 use quorate_machine::{CallId, NodeId, Outbox, State};
 
 /// A transfer in progress.
@@ -35,54 +37,28 @@ impl<A: Application> Raft<A> {
         out: &mut Outbox<Self>,
     ) {
         let refuse = |refusal| Event::Refused { call_id, refusal };
-        let fit = to != self.me && state.volatile.members.membership.voters.contains(to);
-        let Role::Leader(leader) = &mut state.volatile.role else {
+        let Some(mut leading) = self.leading(state) else {
             return out.emit(refuse(Refusal::NotLeader));
         };
-        if leader.transfer.is_some() {
+        if leading.leader.transfer.is_some() {
             return out.emit(refuse(Refusal::TransferUnderWay));
         }
-        if !fit {
+        if to == self.me || !leading.members.membership.voters.contains(to) {
             return out.emit(refuse(Refusal::Invalid));
         }
-        leader.transfer = Some(Transfer { call_id, to });
+        leading.leader.transfer = Some(Transfer { call_id, to });
         out.set_timer(Timer::Transfer);
-        self.send_entries(state, to, out);
-        self.hand_over(state, out);
-    }
-
-    /// Thesis §3.10: asks the transferee to campaign, once it has the whole log. Each heartbeat
-    /// repeats the request, because it may be lost.
-    ///
-    /// Followers vote for a transferee in spite of their lease promises, so the leader gives up
-    /// leases for the rest of its term. Even after the transfer has timed out, the transferee may
-    /// still campaign.
-    pub(super) fn hand_over(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let Role::Leader(leader) = &mut state.volatile.role else {
-            return;
-        };
-        let Some(Transfer { to, .. }) = leader.transfer else {
-            return;
-        };
-        let last = state.durable.log.last().index;
-        let progress = leader.progress.get(&to);
-        if progress.is_some_and(|progress| progress.matching == last) {
-            if self.reads.by_lease() {
-                leader.lease.end(out);
-                leader.lease.given_up = true;
-            }
-            let term = state.durable.term;
-            out.send(to, Message::TimeoutNow { term });
-        }
+        leading.send_entries(to, out);
+        leading.continue_transfer(out);
     }
 
     /// Abandons a transfer that has not finished in time, so that the leader accepts commands again
     /// (thesis §3.10).
-    pub(super) fn on_transfer_timeout(state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let Role::Leader(leader) = &mut state.volatile.role else {
+    pub(super) fn on_transfer_timeout(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let Some(leading) = self.leading(state) else {
             return;
         };
-        if let Some(Transfer { call_id, .. }) = leader.transfer.take() {
+        if let Some(Transfer { call_id, .. }) = leading.leader.transfer.take() {
             out.emit(Event::Transferred {
                 call_id,
                 outcome: Outcome::TimedOut,
@@ -99,7 +75,7 @@ impl<A: Application> Raft<A> {
         term: Term,
         out: &mut Outbox<Self>,
     ) {
-        if self.is_stale(state, from, term, out) {
+        if self.reject_if_stale(state, from, term, out) {
             return;
         }
         self.adopt_term(state, term, out);
@@ -109,5 +85,42 @@ impl<A: Application> Raft<A> {
         }
         Self::set_election_timer(state, 0, out);
         self.become_candidate(state, Campaign::Transfer, out);
+    }
+
+    /// Returns the transferee's request for votes. With leases, the request must say that it comes
+    /// from a transferee, because only then may a follower vote in spite of its promise.
+    pub(super) fn request_as_transferee(&self, term: Term, last: Position) -> Message<A> {
+        if self.reads.by_lease() {
+            Message::RequestVoteAsTransferee { term, last }
+        } else {
+            Message::RequestVote { term, last }
+        }
+    }
+}
+
+impl<A: Application> Leading<'_, A> {
+    /// Asks the transferee to campaign, if a transfer is under way and the transferee has the whole
+    /// log. Each heartbeat repeats the request, because it may be lost.
+    pub(super) fn continue_transfer(&mut self, out: &mut Outbox<Raft<A>>) {
+        if let Some(Transfer { to, .. }) = self.leader.transfer
+            && let Some(progress) = self.leader.progress.get(&to)
+            && progress.matching == self.log.last().index
+        {
+            // Followers vote for a transferee in spite of their lease promises, and the transferee
+            // may still campaign after the transfer has timed out.
+            self.give_up_leases(out);
+            out.send(to, Message::TimeoutNow { term: self.term });
+        }
+    }
+}
+
+impl<A: Application> Leader<A> {
+    /// Answers the call of a transfer that is under way, at the end of the leadership.
+    pub(super) fn yield_transfer(&self, out: &mut Outbox<Raft<A>>) {
+        if let Some(Transfer { call_id, .. }) = self.transfer {
+            let outcome = Outcome::Yielded;
+            out.emit(Event::Transferred { call_id, outcome });
+            out.cancel_timer(Timer::Transfer);
+        }
     }
 }

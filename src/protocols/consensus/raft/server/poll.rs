@@ -16,7 +16,7 @@
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
-use super::super::{MemberChange, Membership, Refusal, Role};
+use super::super::{Command, MemberChange, Membership, Refusal};
 use super::{Event, Message, Server, Timer};
 
 /// A change of the voters that waits for a majority of the new voters to answer.
@@ -44,30 +44,33 @@ impl Server {
         let answered = NodeSet::from_iter([self.raft.me]);
         let mut poll = None;
         self.run(state, out, |state, out| {
-            let membership = match self.raft.changed(state, change) {
+            let refuse = |refusal| Event::Refused { call_id, refusal };
+            let Some(mut leading) = self.raft.leading(state) else {
+                return out.emit(refuse(Refusal::NotLeader));
+            };
+            let membership = match leading.admit_change(change) {
                 Ok(membership) => membership,
-                Err(refusal) => return out.emit(Event::Refused { call_id, refusal }),
+                Err(refusal) => return out.emit(refuse(refusal)),
             };
             // A change of the learners alone leaves every quorum as it is.
-            let before = state.volatile.members.membership;
+            let before = leading.members.membership;
             if membership.voters == before.voters || membership.is_quorum(answered) {
-                return self.raft.append_change(state, call_id, membership, out);
+                leading.append_for_call(call_id, Command::Members(membership), out);
+                return self.raft.replicate(state, out);
             }
             // Joint consensus may name nodes that get no heartbeats yet. If the quorum depends on
             // them, they must become learners first (thesis §4.2.1).
             if !membership.is_quorum(before.everyone()) {
                 return out.emit(no_quorum(call_id, membership, before.everyone()));
             }
-            self.raft.begin_round(state, out);
-            self.raft.heartbeat(state, out);
-            if let Role::Leader(leader) = &state.volatile.role {
-                poll = Some(Poll {
-                    call_id,
-                    membership,
-                    round: leader.round,
-                    answered,
-                });
-            }
+            leading.begin_round(out);
+            leading.heartbeat(out);
+            poll = Some(Poll {
+                call_id,
+                membership,
+                round: leading.leader.round,
+                answered,
+            });
         });
         if poll.is_some() {
             state.volatile.poll = poll;
@@ -83,7 +86,7 @@ impl Server {
             | Message::Conflict { term, round, .. }
             | Message::Received { term, round, .. } = message
             && *term == state.durable.term
-            && poll.round <= *round
+            && *round >= poll.round
         {
             poll.answered.insert(from);
         }
@@ -104,8 +107,10 @@ impl Server {
         }
         // The change is still permitted: no other change and no transfer begins during a poll.
         self.run(state, out, |state, out| {
-            self.raft
-                .append_change(state, call_id, poll.membership, out);
+            if let Some(mut leading) = self.raft.leading(state) {
+                leading.append_for_call(call_id, Command::Members(poll.membership), out);
+                self.raft.replicate(state, out);
+            }
         });
     }
 
