@@ -5,17 +5,27 @@ use std::env;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
+use quorate::machine::protocol::{Member, Node, Protocol};
+use quorate::machine::{CallId, NodeId, Signed, signatures, state};
+use quorate::prelude::serde;
 use quorate::program::DEPLOY_COMMANDS;
+use quorate::runtime::net::Ed25519;
+use quorate::runtime::{Identity, Options, Security};
 use quorate::server::command::loopback::free_addresses;
+use quorate::server::settings::Settings;
+use quorate::server::settings::profile::Profile;
 
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
 const BRACHA: &str = env!("CARGO_BIN_EXE_bracha");
 const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
 const ELECTION: &str = env!("CARGO_BIN_EXE_election");
 const LOCK: &str = env!("CARGO_BIN_EXE_lock");
+const ZYZZYVA: &str = env!("CARGO_BIN_EXE_zyzzyva");
 
 /// A program in a temporary folder.
 struct Shell(PathBuf, tempfile::TempDir);
@@ -42,11 +52,20 @@ impl Shell {
         );
     }
 
-    /// Makes the settings of three members, with free ports.
-    fn init(&self) {
+    /// Makes a call at n1 until its outcome is known, and expects `reply`.
+    #[track_caller]
+    fn call_patiently(&self, call: &str, reply: &str) {
+        let line = format!("call {call} --at 1 --timeout 30 --config try/n1.toml");
+        let is_answered = |_| self.command(&line).output().unwrap().status.success();
+        assert!((0..40).any(is_answered), "{line}");
+        self.expect(&line, 0, reply);
+    }
+
+    /// Makes the settings of the program's `count` members, with free ports.
+    fn init(&self, count: usize) {
         self.expect("init try", 0, "serve --config try/n2.toml --bootstrap");
-        let addresses = free_addresses(3).unwrap();
-        for id in 0..3 {
+        let addresses = free_addresses(count).unwrap();
+        for id in 0..count {
             let path = self.1.path().join(format!("try/n{id}.toml"));
             let mut text = fs::read_to_string(&path).unwrap();
             for (id, (members, clients)) in addresses.iter().enumerate() {
@@ -245,7 +264,7 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
     let call = |call, status, reply| {
         chain.expect(&format!("call {call} --config try/n0.toml"), status, reply)
     };
-    chain.init();
+    chain.init(3);
     let members = [0, 1, 2].map(|id| chain.serve(id, &format!("--bootstrap --record a{id}")));
     call("Get", 0, r#"{"Value":null}"#);
     call(r#"{"Put":"a"}"#, 0, "Done");
@@ -274,6 +293,105 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 }
 
 #[test]
+fn zyzzyva_loses_agreement_after_two_view_changes_until_it_is_mended() {
+    let zyzzyva = Shell::new(ZYZZYVA);
+    zyzzyva.expect("trace paper", 0, "is violated; 16 steps");
+    zyzzyva.expect("check --world first-view", 0, "3,901 states");
+    zyzzyva.expect("check --world zyzzyva", 0, "743 states");
+}
+
+#[test]
+fn zyzzyva_decides_without_its_first_leader_and_needs_its_keys() {
+    let zyzzyva = Shell::new(ZYZZYVA);
+    zyzzyva.init(4);
+    let members = [1, 2, 3].map(|id| zyzzyva.serve(id, &format!("--bootstrap --record a{id}")));
+    zyzzyva.call_patiently("a", "\"a\"");
+    zyzzyva.call_patiently("b", "\"a\"");
+    drop(members);
+    zyzzyva.expect("replay a1", 0, "n1 of zyzzyva");
+    zyzzyva.expect("rekey try 1", 2, "keys");
+    zyzzyva.expect("simulate-cluster --seeds 10", 0, "10 runs, 0 with");
+}
+
+state! {
+    /// A member that sends n1 the messages of its call, again and again.
+    struct Attacker;
+    struct Vote { view: u32, value: char }
+    /// Zyzzyva's message `FastTrack`, which is its seventh.
+    enum Message { A, B, C, D, E, F, FastTrack(Vec<Signed<Vote>>) }
+}
+
+impl Protocol for Attacker {
+    type Call = Vec<Message>;
+    type Reply = ();
+    type Message = Message;
+    type Timer = ();
+    type Durable = ();
+    type Volatile = Vec<Message>;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, messages: Vec<Message>) {
+        node.volatile = messages;
+        node.set_timer(());
+        node.reply(id, ());
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, _: Message) {}
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        for message in node.volatile.clone() {
+            node.send(NodeId(1), message);
+        }
+        node.set_timer(());
+    }
+
+    fn delay(&self, (): &()) -> Range<Duration> {
+        Duration::from_secs(2)..Duration::from_secs(3)
+    }
+}
+
+/// The test plays n0. It sends n1 four votes for `x`, of which n3's is signed with n0's key, and
+/// after them four genuine votes for `y`.
+#[test]
+fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
+    let zyzzyva = Shell::new(ZYZZYVA);
+    zyzzyva.init(4);
+    let settings = |id| Settings::read(&zyzzyva.1.path().join(format!("try/n{id}.toml"))).unwrap();
+    let cluster = settings(0).cluster(&[Profile::new("zyzzyva", 4..=4)]);
+    let cluster = cluster.unwrap();
+    let local = |id: u64| settings(id).local_member(&cluster).unwrap();
+    let secret = |id| local(id).secret(&cluster).unwrap();
+    let (members, public) = (cluster.quorums.members(), &cluster.public_keys);
+    // The label of `own::factory`. The protocol's one setting is its second variant.
+    let (name, parameters) = ("custom/zyzzyva/1", ((members, 1_u8), public));
+    let identity = Identity::new(cluster.id, name, &parameters, NodeId(0));
+    let votes = |value, keys: [u64; 4]| {
+        let votes = members.iter().zip(keys).map(|(by, key)| {
+            let signer = Ed25519::for_protocol(&identity, secret(key), public.clone());
+            let value = Vote { view: 0, value };
+            Signed {
+                by,
+                signature: signatures::sign(&signer, &value),
+                value,
+            }
+        });
+        Message::FastTrack(votes.collect())
+    };
+    let security = Security::Keys {
+        secret: secret(0),
+        public: public.clone(),
+    };
+    let addresses = cluster.members.values().copied();
+    let mut options = Options::new(NodeId(0), addresses, local(0).data, security).bootstrap();
+    options.cluster = cluster.id;
+    let attacker = Member::new(Attacker, NodeId(0), members);
+    let attacker = quorate::runtime::start(name, &parameters, attacker, options).unwrap();
+    let messages = vec![votes('x', [0, 1, 2, 0]), votes('y', [0, 1, 2, 3])];
+    attacker.call(messages).unwrap();
+    let _victim = zyzzyva.serve(1, "--bootstrap");
+    zyzzyva.call_patiently("a", "\"y\"");
+}
+
+#[test]
 fn the_bank_is_exhausted() {
     Shell::new(BANK).expect("", 0, "138,408 maximal states");
 }
@@ -288,7 +406,7 @@ fn the_bank_keeps_its_accounts_without_any_one_member() {
             reply,
         )
     };
-    bank.init();
+    bank.init(3);
     let members = [0, 1, 2].map(|id| bank.serve(id, "--bootstrap"));
     call("Deposit 1 7", r#"{"Ok":7}"#);
     drop(members);
