@@ -297,7 +297,7 @@ fn domains(last_view: u32) -> Domains<Message> {
         })
 }
 
-/// A part of the attacks with two view changes that takes seconds to exhaust.
+/// A part of the attacks with two view changes that is small enough for CI.
 fn two_changes() -> Domains<Message> {
     let is_recent = |report: &Report| report.vote.is_some_and(|it| it.view + 1 == report.view);
     let is_sent = |to: NodeId, message: &Message| match message {

@@ -296,6 +296,7 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 fn zyzzyva_loses_agreement_after_two_view_changes_until_it_is_mended() {
     let zyzzyva = Shell::new(ZYZZYVA);
     zyzzyva.expect("trace paper", 0, "is violated; 16 steps");
+    zyzzyva.expect("check --world mended", 0, "14,326 states");
     zyzzyva.expect("check --world first-view", 0, "3,901 states");
     zyzzyva.expect("check --world zyzzyva", 0, "743 states");
 }
