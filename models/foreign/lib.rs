@@ -2,8 +2,9 @@
 //!
 //! The library must have a *core*: one node of its protocol, which takes one input at a time and
 //! does no I/O of its own. You write the *glue*, an implementation of [`Library`], and describe a
-//! [`Cluster`]. For a replicated log, the properties are ready-made: see [`log`]. Glue that is
-//! [`Answering`] replies to clients, so that a world can require linearizability.
+//! [`Cluster`]. The properties are ready-made for a replicated [`log`], for [`replicas`] of a data
+//! type, and for a reliable [`channel`]. Glue that is [`Answering`] replies to clients, so that a
+//! world can require linearizability.
 //!
 //! The core needs no `Clone`, `Eq` or `Hash`. To take a step, the search builds a new core and
 //! replays the inputs that led to the present state. This is affordable because a world of millions
@@ -56,6 +57,7 @@
 mod answers;
 mod bounds;
 mod canonical;
+pub mod channel;
 mod cluster;
 mod draw;
 mod forgers;
@@ -64,6 +66,7 @@ mod library;
 pub mod log;
 mod opaque;
 mod replay;
+pub mod replicas;
 mod states;
 
 pub use answers::{Answering, AnsweringWorld, Calls};
@@ -88,7 +91,7 @@ pub mod prelude {
 
     pub use crate::{Answering, AnsweringWorld, messages};
     pub use crate::{ByDebug, Cluster, Fallible, History, Input, Io, Library, LibraryWorld};
-    pub use crate::{choose, log, views};
+    pub use crate::{channel, choose, log, replicas, views};
 }
 
 /// Tests the examples of the guide. The file is a symbolic link into the book, so that `cargo

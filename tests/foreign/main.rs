@@ -4,4 +4,6 @@ mod answers;
 mod hosting;
 mod ignored_inputs;
 mod methods;
+mod reliable_channel;
+mod replicated_data;
 mod replicated_log;

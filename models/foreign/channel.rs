@@ -1,0 +1,211 @@
+//! The properties of a reliable channel of messages between two nodes.
+//!
+//! Use [`Payload`] as the call and [`View`] as the view of your implementation of `Library` (the
+//! *glue*), and build the world with [`Cluster::channel_world`]. A call asks a node to send the
+//! payload to the other node. The glue only says what the library has accepted, what it has handed
+//! over, and how much it still holds.
+//!
+//! ```
+//! use quorate_foreign::channel::{ChannelWorld, Order, Payload, View};
+//! use quorate_foreign::prelude::*;
+//!
+//! #[derive(Clone, Debug, PartialEq)]
+//! struct Resend;
+//!
+//! fn world<L: Library<Call = Payload, View = View, Timer = Resend>>(glue: L) -> ChannelWorld<L> {
+//!     Cluster::new(2, glue)
+//!         .client([Payload::new(1, 10), Payload::new(2, 2_000)])
+//!         .timer_budget(pattern!(Resend), 2)
+//!         .channel_world("two-messages", Order::AsSent, Duration::from_secs(5))
+//! }
+//! ```
+
+use std::time::Duration;
+
+use quorate_checker::ghost::NoGhost;
+use quorate_checker::scope::observed;
+use quorate_checker::state::Snapshot;
+
+use crate::{Cluster, Hosted, Library, LibraryWorld, Observer, views};
+
+/// Every message that a node receives was sent by the other node, with the same bytes.
+pub const INTEGRITY: &str = "only what was sent arrives";
+/// No message is received more often than it was sent.
+pub const AT_MOST_ONCE: &str = "nothing arrives twice";
+/// Messages are received in the order in which they were sent, without gaps. This is required only
+/// with [`Order::AsSent`].
+pub const IN_ORDER: &str = "messages arrive in order";
+/// Once the network stops losing packets, every message that was sent is received.
+pub const ARRIVAL: &str = "all that was sent arrives";
+/// Once the network stops losing packets and all messages are received, both nodes come to hold
+/// nothing.
+pub const RELEASE: &str = "nothing stays in memory";
+/// In some run, every message of the clients' scripts is sent and received.
+pub const ALL_SENT: &str = "every message of the scripts arrives";
+/// A guard against a mistake in the world. It fails the check unless there are exactly two nodes,
+/// and at least one message to send.
+pub const TWO_ENDS: &str = "the world has two nodes and a message";
+
+/// A world with the properties of a reliable channel.
+pub type ChannelWorld<L> = LibraryWorld<L>;
+
+/// The order of arrival that a channel promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// The messages of each direction arrive in the order in which they were sent.
+    AsSent,
+    /// Messages may overtake each other.
+    Any,
+}
+
+/// A message of the application. It stands for its [bytes](Payload::bytes) in calls and views, so
+/// that traces stay short.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Payload {
+    id: u8,
+    length: usize,
+}
+
+impl Payload {
+    /// A message of `length` bytes. Messages with different ids differ in every byte, so all empty
+    /// messages are equal. Include a length at which the library splits a message into packets.
+    pub const fn new(id: u8, length: usize) -> Self {
+        let id = if length == 0 { 0 } else { id };
+        Self { id, length }
+    }
+
+    /// The bytes to give to the library. They repeat after 251 bytes. That is a prime number, so
+    /// fragments of the usual sizes differ, and joining them in a wrong order shows.
+    pub fn bytes(self) -> Vec<u8> {
+        let offsets = (0..251).cycle().take(self.length);
+        offsets.map(|offset| self.id.wrapping_add(offset)).collect()
+    }
+
+    /// Recognises the bytes that the library hands over. Returns `None` if no payload has them.
+    ///
+    /// ```
+    /// use quorate_foreign::channel::Payload;
+    ///
+    /// let payload = Payload::new(7, 300);
+    /// let mut bytes = payload.bytes();
+    /// assert_eq!(Payload::of(&bytes), Some(payload));
+    /// bytes.rotate_left(100);
+    /// assert_eq!(Payload::of(&bytes), None);
+    /// ```
+    pub fn of(bytes: &[u8]) -> Option<Self> {
+        let payload = Self::new(bytes.first().copied().unwrap_or(0), bytes.len());
+        (payload.bytes() == bytes).then_some(payload)
+    }
+}
+
+/// The facts that the properties need about one end of the channel.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct View {
+    /// The messages that the library has accepted for sending, in order. Leave out a message that
+    /// it refuses, for example because its buffer is full.
+    pub sent: Vec<Payload>,
+    /// The result of [`Payload::of`] for each message that the library has handed over, in order.
+    pub received: Vec<Option<Payload>>,
+    /// The amount that the library holds for unacknowledged, incomplete and waiting messages, in
+    /// any unit. The properties only ask whether this is 0.
+    pub held: usize,
+}
+
+/// One direction of the channel.
+struct Direction<'a> {
+    sent: &'a [Payload],
+    received: &'a [Option<Payload>],
+}
+
+impl Direction<'_> {
+    fn times_sent(&self, payload: Option<Payload>) -> usize {
+        self.sent.iter().filter(|it| Some(**it) == payload).count()
+    }
+
+    fn times_received(&self, payload: Option<Payload>) -> usize {
+        self.received.iter().filter(|it| **it == payload).count()
+    }
+
+    fn is_intact(&self) -> bool {
+        self.received.iter().all(|it| self.times_sent(*it) > 0)
+    }
+
+    fn has_no_duplicate(&self) -> bool {
+        // A message that was never sent is left to `is_intact`.
+        let mut sent = self.sent.iter().copied().map(Some);
+        sent.all(|it| self.times_received(it) <= self.times_sent(it))
+    }
+
+    fn is_in_order(&self) -> bool {
+        let mut pairs = self.sent.iter().zip(self.received);
+        pairs.all(|(sent, received)| Some(*sent) == *received)
+    }
+
+    fn is_complete(&self) -> bool {
+        let mut sent = self.sent.iter().copied().map(Some);
+        sent.all(|it| self.times_received(it) >= self.times_sent(it))
+    }
+}
+
+fn in_both_directions<'a, L: Library<View = View>>(
+    state: &Snapshot<'a, Hosted<L>, Observer<NoGhost>>,
+    condition: impl Fn(&Direction<'a>) -> bool,
+) -> bool {
+    views(state).all(|(from, sender)| {
+        let mut receivers = views(state).filter(|(to, _)| *to != from);
+        receivers.all(|(_, receiver)| {
+            condition(&Direction {
+                sent: &sender.sent,
+                received: &receiver.received,
+            })
+        })
+    })
+}
+
+impl<L: Library<Call = Payload, View = View>> Cluster<L> {
+    /// Builds a world of two nodes with the properties of [this module](self). Add all clients
+    /// before this call, because [`ALL_SENT`] is derived from their scripts.
+    ///
+    /// The default network loses, repeats and reorders packets, and needs a digest. [`ARRIVAL`] and
+    /// [`RELEASE`] follow one fair schedule from every state, and must come true within `patience`.
+    /// The properties concern a single connection, so add no crashes.
+    pub fn channel_world(self, name: &str, order: Order, patience: Duration) -> ChannelWorld<L> {
+        let mut world = self.world(name);
+        let messages: usize = world.clients().map(|(_, calls)| calls.len()).sum();
+        if world.len() != 2 || messages == 0 {
+            return world.sometimes(observed(TWO_ENDS), |_| false);
+        }
+        world = world
+            .always(INTEGRITY, |state| {
+                in_both_directions(state, Direction::is_intact)
+            })
+            .always(AT_MOST_ONCE, |state| {
+                in_both_directions(state, Direction::has_no_duplicate)
+            });
+        if order == Order::AsSent {
+            world = world.always(IN_ORDER, |state| {
+                in_both_directions(state, Direction::is_in_order)
+            });
+        }
+        world
+            .sometimes(ALL_SENT, move |state| {
+                let received = views(state).map(|(_, view)| view.received.len());
+                received.sum::<usize>() == messages
+            })
+            .recovers_with(
+                ARRIVAL,
+                patience,
+                |state| in_both_directions(state, Direction::is_complete),
+                |recovery| recovery.without_calls().without_messages(),
+            )
+            .recovers_with(
+                RELEASE,
+                patience,
+                |state| {
+                    in_both_directions(state, Direction::is_complete)
+                        && views(state).all(|(_, view)| view.held == 0)
+                },
+                |recovery| recovery.without_calls().without_messages(),
+            )
+    }
+}

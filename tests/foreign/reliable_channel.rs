@@ -1,0 +1,167 @@
+//! Each property of a reliable channel holds for selective repeat, and catches a seeded bug.
+
+use std::collections::BTreeMap;
+
+use quorate_foreign::channel::{ChannelWorld, Order, Payload, View};
+use quorate_foreign::prelude::*;
+
+const PERIOD: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Bug {
+    None,
+    /// Hands over each packet at once, even if it is early or repeated.
+    NoSequenceCheck,
+    /// Takes the acknowledgement of a packet for that of all earlier ones too.
+    CumulativeAck,
+    /// Puts a packet into the buffer although its message was handed over.
+    BuffersOldPackets,
+    /// Does not acknowledge a packet again.
+    AcksOnce,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Packet {
+    Data(usize, Vec<u8>),
+    Ack(usize),
+}
+
+struct SelectiveRepeat(Bug);
+
+#[derive(Debug, Default)]
+struct End {
+    unacknowledged: BTreeMap<usize, Vec<u8>>,
+    early: BTreeMap<usize, Vec<u8>>,
+    view: View,
+}
+
+impl Library for SelectiveRepeat {
+    type Core = End;
+    type Call = Payload;
+    type Message = Packet;
+    type Timer = ();
+    type Durable = ();
+    type View = View;
+
+    fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<End> {
+        io.set_timer((), PERIOD);
+        Ok(End::default())
+    }
+
+    fn step(&self, end: &mut End, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        let peer = NodeId(u64::from(io.id() == NodeId(0)));
+        let View { sent, received, .. } = &mut end.view;
+        match input {
+            Input::Call(payload) => {
+                end.unacknowledged.insert(sent.len(), payload.bytes());
+                sent.push(payload);
+            }
+            Input::Timer(()) => {
+                for (number, bytes) in &end.unacknowledged {
+                    io.send(peer, Packet::Data(*number, bytes.clone()));
+                }
+                io.set_timer((), PERIOD);
+            }
+            Input::Message(_, Packet::Data(_, bytes)) if self.0 == Bug::NoSequenceCheck => {
+                received.push(Payload::of(&bytes));
+            }
+            Input::Message(_, Packet::Data(number, bytes)) => {
+                let is_new = number >= received.len();
+                if is_new || self.0 != Bug::AcksOnce {
+                    io.send(peer, Packet::Ack(number));
+                }
+                if is_new || self.0 == Bug::BuffersOldPackets {
+                    end.early.insert(number, bytes);
+                }
+                while let Some(bytes) = end.early.remove(&received.len()) {
+                    received.push(Payload::of(&bytes));
+                }
+            }
+            Input::Message(_, Packet::Ack(number)) if self.0 == Bug::CumulativeAck => {
+                end.unacknowledged.retain(|other, _| *other > number);
+            }
+            Input::Message(_, Packet::Ack(number)) => _ = end.unacknowledged.remove(&number),
+        }
+        end.view.held = end.unacknowledged.len() + end.early.len();
+        Ok(())
+    }
+
+    fn view(&self, end: &End) -> View {
+        end.view.clone()
+    }
+
+    fn digest(&self, end: &End) -> Option<String> {
+        Some(format!("{end:?}"))
+    }
+}
+
+fn ends(bug: Bug) -> Cluster<SelectiveRepeat> {
+    Cluster::new(2, SelectiveRepeat(bug)).client([Payload::new(1, 3), Payload::new(2, 3)])
+}
+
+fn world(cluster: Cluster<SelectiveRepeat>) -> ChannelWorld<SelectiveRepeat> {
+    cluster.channel_world("selective-repeat", Order::AsSent, PERIOD * 5)
+}
+
+#[test]
+fn the_correct_channel_has_every_property_even_with_equal_and_empty_messages() {
+    world(ends(Bug::None)).assert_holds();
+    let script = [(1, 3), (1, 3), (2, 0)].map(|(id, length)| Payload::new(id, length));
+    world(Cluster::new(2, SelectiveRepeat(Bug::None)).client(script)).assert_holds();
+}
+
+#[test]
+fn without_sequence_numbers_messages_are_repeated_and_reordered() {
+    for property in [channel::AT_MOST_ONCE, channel::IN_ORDER] {
+        let world = world(ends(Bug::NoSequenceCheck)).only(&[property]);
+        world.assert_violates(property);
+    }
+}
+
+#[test]
+fn order_is_required_only_if_it_is_promised() {
+    let world = ends(Bug::None).channel_world("any", Order::Any, PERIOD * 5);
+    let mut names = world.properties().iter().map(|property| property.name);
+    assert!(names.all(|name| name != channel::IN_ORDER));
+}
+
+#[test]
+fn a_shortened_or_shuffled_message_was_not_sent() {
+    let shortened = ends(Bug::None).bug_before_step(|_, input| {
+        if let Input::Message(_, Packet::Data(_, bytes)) = input {
+            bytes.pop();
+        }
+    });
+    let shuffled = ends(Bug::None).bug_before_step(|_, input| {
+        if let Input::Message(_, Packet::Data(_, bytes)) = input {
+            bytes.swap(1, 2);
+        }
+    });
+    for cluster in [shortened, shuffled] {
+        world(cluster).assert_violates(channel::INTEGRITY);
+    }
+}
+
+#[test]
+fn a_cumulative_reading_of_a_selective_acknowledgement_loses_a_message() {
+    world(ends(Bug::CumulativeAck)).assert_violates(channel::ARRIVAL);
+}
+
+#[test]
+fn a_leak_at_either_end_is_found_although_all_arrives() {
+    for bug in [Bug::BuffersOldPackets, Bug::AcksOnce] {
+        world(ends(bug)).assert_violates(channel::RELEASE);
+        world(ends(bug)).except(channel::RELEASE).assert_holds();
+    }
+}
+
+#[test]
+fn a_world_that_tests_too_little_fails_the_check() {
+    let unreached = |cluster| world(cluster).report().unwrap().unreached;
+    let silent = ends(Bug::None).timer_budget(pattern!(()), 0);
+    assert_eq!(unreached(silent), [channel::ALL_SENT]);
+    let no_client = Cluster::new(2, SelectiveRepeat(Bug::None));
+    assert_eq!(unreached(no_client), [channel::TWO_ENDS]);
+    let three = Cluster::new(3, SelectiveRepeat(Bug::None)).client([Payload::new(1, 1)]);
+    assert_eq!(unreached(three), [channel::TWO_ENDS]);
+}
