@@ -1,11 +1,14 @@
 //! Published crates under quorate's checker: `cargo run -- list`, `check` and `trace`.
 
+mod automerge;
 mod common;
+mod crdts;
 mod foca;
 mod noraft;
 mod omnipaxos;
 mod raft;
 mod raftbare;
+mod renet;
 #[cfg(test)]
 #[path = "../../tests/foreign/libraries.rs"]
 mod tests;
@@ -14,13 +17,16 @@ use std::process::ExitCode;
 
 use quorate_foreign::checker::check::Suite;
 
-fn registry() -> [Suite; 5] {
+fn registry() -> [Suite; 8] {
     [
         raft::checks(),
         noraft::checks(),
         raftbare::checks(),
         omnipaxos::checks(),
         foca::checks(),
+        crdts::checks(),
+        automerge::checks(),
+        renet::checks(),
     ]
 }
 
