@@ -18,20 +18,16 @@
 
 use alloc::vec::Vec;
 
-use super::durable::{Durable, Snapshot};
+use super::durable::Durable;
 use super::keys::{Keys, Signed};
+use super::pages::Snapshot;
 use super::statements::{Checkpoint, Message, Sequence, Stable};
 use super::{Event, Pbft};
-use quorate_machine::{Map, Outbox, State};
+use quorate_machine::{Map, NodeId, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
-    /// True if a checkpoint is taken at this sequence number.
-    fn is_checkpoint(&self, sequence: Sequence) -> bool {
-        sequence.0.checked_rem(self.watermarks.interval) == Some(0)
-    }
-
-    /// Takes a checkpoint and broadcasts its digest, if the batch that was just executed is at a
-    /// checkpoint's sequence number.
+    /// §4.3: after executing a sequence number that is a multiple of the interval, a replica takes
+    /// a checkpoint, and multicasts ⟨CHECKPOINT, n, d, i⟩.
     pub(super) fn take_checkpoint(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let service = &state.durable.service;
         if !self.is_checkpoint(service.executed) {
@@ -39,12 +35,12 @@ impl<K: Keys> Pbft<K> {
         }
         let snapshot = Snapshot::of(&self.keys, service.clone(), self.page_bytes_max);
         let checkpoint = self.keys.signed(self.me, snapshot.checkpoint());
-        (state.durable.snapshots).insert(service.executed, snapshot);
+        state.durable.snapshots.insert(service.executed, snapshot);
         out.broadcast(self.others(), &Message::Checkpoint(checkpoint.clone()));
         self.count_checkpoint(state, checkpoint, out);
     }
 
-    /// Handles the checkpoint message of another replica.
+    /// §4.3: a replica collects the checkpoint messages of the others.
     pub(super) fn on_checkpoint(
         &self,
         state: &mut State<Self>,
@@ -53,8 +49,7 @@ impl<K: Keys> Pbft<K> {
     ) {
         let sequence = checkpoint.value.sequence;
         let low = state.durable.low();
-        let is_theirs = self.is_replica(checkpoint.by) && checkpoint.by != self.me;
-        if !is_theirs || !self.is_checkpoint(sequence) {
+        if !self.is_peer(checkpoint.by) || !self.is_checkpoint(sequence) {
             return;
         }
         // A replica that has just caught up often votes after the checkpoint is stable.
@@ -63,25 +58,13 @@ impl<K: Keys> Pbft<K> {
             return;
         }
         if !self.is_within(low, sequence) {
-            // The checkpoint is above the high watermark, so this replica may be lagging. One such
-            // message per sender is enough to detect that. Dropping the sender's other votes above
-            // the watermark keeps memory bounded.
-            let votes = &mut state.volatile.checkpoints;
-            let beyond: Vec<Sequence> = votes.keys().copied().collect();
-            for sequence in beyond {
-                if !self.is_within(low, sequence)
-                    && let Some(votes) = votes.get_mut(&sequence)
-                {
-                    votes.remove(&checkpoint.by);
-                }
-            }
-            votes.retain(|_, votes| !votes.is_empty());
+            self.drop_votes_above_window(state, checkpoint.by);
         }
         self.count_checkpoint(state, checkpoint, out);
     }
 
-    /// Counts a checkpoint message. The checkpoint becomes stable once a quorum has signed the same
-    /// digest, and this replica's own state had that digest too (§4.3).
+    /// §4.3: 2f + 1 checkpoint messages with the same digest prove a checkpoint, which is then
+    /// stable. This replica adopts it only if its own state had that digest too.
     fn count_checkpoint(
         &self,
         state: &mut State<Self>,
@@ -89,7 +72,8 @@ impl<K: Keys> Pbft<K> {
         out: &mut Outbox<Self>,
     ) {
         let Checkpoint { sequence, digest } = checkpoint.value;
-        let votes = (state.volatile.checkpoints).entry_or_insert_with(sequence, Map::default);
+        let checkpoints = &mut state.volatile.checkpoints;
+        let votes = checkpoints.entry_or_insert_with(sequence, Map::default);
         votes.insert(checkpoint.by, checkpoint);
         let same = votes.iter().filter(|(_, vote)| vote.value.digest == digest);
         let mut same: Vec<_> = same
@@ -117,12 +101,12 @@ impl<K: Keys> Pbft<K> {
         out: &mut Outbox<Self>,
     ) {
         self.adopt_checkpoint(state, stable, out);
-        self.order(state, out);
+        self.resume_ordering(state, out);
     }
 
-    /// Adopts a stable checkpoint as the low watermark. As in §4.3, the replica "discards all
-    /// pre-prepare, prepare, and commit messages with sequence number less than or equal to n from
-    /// its log … all earlier checkpoints".
+    /// §4.3: a stable checkpoint becomes the low watermark. The replica "discards all pre-prepare,
+    /// prepare, and commit messages with sequence number less than or equal to n from its log … all
+    /// earlier checkpoints".
     pub(super) fn adopt_checkpoint(
         &self,
         state: &mut State<Self>,
@@ -138,19 +122,17 @@ impl<K: Keys> Pbft<K> {
             snapshots,
             ..
         } = &mut state.durable;
-        slots.retain(|sequence, _| low < *sequence);
-        certificates.retain(|sequence, _| low < *sequence);
-        batches.retain(|_, (sequence, _)| low < *sequence);
-        snapshots.retain(|sequence, _| low <= *sequence);
+        slots.retain(|sequence, _| *sequence > low);
+        certificates.retain(|sequence, _| *sequence > low);
+        batches.retain(|_, (sequence, _)| *sequence > low);
+        snapshots.retain(|sequence, _| *sequence >= low);
         state.durable.stable = Some(stable);
-        state.volatile.votes.retain(|sequence, _| low < *sequence);
+        state.volatile.votes.retain(|sequence, _| *sequence > low);
         state
             .volatile
             .checkpoints
-            .retain(|sequence, _| low < *sequence);
-        Self::abandon_obsolete_transfer(state);
-        self.dismiss_needless_source(state);
-        self.begin_rounds(state, out);
+            .retain(|sequence, _| *sequence > low);
+        self.update_transfers(state, out);
         out.emit(Event::Stabilised { checkpoint });
     }
 
@@ -161,5 +143,39 @@ impl<K: Keys> Pbft<K> {
         let enough = self.sizes.checkpoints;
         self.is_checkpoint(checkpoint.sequence)
             && self.keys.proves(proof, checkpoint, nodes, enough)
+    }
+
+    /// True if a checkpoint is taken at this sequence number.
+    fn is_checkpoint(&self, sequence: Sequence) -> bool {
+        sequence.0.checked_rem(self.watermarks.interval) == Some(0)
+    }
+
+    /// Drops a replica's votes above the high watermark, to make room for its next one.
+    ///
+    /// Such a vote shows that this replica may be lagging. One for each sender is enough to detect
+    /// that, and keeps memory bounded.
+    fn drop_votes_above_window(&self, state: &mut State<Self>, voter: NodeId) {
+        let low = state.durable.low();
+        let checkpoints = &mut state.volatile.checkpoints;
+        let sequences: Vec<Sequence> = checkpoints.keys().copied().collect();
+        for sequence in sequences {
+            if !self.is_within(low, sequence)
+                && let Some(votes) = checkpoints.get_mut(&sequence)
+            {
+                votes.remove(&voter);
+            }
+        }
+        checkpoints.retain(|_, votes| !votes.is_empty());
+    }
+
+    /// Restores this replica's own checkpoint votes after a crash. No other node sends them back,
+    /// and with f replicas down no checkpoint becomes stable without them.
+    pub(super) fn restore_checkpoint_votes(&self, state: &mut State<Self>) {
+        let durable = &state.durable;
+        for (sequence, snapshot) in durable.snapshots.range(durable.low().next()..) {
+            let vote = self.keys.signed(self.me, snapshot.checkpoint());
+            let votes = Map::from_iter([(self.me, vote)]);
+            state.volatile.checkpoints.insert(*sequence, votes);
+        }
     }
 }

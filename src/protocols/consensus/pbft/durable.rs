@@ -5,302 +5,15 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::keys::{Digest, Keys, Signature, Signed};
+use super::keys::{Digest, Signature, Signed};
+use super::pages::Snapshot;
+use super::service::Service;
 use super::statements::{
-    Batch, Certificate, Checkpoint, Client, Entry, NewView, Page, Patch, Piece, Request, Sequence,
-    Stable, Start, View, ViewStatus,
+    Batch, Certificate, Client, NewView, Sequence, Stable, Start, View, ViewStatus,
 };
 use quorate_machine::{Element, Map};
-use quorate_values::kv::{Record, Records, Reply, Seen};
-use quorate_values::{bytes::Bytes, keyspace::Keyspace};
-
-/// The replicated state machine: a key-value store with client sessions.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Service {
-    /// The last executed sequence number.
-    pub executed: Sequence,
-    /// The values by key.
-    pub values: Keyspace,
-    /// The last request of each client, with its sequence number.
-    pub sessions: Records<Client>,
-}
-
-/// The key of a request's session: the node that signed the request, and the client id in it.
-pub fn client(request: &Signed<Request>) -> Client {
-    (request.by, request.value.request_id.client)
-}
-
-impl Service {
-    /// Looks up a request in the sessions.
-    fn look(&self, request: &Signed<Request>) -> Seen<'_> {
-        let Request {
-            request_id,
-            operation,
-        } = &request.value;
-        // An id that names a sequence number beyond this replica's is not refused here, because the
-        // replica may only be lagging. `execute` decides, by the sequence number at which the
-        // request is ordered.
-        self.sessions
-            .look(&client(request), *request_id, operation, u64::MAX)
-    }
-
-    /// True if the request has been executed, or must never be executed because its id is in
-    /// conflict or forgotten.
-    ///
-    /// This is the only definition of "done". Replicas store, order, wait for and execute exactly
-    /// the requests that are not done, and answer all others. A request that was not done after its
-    /// execution would keep backups waiting, and they would depose a correct primary.
-    pub fn is_done(&self, request: &Signed<Request>) -> bool {
-        self.look(request) != Seen::Fresh
-    }
-
-    /// Returns the reply to a request if the request [is done](Service::is_done), and otherwise
-    /// `None`.
-    pub fn reply(&self, request: &Signed<Request>) -> Option<Reply> {
-        match self.look(request) {
-            Seen::Done(reply) => Some(reply.clone()),
-            Seen::Conflict => Some(Reply::Conflict),
-            // Reply even if the client has moved on to a later request. A proxy that resumed an old
-            // session waits for this answer, and would otherwise keep the call forever.
-            Seen::Forgotten => Some(Reply::Forgotten),
-            Seen::Fresh => None,
-        }
-    }
-
-    /// Executes a request at the current sequence number, unless the request is already done
-    /// (§4.1). Afterwards the request is done in any case. Returns true if it took effect.
-    pub fn execute(&mut self, request: &Signed<Request>, clients_max: u32) -> bool {
-        if self.is_done(request) {
-            return false;
-        }
-        let Request {
-            request_id,
-            operation,
-        } = &request.value;
-        // An id whose `since` has not been reached would still look new after its session has
-        // expired, so it could take effect twice. The request is refused, and the refusal is
-        // recorded like any reply.
-        let takes_effect = request_id.since < self.executed.0;
-        let reply = if takes_effect {
-            self.values.execute(operation)
-        } else {
-            Reply::Forgotten
-        };
-        let record = Record {
-            serial: request_id.serial,
-            digest: operation.digest(),
-            reply,
-            moment: self.executed.0,
-        };
-        let clients_max = clients_max as usize;
-        self.values
-            .remember(&mut self.sessions, client(request), record, clients_max);
-        takes_effect
-    }
-}
-
-/// An upper bound on the size of the numbers and length prefixes of an entry or a patch, in bytes.
-const NUMBERS: usize = 64;
-
-impl Page {
-    /// Returns an upper bound on the encoded size of the entries, in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        self.entries.iter().map(Entry::bytes).sum()
-    }
-}
-
-impl Patch {
-    /// Returns an upper bound on the encoded size of the patch, in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        let pieces = self.pieces.iter().map(|piece| match piece {
-            Piece::New(entry) => entry.bytes(),
-            Piece::Kept(Start::Value(key), _) => NUMBERS + key.len(),
-            Piece::Kept(Start::Session(_), _) => NUMBERS,
-        });
-        NUMBERS + pieces.sum::<usize>()
-    }
-}
-
-impl Entry {
-    /// The position of the entry in a state.
-    fn start(&self) -> Start {
-        match self {
-            Self::Value(key, _) => Start::Value(key.clone()),
-            Self::Session(client, _) => Start::Session(*client),
-        }
-    }
-
-    /// Returns an upper bound on the encoded size of the entry, in bytes.
-    fn bytes(&self) -> usize {
-        let chosen = match self {
-            Self::Value(key, value) => key.len() + value.len(),
-            Self::Session(_, last) => last.reply.bytes(),
-        };
-        NUMBERS + chosen
-    }
-}
-
-/// The state at a checkpoint, divided into pages.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Snapshot {
-    /// The values and client sessions after the checkpoint's sequence number was executed.
-    pub service: Service,
-    /// The start and the digest of each page.
-    pub pages: Vec<(Start, Digest)>,
-}
-
-impl Service {
-    /// Returns all entries from `start` on, in their order.
-    fn entries_from(&self, start: &Start) -> impl Iterator<Item = Entry> + use<'_> {
-        let (values, sessions) = match start {
-            Start::Value(key) => (
-                Some(self.values.rows().range(key.clone()..)),
-                self.sessions.range(..),
-            ),
-            Start::Session(client) => (None, self.sessions.range(*client..)),
-        };
-        let values = values.into_iter().flatten();
-        let values = values.map(|(key, value)| Entry::Value(key.clone(), value.clone()));
-        let sessions = sessions.map(|(client, last)| Entry::Session(*client, last.clone()));
-        values.chain(sessions)
-    }
-
-    /// Returns the entries of the page that begins at `start`, and the start of the next page if
-    /// there is one. The entries take at most `bytes_max` bytes, except that a page always takes
-    /// its first entry.
-    pub fn entries(&self, start: &Start, bytes_max: usize) -> (Vec<Entry>, Option<Start>) {
-        let mut bytes = 0;
-        let mut entries = Vec::new();
-        for entry in self.entries_from(start) {
-            bytes += entry.bytes();
-            if bytes_max < bytes && !entries.is_empty() {
-                return (entries, Some(entry.start()));
-            }
-            entries.push(entry);
-        }
-        (entries, None)
-    }
-
-    /// Adds the content of a page.
-    pub(super) fn add(&mut self, page: Page) {
-        self.executed = page.executed;
-        self.sessions.forget(page.forgotten);
-        for entry in page.entries {
-            match entry {
-                Entry::Value(key, value) => self.values.restore_row(&key, Some(value)),
-                Entry::Session(client, last) => self.sessions.insert(client, last),
-            }
-        }
-    }
-}
-
-impl Snapshot {
-    /// Divides a state into pages. Digests are computed from the last page to the first, because
-    /// each page contains the digest of the next page.
-    pub fn of(keys: &impl Keys, service: Service, page_bytes_max: usize) -> Self {
-        let mut cut = Vec::new();
-        let mut next = Some(Start::Value(Bytes::default()));
-        while let Some(start) = next {
-            let (entries, after) = service.entries(&start, page_bytes_max);
-            debug_assert!(
-                after.as_ref().is_none_or(|after| start < *after),
-                "each page takes an entry, so this loop ends"
-            );
-            cut.push((start, entries));
-            next = after;
-        }
-        let mut rest = None;
-        let mut pages = Vec::with_capacity(cut.len());
-        for (start, entries) in cut.into_iter().rev() {
-            let page = Page {
-                executed: service.executed,
-                forgotten: service.sessions.forgotten(),
-                entries,
-                rest,
-            };
-            let digest = keys.digest(&page);
-            pages.push((start, digest));
-            rest = Some(digest);
-        }
-        pages.reverse();
-        Self { service, pages }
-    }
-
-    /// The checkpoint that a replica with this state signs.
-    pub fn checkpoint(&self) -> Checkpoint {
-        let first = self.pages.first();
-        Checkpoint {
-            sequence: self.service.executed,
-            digest: first.map_or(Digest([0; 32]), |(_, digest)| *digest),
-        }
-    }
-
-    /// The page at `index`, if it exists. `page_bytes_max` must be that of [`Snapshot::of`].
-    pub fn page(&self, index: u64, page_bytes_max: usize) -> Option<Page> {
-        let index = usize::try_from(index).ok()?;
-        let (start, _) = self.pages.get(index)?;
-        let (entries, _) = self.service.entries(start, page_bytes_max);
-        Some(Page {
-            executed: self.service.executed,
-            forgotten: self.service.sessions.forgotten(),
-            entries,
-            rest: self.pages.get(index + 1).map(|(_, digest)| *digest),
-        })
-    }
-
-    /// Describes a page of a later state to a replica that has this state.
-    pub(super) fn patch(&self, page: Page) -> Patch {
-        let first = page.entries.first().map(Entry::start);
-        let known = first.iter().flat_map(|it| self.service.entries_from(it));
-        let mut known = known.peekable();
-        let mut pieces = Vec::new();
-        for entry in page.entries {
-            let start = entry.start();
-            let mut is_adjacent = true;
-            while known.next_if(|old| old.start() < start).is_some() {
-                is_adjacent = false;
-            }
-            if known.next_if_eq(&entry).is_none() {
-                pieces.push(Piece::New(entry));
-            } else if is_adjacent && let Some(Piece::Kept(_, count)) = pieces.last_mut() {
-                *count += 1;
-            } else {
-                pieces.push(Piece::Kept(start, 1));
-            }
-        }
-        Patch {
-            forgotten: page.forgotten,
-            pieces,
-            rest: page.rest,
-        }
-    }
-
-    /// Returns the page that `patch` describes, of the state after `executed`. Returns `None` if
-    /// the entries do not fit into a page. The caller must verify the page's digest.
-    pub(super) fn apply(&self, patch: Patch, executed: Sequence, bytes_max: usize) -> Option<Page> {
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        let mut add = |entry: Entry| {
-            bytes += entry.bytes();
-            (bytes <= bytes_max || entries.is_empty()).then(|| entries.push(entry))
-        };
-        for piece in patch.pieces {
-            match piece {
-                Piece::New(entry) => add(entry)?,
-                Piece::Kept(start, count) => {
-                    let kept = self.service.entries_from(&start);
-                    kept.take(count as usize).try_for_each(&mut add)?;
-                }
-            }
-        }
-        Some(Page {
-            executed,
-            forgotten: patch.forgotten,
-            entries,
-            rest: patch.rest,
-        })
-    }
-}
+use quorate_values::bytes::Bytes;
+use quorate_values::kv::Record;
 
 /// The progress of a sequence number in the current view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -349,6 +62,31 @@ pub struct Durable {
     pub service: Service,
 }
 
+impl Durable {
+    /// The low watermark h: the sequence number of the last stable checkpoint.
+    pub fn low(&self) -> Sequence {
+        let stable = self.stable.as_ref();
+        stable.map_or(Sequence::default(), |stable| stable.checkpoint.sequence)
+    }
+
+    /// True if the replica is in `view`, and that view has started.
+    pub(super) fn is_active_in(&self, view: View) -> bool {
+        self.status == ViewStatus::Active && self.view == view
+    }
+
+    /// True if the replica has entered `view`, or has moved on to a later view.
+    pub(super) fn is_past_start_of(&self, view: View) -> bool {
+        self.view > view || self.is_active_in(view)
+    }
+
+    /// Records the phase that the batch at `sequence` has reached.
+    pub(super) fn set_stage(&mut self, sequence: Sequence, stage: Stage) {
+        if let Some(slot) = self.slots.get_mut(&sequence) {
+            slot.stage = stage;
+        }
+    }
+}
+
 /// A change of the persistent state. In the variants that change an entry of a map, `None` removes
 /// the entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -389,7 +127,8 @@ fn differences<K: Element + Ord, V: Element + PartialEq>(
     old: &Map<K, V>,
     change: impl Fn(K, Option<V>) -> Change,
 ) -> Vec<Change> {
-    let changed = (new.changed_since(old)).map(|(key, value)| (key, Some(value.clone())));
+    let changed = new.changed_since(old);
+    let changed = changed.map(|(key, value)| (key, Some(value.clone())));
     let removed = new.removed_since(old).map(|key| (key, None));
     let both = changed.chain(removed);
     both.map(|(key, value)| change(key.clone(), value))
@@ -484,13 +223,5 @@ impl quorate_machine::Durable for Durable {
             Change::Session(client, last) => self.service.sessions.insert(client, last),
             Change::Forgotten(sequence) => self.service.sessions.forget(sequence),
         }
-    }
-}
-
-impl Durable {
-    /// The low watermark h: the sequence number of the last stable checkpoint.
-    pub fn low(&self) -> Sequence {
-        let stable = self.stable.as_ref();
-        stable.map_or(Sequence::default(), |stable| stable.checkpoint.sequence)
     }
 }

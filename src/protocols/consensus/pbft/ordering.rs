@@ -6,17 +6,20 @@
 
 use alloc::vec::Vec;
 
-use super::durable::{Durable, Slot, Stage, client};
+use super::batching::is_too_large;
+use super::durable::{Durable, Slot, Stage};
 use super::keys::{Keys, Signature, Signed};
+use super::service::client;
 use super::statements::{
-    Answer, Assignment, Batch, Certificate, Commit, Message, PrePrepare, Prepare, Request,
-    Sequence, ViewStatus,
+    Assignment, Batch, Certificate, Commit, Message, PrePrepare, Prepare, Request, Sequence,
+    ViewStatus,
 };
-use super::{Event, Pbft, Votes, is_too_large};
+use super::{Event, Pbft};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
-    /// Handles a request, from a client or forwarded by a replica.
+    /// §4.1: a replica answers a request again if it has executed the request. Otherwise the
+    /// primary orders the request, and a backup relays it to the primary.
     pub(super) fn on_request(
         &self,
         state: &mut State<Self>,
@@ -24,33 +27,14 @@ impl<K: Keys> Pbft<K> {
         request: Signed<Request>,
         out: &mut Outbox<Self>,
     ) {
-        if is_too_large(&request.value.operation) {
-            return; // The request is too large for any batch.
-        }
-        let client = client(&request);
-        // Pending requests were verified when they arrived.
-        let is_known = state.volatile.pending.get(&client) == Some(&request);
-        if !is_known && !self.keys.is_genuine(&request) {
+        if !self.is_valid_request(state, &request) {
             return;
         }
-        let service = &state.durable.service;
-        if service.is_done(&request) {
-            // §4.1: "if the request has been processed, the replicas simply re-send the reply".
+        if state.durable.service.is_done(&request) {
             return self.answer(state, &request, out);
         }
-        let pending = &mut state.volatile.pending;
-        let serial = request.value.request_id.serial;
-        match pending.get(&client) {
-            // A request whose serial number is not newer than the pending one is not stored. So of
-            // two different requests with the same id, which only a faulty client sends, the first
-            // is kept.
-            Some(known) if serial <= known.value.request_id.serial => {}
-            None if self.pending_max <= pending.len() => return, // The client will retry.
-            Some(_) | None => {
-                pending.insert(client, request.clone());
-                state.volatile.arrivals.retain(|other| *other != client);
-                state.volatile.arrivals.push(client);
-            }
+        if !state.volatile.enqueue(&request, self.pending_max) {
+            return; // The client will retry.
         }
         if self.is_primary(&state.durable) {
             self.order(state, out);
@@ -60,81 +44,37 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Answers the client of an executed request.
-    fn answer(&self, state: &mut State<Self>, request: &Signed<Request>, out: &mut Outbox<Self>) {
-        let Some(reply) = state.durable.service.reply(request) else {
-            return; // Callers pass requests that are done.
-        };
-        let answer = Answer {
-            view: state.durable.view,
-            client: request.by,
-            request_id: request.value.request_id,
-            of: request.value.operation.digest(),
-            reply,
-        };
-        let answer = self.keys.signed(self.me, answer);
-        if request.by == self.me {
-            self.on_answer(state, answer, out);
-        } else {
-            out.send(request.by, Message::Answer(answer));
+    /// True if the request fits into a batch, and its client has signed it.
+    fn is_valid_request(&self, state: &State<Self>, request: &Signed<Request>) -> bool {
+        if is_too_large(&request.value.operation) {
+            return false;
         }
+        // Pending requests were verified when they arrived.
+        let is_known = state.volatile.pending.get(&client(request)) == Some(request);
+        is_known || self.keys.is_genuine(request)
     }
 
-    /// Assigns sequence numbers to pending requests, if this node is the primary, up to the high
-    /// watermark.
+    /// §4.2: the primary assigns the next sequence number to a request, multicasts a pre-prepare,
+    /// and appends it to its log. The caller has checked that this node is the primary.
     pub(super) fn order(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        while state.durable.status == ViewStatus::Active && self.is_primary(&state.durable) {
-            let durable = &state.durable;
-            // Executed batches do not count as ordered. A request in such a batch can still be
-            // pending if its id was from the future and its session has expired. Backups then wait
-            // for that request to be ordered again.
-            let ordered = durable.slots.range(durable.service.executed.next()..);
-            let ordered: Vec<&Batch> = ordered
-                .filter_map(|(_, slot)| self.batch(durable, &slot.digest))
-                .collect();
-            let is_ordered =
-                |request: &&Signed<Request>| ordered.iter().any(|batch| batch.0.contains(request));
-            let waiting = state.volatile.queue();
-            let mut bytes = 0;
-            let mut is_first = true;
-            let requests: Vec<_> = waiting
-                .filter(|request| !is_ordered(request) && !durable.service.is_done(request))
-                .take(self.batch_requests_max as usize)
-                .take_while(|request| {
-                    bytes += request.value.operation.bytes();
-                    // The first request is always taken, or one above the limit could never be
-                    // ordered.
-                    core::mem::take(&mut is_first) || bytes <= self.batch_bytes_max
-                })
-                .cloned()
-                .collect();
-            let last = durable.slots.last().map(|(sequence, _)| *sequence);
-            // A stable checkpoint may have dropped all slots, so start above the low watermark too.
-            let sequence = last.unwrap_or_default().max(durable.low()).next();
-            if requests.is_empty() || !self.is_within(durable.low(), sequence) {
-                return;
-            }
-            let executed = durable.service.executed.0;
-            if executed.saturating_add(self.orders_max) < sequence.0 {
-                return; // Pending requests form one batch when earlier ones are executed.
-            }
-            let batch = Batch(requests);
-            let in_flight: usize = ordered.iter().map(|batch| batch.bytes()).sum();
-            if 0 < in_flight && self.flight_bytes_max < in_flight + batch.bytes() {
-                return; // Votes would queue behind the batches until the backups time out.
-            }
-            let order = PrePrepare(Assignment {
-                view: durable.view,
+        if state.durable.status == ViewStatus::Changing {
+            return; // The requests stay pending until the view starts.
+        }
+        while let Some(sequence) = self.next_sequence(&state.durable)
+            && let Some(batch) = self.next_batch(state, sequence)
+        {
+            let assignment = Assignment {
+                view: state.durable.view,
                 sequence,
                 digest: self.keys.digest(&batch),
-            });
-            let order = self.keys.signed(self.me, order);
+            };
+            let order = self.keys.signed(self.me, PrePrepare(assignment));
             let message = Message::PrePrepare {
                 order: order.clone(),
                 batch: batch.clone(),
             };
             out.broadcast(self.others(), &message);
-            self.accept(state, order.value.0, order.signature, Some(batch), out);
+            self.accept(state, assignment, order.signature, Some(batch), out);
             debug_assert!(
                 state.durable.slots.contains_key(&sequence) || sequence <= state.durable.low(),
                 "each round uses a sequence number, so this loop ends"
@@ -142,23 +82,23 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// True if the batch respects the size limits, has at most one request per client, and all
-    /// signatures are valid.
-    fn is_well_formed(&self, batch: &Batch) -> bool {
-        let is_alone = matches!(&batch.0[..], [one] if !is_too_large(&one.value.operation));
-        if (self.batch_requests_max as usize) < batch.0.len()
-            || !is_alone && self.batch_bytes_max < batch.bytes()
-        {
-            return false;
+    /// Lets a primary order the requests that had to wait for an execution or a stable checkpoint.
+    pub(super) fn resume_ordering(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        if self.is_primary(&state.durable) {
+            self.order(state, out);
         }
-        let mut clients: Vec<_> = batch.0.iter().map(client).collect();
-        clients.sort_unstable();
-        clients.dedup();
-        clients.len() == batch.0.len()
-            && batch.0.iter().all(|request| self.keys.is_genuine(request))
     }
 
-    /// Handles a pre-prepare, which a backup accepts only under the conditions of §4.2.
+    /// The first unused sequence number, unless it is above the high watermark.
+    fn next_sequence(&self, durable: &Durable) -> Option<Sequence> {
+        let last = durable.slots.last().map(|(sequence, _)| *sequence);
+        // A stable checkpoint may have dropped all slots, so start above the low watermark too.
+        let sequence = last.unwrap_or_default().max(durable.low()).next();
+        self.is_within(durable.low(), sequence).then_some(sequence)
+    }
+
+    /// §4.2: a backup accepts a pre-prepare under four conditions. The paper lists the signatures
+    /// first. Here they come last, because they cost the most.
     pub(super) fn on_pre_prepare(
         &self,
         state: &mut State<Self>,
@@ -168,23 +108,24 @@ impl<K: Keys> Pbft<K> {
     ) {
         let assignment = order.value.0;
         let durable = &state.durable;
-        if durable.status == ViewStatus::Changing || assignment.view != durable.view {
-            return; // Another view.
+        // The backup is in view v, and the pre-prepare is from the primary of that view.
+        let primary = self.sizes.primary(assignment.view);
+        if !durable.is_active_in(assignment.view) || order.by != primary {
+            return;
         }
-        if order.by != self.sizes.primary(assignment.view) {
-            return; // Only the primary orders.
-        }
+        // n is between the watermarks, so that a faulty primary cannot exhaust the numbers.
         if !self.is_within(durable.low(), assignment.sequence) {
-            return; // A Byzantine primary could exhaust the sequence numbers (§4.2).
+            return;
         }
+        // The backup has accepted no other digest for v and n. A copy of the accepted order is
+        // useful only if it brings a batch that this replica lacks.
         if let Some(slot) = durable.slots.get(&assignment.sequence) {
-            // This sequence number already has an order in this view. A copy of that order is still
-            // useful if it brings a batch that this replica lacks.
-            let lacks = self.batch(durable, &slot.digest).is_none();
-            if slot.digest != assignment.digest || !lacks {
+            let has_batch = self.batch(durable, &slot.digest).is_some();
+            if slot.digest != assignment.digest || has_batch {
                 return;
             }
         }
+        // d is the digest of the batch, and the requests and the pre-prepare are properly signed.
         let is_whole = self.keys.digest(&batch) == assignment.digest && self.is_well_formed(&batch);
         if !is_whole || !self.keys.is_genuine(&order) {
             return;
@@ -192,7 +133,10 @@ impl<K: Keys> Pbft<K> {
         self.accept(state, assignment, order.signature, Some(batch), out);
     }
 
-    /// Records an order in its slot. A backup that has the batch also sends a prepare.
+    /// §4.2: a replica adds the pre-prepare to its log, and a backup multicasts a prepare.
+    ///
+    /// The orders of a new view come without their batches. A backup that lacks a batch sends its
+    /// prepare when the batch arrives.
     pub(super) fn accept(
         &self,
         state: &mut State<Self>,
@@ -201,58 +145,31 @@ impl<K: Keys> Pbft<K> {
         batch: Option<Batch>,
         out: &mut Outbox<Self>,
     ) {
-        let Assignment {
-            sequence, digest, ..
-        } = assignment;
         debug_assert!(assignment.view == state.durable.view, "of this view");
-        // A new view may assign a batch that this replica lacks. If that batch now arrives with the
-        // order for another sequence number, the slots that were waiting for it can advance too.
-        let is_new = batch.is_some() && self.batch(&state.durable, &digest).is_none();
-        let slots = state.durable.slots.iter();
-        let lacking =
-            slots.filter(|(other, slot)| is_new && slot.digest == digest && **other != sequence);
-        let sequences: Vec<Sequence> = lacking.map(|(other, _)| *other).chain([sequence]).collect();
-        if let Some(batch) = batch.filter(|batch| !batch.0.is_empty()) {
-            let batches = &mut state.durable.batches;
-            batches.entry_or_insert_with(digest, || (sequence, batch));
-        }
-        if let Some((last, _)) = state.durable.batches.get_mut(&digest) {
-            *last = sequences.iter().copied().fold(*last, Sequence::max);
-        }
+        let sequences = self.store_batch(&mut state.durable, assignment, batch);
         let slot = Slot {
-            digest,
+            digest: assignment.digest,
             pre_prepare,
             stage: Stage::PrePrepared,
         };
-        state.durable.slots.insert(sequence, slot);
-        let prepares =
-            self.batch(&state.durable, &digest).is_some() && !self.is_primary(&state.durable);
+        state.durable.slots.insert(assignment.sequence, slot);
+        let has_batch = self.batch(&state.durable, &assignment.digest).is_some();
+        let sends_prepare = has_batch && !self.is_primary(&state.durable);
         for sequence in sequences {
-            if prepares {
-                let prepare = self.keys.signed(
-                    self.me,
-                    Prepare(Assignment {
-                        sequence,
-                        ..assignment
-                    }),
-                );
+            if sends_prepare {
+                let prepare = Prepare(Assignment {
+                    sequence,
+                    ..assignment
+                });
+                let prepare = self.keys.signed(self.me, prepare);
                 out.broadcast(self.others(), &Message::Prepare(prepare));
             }
             self.advance(state, sequence, out);
         }
     }
 
-    /// Returns the slot that `vote` counts for. Returns `None` if this replica has not accepted the
-    /// same assignment in its current view, or if the slot is already committed.
-    fn slot_of<'a>(durable: &'a Durable, vote: &Assignment) -> Option<&'a Slot> {
-        if durable.status == ViewStatus::Changing || vote.view != durable.view {
-            return None;
-        }
-        let slot = durable.slots.get(&vote.sequence)?;
-        (slot.digest == vote.digest && slot.stage != Stage::Committed).then_some(slot)
-    }
-
-    /// §4.2: counts the prepare of another backup.
+    /// §4.2: a replica logs the prepare of another backup, if it is properly signed and of the
+    /// current view.
     ///
     /// A vote for an order that this replica has not accepted is dropped, and its sender
     /// retransmits it on request. The paper logs such a vote, which lets a Byzantine replica fill
@@ -264,11 +181,11 @@ impl<K: Keys> Pbft<K> {
         out: &mut Outbox<Self>,
     ) {
         let vote = prepare.value.0;
-        let is_backup = self.is_replica(prepare.by) && prepare.by != self.sizes.primary(vote.view);
+        let is_backup = self.is_peer(prepare.by) && prepare.by != self.sizes.primary(vote.view);
         let Some(slot) = Self::slot_of(&state.durable, &vote) else {
             return;
         };
-        if slot.stage != Stage::PrePrepared || !is_backup || prepare.by == self.me {
+        if slot.stage != Stage::PrePrepared || !is_backup {
             return;
         }
         let votes = state.volatile.votes.get(&vote.sequence);
@@ -278,12 +195,12 @@ impl<K: Keys> Pbft<K> {
         if !self.keys.is_genuine(&prepare) {
             return;
         }
-        let votes = (state.volatile.votes).entry_or_insert_with(vote.sequence, Votes::default);
+        let votes = state.volatile.votes_for(vote.sequence);
         votes.prepares.insert(prepare.by, prepare.signature);
         self.advance(state, vote.sequence, out);
     }
 
-    /// §4.2: counts the commit of another replica.
+    /// §4.2: a replica logs the commit of another replica, under the same conditions as a prepare.
     pub(super) fn on_commit(
         &self,
         state: &mut State<Self>,
@@ -296,24 +213,29 @@ impl<K: Keys> Pbft<K> {
             return; // Counted before.
         }
         if Self::slot_of(&state.durable, &vote).is_none()
-            || !self.is_replica(commit.by)
-            || commit.by == self.me
+            || !self.is_peer(commit.by)
             || !self.keys.is_genuine(&commit)
         {
             return;
         }
-        let votes = (state.volatile.votes).entry_or_insert_with(vote.sequence, Votes::default);
+        let votes = state.volatile.votes_for(vote.sequence);
         votes.commits.insert(commit.by);
         self.advance(state, vote.sequence, out);
     }
 
-    /// Advances a slot to prepared and committed, as far as its votes permit.
-    pub(super) fn advance(
-        &self,
-        state: &mut State<Self>,
-        sequence: Sequence,
-        out: &mut Outbox<Self>,
-    ) {
+    /// Returns the slot that `vote` counts for. Returns `None` if this replica has not accepted the
+    /// same assignment in its current view, or if the slot is already committed.
+    fn slot_of<'a>(durable: &'a Durable, vote: &Assignment) -> Option<&'a Slot> {
+        if !durable.is_active_in(vote.view) {
+            return None;
+        }
+        let slot = durable.slots.get(&vote.sequence)?;
+        (slot.digest == vote.digest && slot.stage != Stage::Committed).then_some(slot)
+    }
+
+    /// §4.2: a replica multicasts a commit when *prepared* becomes true, and executes the batch
+    /// when *committed-local* does.
+    fn advance(&self, state: &mut State<Self>, sequence: Sequence, out: &mut Outbox<Self>) {
         let Some(slot) = state.durable.slots.get(&sequence).cloned() else {
             return;
         };
@@ -325,42 +247,30 @@ impl<K: Keys> Pbft<K> {
             sequence,
             digest: slot.digest,
         };
-        let mut stage = slot.stage;
-        if stage == Stage::PrePrepared {
+        if slot.stage == Stage::PrePrepared {
             let Some(certificate) = self.certificate(state, assignment, slot.pre_prepare) else {
                 return;
             };
-            stage = Stage::Prepared;
             state.durable.certificates.insert(sequence, certificate);
             let commit = self.keys.signed(self.me, Commit(assignment));
             out.broadcast(self.others(), &Message::Commit(commit));
             out.emit(Event::Prepared { assignment });
         }
-        // *committed-local* (§4.2): prepared, with 2f + 1 commits, including this replica's.
-        let votes = state.volatile.votes.get(&sequence);
-        let mut committed = votes.map_or(NodeSet::EMPTY, |votes| votes.commits);
-        committed.insert(self.me);
-        if stage == Stage::Prepared && self.sizes.commits <= committed.len() {
-            stage = Stage::Committed;
-        }
-        if let Some(slot) = state.durable.slots.get_mut(&sequence) {
-            slot.stage = stage;
-        }
-        match stage {
-            Stage::PrePrepared => {}
-            Stage::Prepared => {
-                if let Some(votes) = state.volatile.votes.get_mut(&sequence) {
-                    votes.prepares = Map::default();
-                }
-            }
-            Stage::Committed => {
-                state.volatile.votes.remove(&sequence);
-                self.execute(state, out);
+        if slot.stage == Stage::Committed || self.has_enough_commits(state, sequence) {
+            state.durable.set_stage(sequence, Stage::Committed);
+            state.volatile.votes.remove(&sequence);
+            self.execute(state, out);
+        } else {
+            state.durable.set_stage(sequence, Stage::Prepared);
+            // The certificate has replaced the prepares.
+            if let Some(votes) = state.volatile.votes.get_mut(&sequence) {
+                votes.prepares = Map::default();
             }
         }
     }
 
-    /// The certificate of a batch, if the predicate *prepared* (§4.2) holds.
+    /// §4.2, *prepared*: the log has the pre-prepare, and 2f matching prepares from different
+    /// backups. Returns the certificate that proves this, if it is true.
     fn certificate(
         &self,
         state: &State<Self>,
@@ -369,12 +279,12 @@ impl<K: Keys> Pbft<K> {
     ) -> Option<Certificate> {
         let votes = state.volatile.votes.get(&assignment.sequence);
         let votes = votes.into_iter().flat_map(|votes| votes.prepares.iter());
-        let mut prepares: Vec<_> = votes.map(|(by, by_its)| (*by, by_its.clone())).collect();
+        let mut prepares: Vec<_> = votes.map(|(by, vote)| (*by, vote.clone())).collect();
         // A backup's own prepare counts. The primary sends none: its pre-prepare is its vote.
         if !self.is_primary(&state.durable) {
             prepares.push((self.me, self.keys.sign(&Prepare(assignment))));
         }
-        (self.sizes.prepares <= prepares.len()).then(|| {
+        (prepares.len() >= self.sizes.prepares).then(|| {
             prepares.truncate(self.sizes.prepares);
             Certificate {
                 assignment,
@@ -384,80 +294,11 @@ impl<K: Keys> Pbft<K> {
         })
     }
 
-    /// Executes the committed batches in order. As in §4.2, "each replica executes the operation …
-    /// after all requests with lower sequence numbers".
-    pub(super) fn execute(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let before = state.durable.service.executed;
-        while let Some((sequence, batch)) = self.ready(&state.durable) {
-            let mut effective = Vec::new();
-            state.durable.service.executed = sequence;
-            state.volatile.failed_views = 0;
-            for request in &batch.0 {
-                if (state.durable.service).execute(request, self.clients_max) {
-                    effective.push((client(request), request.value.request_id.serial));
-                }
-                self.answer(state, request, out);
-            }
-            let service = &state.durable.service;
-            state
-                .volatile
-                .retain_pending(|request| !service.is_done(request));
-            out.emit(Event::Executed {
-                sequence,
-                batch,
-                effective,
-            });
-            self.take_checkpoint(state, out);
-            debug_assert!(
-                sequence <= state.durable.service.executed,
-                "each round executes a batch, so this loop ends"
-            );
-        }
-        Self::abandon_obsolete_transfer(state);
-        self.answer_reads(state, out);
-        if before < state.durable.service.executed {
-            self.order(state, out);
-        }
-    }
-
-    /// The next batch to execute, if it is committed.
-    fn ready(&self, durable: &Durable) -> Option<(Sequence, Batch)> {
-        let next = durable.service.executed.next();
-        let slot = durable.slots.get(&next)?;
-        if slot.stage != Stage::Committed {
-            return None;
-        }
-        Some((next, self.batch(durable, &slot.digest)?.clone()))
-    }
-
-    /// Drops the orders and votes of a view that has ended.
-    pub(super) fn clear_view(state: &mut State<Self>) {
-        state.durable.slots = Map::default();
-        state.volatile.votes = Map::default();
-    }
-
-    /// Rebuilds the signed pre-prepare for `sequence` in the current view, and returns it with its
-    /// batch. Returns `None` if this replica lacks the pre-prepare or the batch.
-    pub(super) fn order_at(
-        &self,
-        durable: &Durable,
-        sequence: Sequence,
-    ) -> Option<(Signed<PrePrepare>, Batch)> {
-        let Slot {
-            digest,
-            pre_prepare,
-            ..
-        } = durable.slots.get(&sequence)?;
-        let assignment = Assignment {
-            view: durable.view,
-            sequence,
-            digest: *digest,
-        };
-        let order = Signed {
-            by: self.sizes.primary(durable.view),
-            value: PrePrepare(assignment),
-            signature: pre_prepare.clone(),
-        };
-        Some((order, self.batch(durable, digest)?.clone()))
+    /// §4.2, *committed-local*: a prepared batch has 2f + 1 commits, including this replica's.
+    fn has_enough_commits(&self, state: &State<Self>, sequence: Sequence) -> bool {
+        let votes = state.volatile.votes.get(&sequence);
+        let mut commits = votes.map_or(NodeSet::EMPTY, |votes| votes.commits);
+        commits.insert(self.me);
+        commits.len() >= self.sizes.commits
     }
 }

@@ -10,12 +10,12 @@
 //! long batch without being asked, and it does so rarely. A replica that waits for a long page of a
 //! state transfer waits for `fetch_ms` before it asks again.
 
-use super::Pbft;
 use alloc::vec::Vec;
 
 use super::durable::{Durable, Stage};
 use super::keys::{Keys, Signed};
 use super::statements::{Batch, Commit, Message, Prepare, Sequence, View, ViewStatus};
+use super::{Pbft, Timer};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// The maximum number of sequence numbers whose messages are retransmitted at a time.
@@ -23,21 +23,30 @@ const SLOTS_MAX: usize = 8;
 /// The maximum number of pending requests that a backup forwards to the primary at a time.
 const REQUESTS_MAX: usize = 32;
 
+/// The fields of a [`Message::Status`] that another replica has sent.
+pub(super) struct Report {
+    pub(super) view: View,
+    pub(super) status: ViewStatus,
+    pub(super) executed: Sequence,
+    pub(super) long_batches: Vec<Sequence>,
+    pub(super) declined: NodeSet,
+}
+
+/// The side of the replica that waits.
 impl<K: Keys> Pbft<K> {
-    /// Handles the resend timer: broadcasts this replica's status, and retransmits the messages
-    /// that other replicas may lack.
-    pub(super) fn resend(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+    /// Broadcasts this replica's status, and retransmits the messages that other replicas may lack.
+    pub(super) fn on_resend_timeout(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         self.wait_for_source(state, out);
         let durable = &state.durable;
         let fetching = state.volatile.fetching.as_ref();
-        let awaits_long_page = fetching.is_some() && self.short_bytes_max < self.page_bytes_max;
+        let awaits_long_page = fetching.is_some() && self.page_bytes_max > self.short_bytes_max;
         let pause_ms = if awaits_long_page {
             self.timeouts.fetch_ms
         } else {
             self.timeouts.resend_long_ms
         };
         let round = state.volatile.held_rounds.saturating_add(1);
-        let is_due = pause_ms <= round.saturating_mul(self.timeouts.resend_ms);
+        let is_due = round.saturating_mul(self.timeouts.resend_ms) >= pause_ms;
         let mut has_long = awaits_long_page;
         // While a long page is expected, the status is held back, because the replies to it would
         // compete with the page for the link.
@@ -49,43 +58,13 @@ impl<K: Keys> Pbft<K> {
             let change = self.view_change(durable);
             out.broadcast(self.others(), &Message::ViewChange(change));
         } else if !self.is_primary(durable) {
-            // The primary may lack pending requests. Long requests are forwarded only in the first
-            // round of each pause. If they were not forwarded at all, a client that sends its
-            // request only to backups could depose a correct primary.
-            let primary = self.sizes.primary(durable.view);
-            let mut spent = 0;
-            for request in state.volatile.queue().take(REQUESTS_MAX) {
-                let bytes = request.value.operation.bytes();
-                let is_long = self.short_bytes_max < bytes;
-                has_long |= is_long;
-                if !is_long || round == 1 && self.spend(&mut spent, bytes) {
-                    out.send(primary, Message::Request(request.clone()));
-                }
-            }
+            has_long |= self.forward_pending(state, round, out);
         }
-        // Settled sequence numbers are left out, because a replica that lacks them asks for them
-        // with its status.
-        for message in self.sent_since(durable, settled(durable)) {
-            let is_long =
-                matches!(&message, Message::PrePrepare { batch, .. } if self.is_long(batch));
-            has_long |= is_long;
-            if !is_long || is_due && self.is_primary(durable) {
-                out.broadcast(self.others(), &message);
-            }
-        }
+        has_long |= self.repeat_unsettled(durable, is_due, out);
         state.volatile.held_rounds = if has_long && !is_due { round } else { 0 };
-    }
-
-    fn is_long(&self, batch: &Batch) -> bool {
-        self.short_bytes_max < batch.bytes()
-    }
-
-    /// Adds the size of a long message to `spent`. Returns true if the message may be sent, because
-    /// it is the first or the total is still within `flight_bytes_max`.
-    fn spend(&self, spent: &mut usize, bytes: usize) -> bool {
-        let is_first = *spent == 0;
-        *spent = spent.saturating_add(bytes);
-        is_first || *spent <= self.flight_bytes_max
+        if self.progress(state).lacks {
+            out.set_timer(Timer::Resend);
+        }
     }
 
     /// Returns the status message, which reports the view and the progress of this replica.
@@ -111,6 +90,146 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
+    /// Forwards a backup's pending requests to the primary, which may lack them. Returns true if
+    /// one of them is long.
+    ///
+    /// Long requests are forwarded only in the first round of each pause. If they were not
+    /// forwarded at all, a client that sends its request only to backups could depose a correct
+    /// primary.
+    fn forward_pending(&self, state: &State<Self>, round: u32, out: &mut Outbox<Self>) -> bool {
+        let primary = self.sizes.primary(state.durable.view);
+        let mut has_long = false;
+        let mut spent = 0;
+        for request in state.volatile.queue().take(REQUESTS_MAX) {
+            let bytes = request.value.operation.bytes();
+            let is_long = bytes > self.short_bytes_max;
+            has_long |= is_long;
+            if !is_long || round == 1 && self.spend(&mut spent, bytes) {
+                out.send(primary, Message::Request(request.clone()));
+            }
+        }
+        has_long
+    }
+
+    /// Broadcasts the orders and this replica's votes for the sequence numbers that are not
+    /// settled. A replica that lacks earlier ones asks for them with its status.
+    ///
+    /// Only the primary sends long batches, and only if `is_due`. Returns true if a batch is long.
+    fn repeat_unsettled(&self, durable: &Durable, is_due: bool, out: &mut Outbox<Self>) -> bool {
+        let mut has_long = false;
+        for message in self.sent_since(durable, settled(durable)) {
+            let is_long =
+                matches!(&message, Message::PrePrepare { batch, .. } if self.is_long(batch));
+            has_long |= is_long;
+            if !is_long || is_due && self.is_primary(durable) {
+                out.broadcast(self.others(), &message);
+            }
+        }
+        has_long
+    }
+
+    /// Broadcasts an order of a new view with its batch, because backups may lack the batch. The
+    /// caller has checked that this node is the primary.
+    pub(super) fn repeat_batch(
+        &self,
+        durable: &Durable,
+        sequence: Sequence,
+        out: &mut Outbox<Self>,
+    ) {
+        if let Some((order, batch)) = self.order_at(durable, sequence)
+            && !batch.0.is_empty()
+        {
+            out.broadcast(self.others(), &Message::PrePrepare { order, batch });
+        }
+    }
+}
+
+/// The side of the replicas that answer.
+impl<K: Keys> Pbft<K> {
+    /// Thesis §5.2: a replica answers a status with the messages that the sender lacks.
+    pub(super) fn on_status(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        theirs: &Report,
+        out: &mut Outbox<Self>,
+    ) {
+        if !self.is_peer(from) {
+            return;
+        }
+        self.repair_view(state, from, theirs, out);
+        if !theirs.declined.contains(self.me) {
+            self.offer_state(state, from, theirs.executed, out);
+        }
+        self.repair_checkpoints(&state.durable, from, out);
+        if state.durable.status == ViewStatus::Active {
+            self.repair_log(&state.durable, from, theirs, out);
+        }
+    }
+
+    /// Sends the messages that bring this replica and `to` into the same view.
+    fn repair_view(
+        &self,
+        state: &State<Self>,
+        to: NodeId,
+        theirs: &Report,
+        out: &mut Outbox<Self>,
+    ) {
+        let durable = &state.durable;
+        if theirs.view > durable.view && durable.status == ViewStatus::Active {
+            // The sender is in a later view, where this replica is needed. This replica may have
+            // nothing to wait for, and would then never send a status itself. So it replies with
+            // its status, which acts as a request for the new-view message.
+            out.send(to, self.status(state));
+        }
+        if durable.status == ViewStatus::Changing && theirs.view <= durable.view {
+            let change = self.view_change(durable);
+            out.send(to, Message::ViewChange(change));
+        }
+        let is_outside = theirs.view < durable.view
+            || theirs.view == durable.view && theirs.status == ViewStatus::Changing;
+        if let Some(new_view) = &durable.new_view
+            && is_outside
+        {
+            out.send(to, Message::NewView(Signed::clone(new_view)));
+        }
+    }
+
+    /// Sends this replica's checkpoint votes, which `to` may need to make a checkpoint stable.
+    fn repair_checkpoints(&self, durable: &Durable, to: NodeId, out: &mut Outbox<Self>) {
+        for (sequence, snapshot) in durable.snapshots.range(durable.low()..) {
+            let checkpoint = snapshot.checkpoint();
+            debug_assert!(
+                *sequence == checkpoint.sequence,
+                "a snapshot is keyed by its sequence number"
+            );
+            let checkpoint = self.keys.signed(self.me, checkpoint);
+            out.send(to, Message::Checkpoint(checkpoint));
+        }
+    }
+
+    /// Sends the orders and this replica's votes for the sequence numbers that `to` still needs.
+    fn repair_log(&self, durable: &Durable, to: NodeId, theirs: &Report, out: &mut Outbox<Self>) {
+        // A replica that is in another view, or needs a state transfer first, might drop every copy
+        // of a long batch, so it is sent none.
+        let takes_batches = theirs.view == durable.view && theirs.executed >= durable.low();
+        let mut spent = 0;
+        for message in self.sent_since(durable, theirs.executed) {
+            if let Message::PrePrepare { order, batch } = &message
+                && self.is_long(batch)
+            {
+                let has_batch = theirs.long_batches.contains(&order.value.0.sequence);
+                if !takes_batches || has_batch || !self.spend(&mut spent, batch.bytes()) {
+                    continue;
+                }
+            }
+            out.send(to, message);
+        }
+    }
+}
+
+/// The helpers of both sides.
+impl<K: Keys> Pbft<K> {
     /// Returns the pre-prepares, and this replica's prepares and commits, for up to `SLOTS_MAX`
     /// sequence numbers after `executed` in the current view. Sequence numbers whose batch this
     /// replica lacks are skipped, because it has not voted for them.
@@ -134,68 +253,16 @@ impl<K: Keys> Pbft<K> {
         messages
     }
 
-    /// Handles the status of another replica, by sending the messages that the replica lacks.
-    pub(super) fn on_status(
-        &self,
-        state: &mut State<Self>,
-        from: NodeId,
-        (view, status): (View, ViewStatus),
-        executed: Sequence,
-        (long_batches, declined): (&[Sequence], NodeSet),
-        out: &mut Outbox<Self>,
-    ) {
-        if !self.is_replica(from) || from == self.me {
-            return;
-        }
-        let durable = &state.durable;
-        if durable.view < view && durable.status == ViewStatus::Active {
-            // The sender is in a later view, where this replica is needed. This replica may have
-            // nothing to wait for, and would then never send a status itself. So it replies with
-            // its status, which acts as a request for the new-view message.
-            out.send(from, self.status(state));
-        }
-        if durable.status == ViewStatus::Changing && view <= durable.view {
-            let change = self.view_change(durable);
-            out.send(from, Message::ViewChange(change));
-        }
-        let is_outside =
-            view < durable.view || view == durable.view && status == ViewStatus::Changing;
-        if let Some(new_view) = &durable.new_view
-            && is_outside
-        {
-            out.send(from, Message::NewView(Signed::clone(new_view)));
-        }
-        if !declined.contains(self.me) {
-            self.offer_state(state, from, executed, out);
-        }
-        let durable = &state.durable;
-        for (sequence, snapshot) in durable.snapshots.range(durable.low()..) {
-            // The sender may need this replica's vote to make the checkpoint stable.
-            let checkpoint = snapshot.checkpoint();
-            debug_assert!(
-                *sequence == checkpoint.sequence,
-                "a snapshot is keyed by its sequence number"
-            );
-            let checkpoint = self.keys.signed(self.me, checkpoint);
-            out.send(from, Message::Checkpoint(checkpoint));
-        }
-        if durable.status == ViewStatus::Active {
-            // A replica that is in another view, or needs a state transfer first, might drop every
-            // copy of a long batch, so it is sent none.
-            let takes_batches = view == durable.view && durable.low() <= executed;
-            let mut spent = 0;
-            for message in self.sent_since(durable, executed) {
-                if let Message::PrePrepare { order, batch } = &message
-                    && self.is_long(batch)
-                {
-                    let lacks = takes_batches && !long_batches.contains(&order.value.0.sequence);
-                    if !lacks || !self.spend(&mut spent, batch.bytes()) {
-                        continue;
-                    }
-                }
-                out.send(from, message);
-            }
-        }
+    fn is_long(&self, batch: &Batch) -> bool {
+        batch.bytes() > self.short_bytes_max
+    }
+
+    /// Adds the size of a long message to `spent`. Returns true if the message may be sent, because
+    /// it is the first or the total is still within `flight_bytes_max`.
+    fn spend(&self, spent: &mut usize, bytes: usize) -> bool {
+        let is_first = *spent == 0;
+        *spent = spent.saturating_add(bytes);
+        is_first || *spent <= self.flight_bytes_max
     }
 }
 

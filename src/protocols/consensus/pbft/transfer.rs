@@ -33,8 +33,10 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::durable::{Durable, Service, Snapshot};
+use super::durable::Durable;
 use super::keys::{Digest, Keys, Signed};
+use super::pages::Snapshot;
+use super::service::Service;
 use super::statements::{Checkpoint, Message, Page, Patch, Sequence, Stable};
 use super::{Event, Pbft};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
@@ -96,6 +98,15 @@ impl Loan {
 
     fn sequence(&self) -> Sequence {
         self.stable.checkpoint.sequence
+    }
+}
+
+impl<K: Keys> Pbft<K> {
+    /// Adapts the transfers to and from this replica to a new stable checkpoint.
+    pub(super) fn update_transfers(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        Self::abandon_obsolete_transfer(state);
+        self.dismiss_needless_source(state);
+        self.begin_rounds(state, out);
     }
 }
 
@@ -229,8 +240,7 @@ impl<K: Keys> Pbft<K> {
 
     /// Returns a new turn for `node`, if that node may take over.
     fn successor(&self, state: &State<Self>, node: NodeId) -> Option<Source> {
-        let is_peer = self.is_replica(node) && node != self.me;
-        (is_peer && !self.declined(state).contains(node)).then_some(Source {
+        (self.is_peer(node) && !self.declined(state).contains(node)).then_some(Source {
             node,
             rounds: 1,
             silence: 0,
@@ -341,9 +351,7 @@ impl<K: Keys> Pbft<K> {
         }
         state.volatile.fetching = None;
         state.volatile.failed_views = 0;
-        state
-            .volatile
-            .retain_pending(|request| !service.is_done(request));
+        state.volatile.drop_done_requests(&service);
         state.durable.service = service;
         let snapshots = &mut state.durable.snapshots;
         snapshots.insert(checkpoint.sequence, snapshot);
@@ -365,7 +373,7 @@ impl<K: Keys> Pbft<K> {
 
     /// Ends the turn of the source at a new stable checkpoint, if this replica has caught up, or if
     /// a new view has started after the states that the source has sent.
-    pub(super) fn dismiss_needless_source(&self, state: &mut State<Self>) {
+    fn dismiss_needless_source(&self, state: &mut State<Self>) {
         let has_caught_up = Self::replicas_ahead(state) < self.sizes.honest;
         let is_overtaken = state.durable.service.executed < state.durable.low();
         if state.volatile.fetching.is_none() && (has_caught_up || is_overtaken) {
@@ -442,7 +450,7 @@ impl<K: Keys> Pbft<K> {
         (checkpoint, index): (Checkpoint, u64),
         out: &mut Outbox<Self>,
     ) {
-        if !self.is_replica(from) || from == self.me {
+        if !self.is_peer(from) {
             return;
         }
         let lent = state.volatile.loans.get(&from);
@@ -474,7 +482,7 @@ impl<K: Keys> Pbft<K> {
     }
 
     /// Begins the next round for each receiver that waits for it, if a later state is stable.
-    pub(super) fn begin_rounds(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+    fn begin_rounds(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         for to in self.others() {
             if let Some(done) = state.volatile.loans.get(&to)
                 && done.is_delivered

@@ -46,6 +46,31 @@ use super::{Event, Pbft};
 use quorate_machine::{Map, NodeId, Outbox, State};
 
 impl<K: Keys> Pbft<K> {
+    /// §4.4: if its timer expires in view v, a replica starts a view change to view v + 1.
+    pub(super) fn on_suspect_timeout(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let before = self.progress(state);
+        let next = state.durable.view.next();
+        self.start_view_change(state, next, out);
+        self.update_timers(&before, state, out);
+    }
+
+    /// §4.4: a replica "stops accepting messages (other than checkpoint, view-change, and new-view
+    /// messages) and multicasts a view-change" for `view`.
+    fn start_view_change(&self, state: &mut State<Self>, view: View, out: &mut Outbox<Self>) {
+        debug_assert!(view > state.durable.view, "views only grow");
+        state.durable.view = view;
+        state.durable.status = ViewStatus::Changing;
+        state.durable.new_view = None;
+        state.volatile.failed_views = state.volatile.failed_views.saturating_add(1);
+        Self::clear_view(state);
+        let changes = &mut state.volatile.view_changes;
+        changes.retain(|_, change| change.value.view >= view);
+        let change = self.view_change(&state.durable);
+        out.broadcast(self.others(), &Message::ViewChange(change.clone()));
+        state.volatile.view_changes.insert(self.me, change);
+        self.try_begin_view(state, out);
+    }
+
     /// Builds and signs this replica's ⟨VIEW-CHANGE, v, n, C, P, i⟩ message from its log.
     pub(super) fn view_change(&self, durable: &Durable) -> Signed<ViewChange> {
         let change = ViewChange {
@@ -56,63 +81,195 @@ impl<K: Keys> Pbft<K> {
         self.keys.signed(self.me, change)
     }
 
-    /// Leaves the current view and asks for `view`. As in §4.4, the replica "stops accepting
-    /// messages (other than checkpoint, view-change, and new-view messages) and multicasts a
-    /// view-change".
-    pub(super) fn start_view_change(
-        &self,
-        state: &mut State<Self>,
-        view: View,
-        out: &mut Outbox<Self>,
-    ) {
-        debug_assert!(state.durable.view < view, "views only grow");
-        state.durable.view = view;
-        state.durable.status = ViewStatus::Changing;
-        state.durable.new_view = None;
-        state.volatile.failed_views = state.volatile.failed_views.saturating_add(1);
-        Self::clear_view(state);
-        state
-            .volatile
-            .view_changes
-            .retain(|_, change| view <= change.value.view);
-        let change = self.view_change(&state.durable);
-        out.broadcast(self.others(), &Message::ViewChange(change.clone()));
-        state.volatile.view_changes.insert(self.me, change);
-        self.try_begin_view(state, out);
-    }
-
-    /// Handles the view change of another replica.
+    /// §4.4: a replica collects the valid view changes of the others. §4.5.2: once f + 1 replicas
+    /// have asked for later views, it asks for the lowest of those views, "even if its timer has
+    /// not expired".
     pub(super) fn on_view_change(
         &self,
         state: &mut State<Self>,
         change: Signed<ViewChange>,
         out: &mut Outbox<Self>,
     ) {
-        let durable = &state.durable;
         let view = change.value.view;
-        let is_old =
-            view < durable.view || view == durable.view && durable.status == ViewStatus::Active;
+        let is_old = state.durable.is_past_start_of(view);
         let known = state.volatile.view_changes.get(&change.by);
         let is_known = known.is_some_and(|known| view <= known.value.view);
         if is_old || is_known || change.by == self.me || !self.is_valid(&change) {
             return;
         }
         state.volatile.view_changes.insert(change.by, change);
-        // Once f + 1 replicas have asked for later views, this replica asks for the lowest of those
-        // views, "even if its timer has not expired" (§4.5.2).
         let changes = state.volatile.view_changes.values();
         let later = changes
             .map(|change| change.value.view)
-            .filter(|view| state.durable.view < *view);
+            .filter(|view| *view > state.durable.view);
         let later: Vec<View> = later.collect();
         match later.iter().min() {
-            Some(next) if self.sizes.honest <= later.len() => {
+            Some(next) if later.len() >= self.sizes.honest => {
                 self.start_view_change(state, *next, out);
             }
             Some(_) | None => self.try_begin_view(state, out),
         }
     }
 
+    /// §4.4: when the primary of the new view has 2f view changes of other replicas, it multicasts
+    /// ⟨NEW-VIEW, v, V, O⟩, and enters the view.
+    fn try_begin_view(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let view = state.durable.view;
+        if state.durable.status == ViewStatus::Active || !self.is_primary(&state.durable) {
+            return;
+        }
+        let left = state.volatile.view_changes.iter();
+        let others = left.filter(|(node, change)| **node != self.me && change.value.view == view);
+        let others = others.take(self.sizes.view_changes.saturating_sub(1));
+        let mut changes: Map<NodeId, Signed<ViewChange>> = others
+            .map(|(node, change)| (*node, change.clone()))
+            .collect();
+        changes.insert(self.me, self.view_change(&state.durable));
+        if changes.len() < self.sizes.view_changes {
+            return;
+        }
+        let (_, obligations) = self.obligations(&changes);
+        let pre_prepares: Vec<(Assignment, Signature)> = obligations
+            .into_iter()
+            .map(|(sequence, digest)| {
+                let assignment = Assignment {
+                    view,
+                    sequence,
+                    digest,
+                };
+                (assignment, self.keys.sign(&PrePrepare(assignment)))
+            })
+            .collect();
+        let new_view = NewView {
+            view,
+            changes,
+            pre_prepares,
+        };
+        let new_view = self.keys.signed(self.me, new_view);
+        out.broadcast(self.others(), &Message::NewView(new_view.clone()));
+        self.enter_view(state, new_view, out);
+        self.order(state, out);
+    }
+
+    /// §4.4: computes the set O, with which a new view must start, from the view changes V.
+    ///
+    /// Returns the latest stable checkpoint in V, which is at the paper's min-s, and a digest for
+    /// each later sequence number up to max-s, the highest one that was prepared. Each digest is
+    /// that "of the request … in the pre-prepare message … with the highest view number", or that
+    /// of the null request if there is no such message.
+    pub fn obligations(
+        &self,
+        changes: &Map<NodeId, Signed<ViewChange>>,
+    ) -> (Option<Stable>, Vec<(Sequence, Digest)>) {
+        let stable = changes
+            .values()
+            .filter_map(|change| change.value.stable.clone());
+        let stable = stable.max_by_key(|stable| stable.checkpoint.sequence);
+        let min = stable
+            .as_ref()
+            .map_or(Sequence::default(), |stable| stable.checkpoint.sequence);
+        let prepared = changes.values().flat_map(|change| &change.value.prepared);
+        let prepared: Vec<Assignment> = prepared.map(|proof| proof.assignment).collect();
+        let max = prepared.iter().map(|assignment| assignment.sequence).max();
+        let max = max.unwrap_or_default();
+        let mut obligations = Vec::new();
+        for sequence in (min.next().0..=max.0).map(Sequence) {
+            let here = prepared.iter().filter(|one| one.sequence == sequence);
+            // A batch that may have been executed has the certificate with the highest view.
+            let latest = here.max_by_key(|one| one.view);
+            let digest = latest.map_or_else(|| self.null(), |one| one.digest);
+            obligations.push((sequence, digest));
+        }
+        (stable, obligations)
+    }
+
+    /// §4.4: "a backup accepts a new-view message … if it is signed properly, if the view-change
+    /// messages it contains are valid for view v+1, and if the set O is correct".
+    pub(super) fn on_new_view(
+        &self,
+        state: &mut State<Self>,
+        new_view: Signed<NewView>,
+        out: &mut Outbox<Self>,
+    ) {
+        let NewView { view, changes, .. } = &new_view.value;
+        let is_old = state.durable.is_past_start_of(*view);
+        if is_old || *view == View::default() || new_view.by != self.sizes.primary(*view) {
+            return;
+        }
+        let is_quorum = changes.len() == self.sizes.view_changes;
+        if !is_quorum || new_view.by == self.me || !self.keys.is_genuine(&new_view) {
+            return;
+        }
+        let valid = |(node, change): (&NodeId, &Signed<ViewChange>)| {
+            change.by == *node && change.value.view == *view && self.is_valid(change)
+        };
+        if !changes.iter().all(valid) || !self.is_obliged(&new_view.value) {
+            return;
+        }
+        self.enter_view(state, new_view, out);
+    }
+
+    /// §4.4: a replica enters the new view, and adds the pre-prepares in O to its log. A backup
+    /// multicasts a prepare for each of them.
+    fn enter_view(
+        &self,
+        state: &mut State<Self>,
+        new_view: Signed<NewView>,
+        out: &mut Outbox<Self>,
+    ) {
+        let NewView {
+            view,
+            changes,
+            pre_prepares,
+        } = new_view.value.clone();
+        state.durable.view = view;
+        state.durable.status = ViewStatus::Active;
+        state.durable.new_view = Some(Arc::new(new_view));
+        Self::clear_view(state);
+        let collected = &mut state.volatile.view_changes;
+        collected.retain(|_, change| change.value.view > view);
+        out.emit(Event::Entered { view });
+        // A checkpoint that is stable at another replica is stable here too (§4.4). A replica that
+        // has not reached the checkpoint requests a state transfer, and executes nothing until it
+        // has that state.
+        let (stable, _) = self.obligations(&changes);
+        if let Some(stable) = stable
+            && stable.checkpoint.sequence > state.durable.low()
+        {
+            // A primary must not order requests yet: the numbers after the checkpoint look unused
+            // until the view's pre-prepares are in their slots (`pbft/served-late-checkpoint`).
+            self.adopt_checkpoint(state, stable, out);
+        }
+        let is_primary = self.is_primary(&state.durable);
+        for (assignment, signature) in pre_prepares {
+            if !self.is_within(state.durable.low(), assignment.sequence) {
+                continue; // Covered by the checkpoint.
+            }
+            self.accept(state, assignment, signature, None, out);
+            if is_primary {
+                self.repeat_batch(&state.durable, assignment.sequence, out);
+            }
+        }
+    }
+
+    /// Drops the orders and votes of a view that has ended.
+    fn clear_view(state: &mut State<Self>) {
+        state.durable.slots = Map::default();
+        state.volatile.votes = Map::default();
+    }
+
+    /// Restores this replica's own view change after a crash. Signing is deterministic, so the same
+    /// message can be built again from the log.
+    pub(super) fn restore_view_change(&self, state: &mut State<Self>) {
+        if state.durable.status == ViewStatus::Changing {
+            let change = self.view_change(&state.durable);
+            state.volatile.view_changes.insert(self.me, change);
+        }
+    }
+}
+
+/// The checks that let a replica believe a view change or a new view, whoever has sent it.
+impl<K: Keys> Pbft<K> {
     /// True if every claim of the view change is proved by signatures.
     fn is_valid(&self, change: &Signed<ViewChange>) -> bool {
         let ViewChange {
@@ -161,106 +318,6 @@ impl<K: Keys> Pbft<K> {
                 .proves(prepares, &Prepare(*assignment), backups, enough)
     }
 
-    /// §4.4: starts the view if this replica is its primary and has the view changes of a quorum.
-    fn try_begin_view(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let view = state.durable.view;
-        if state.durable.status == ViewStatus::Active || !self.is_primary(&state.durable) {
-            return;
-        }
-        let left = state.volatile.view_changes.iter();
-        let others = left.filter(|(node, change)| **node != self.me && change.value.view == view);
-        let others = others.take(self.sizes.view_changes.saturating_sub(1));
-        let mut changes: Map<NodeId, Signed<ViewChange>> = others
-            .map(|(node, change)| (*node, change.clone()))
-            .collect();
-        changes.insert(self.me, self.view_change(&state.durable));
-        if changes.len() < self.sizes.view_changes {
-            return;
-        }
-        let (_, obligations) = self.obligations(&changes);
-        let pre_prepares: Vec<(Assignment, Signature)> = obligations
-            .into_iter()
-            .map(|(sequence, digest)| {
-                let assignment = Assignment {
-                    view,
-                    sequence,
-                    digest,
-                };
-                (assignment, self.keys.sign(&PrePrepare(assignment)))
-            })
-            .collect();
-        let new_view = NewView {
-            view,
-            changes,
-            pre_prepares,
-        };
-        let new_view = self.keys.signed(self.me, new_view);
-        out.broadcast(self.others(), &Message::NewView(new_view.clone()));
-        self.enter_view(state, new_view, out);
-        self.order(state, out);
-    }
-
-    /// Computes what a new view must start with, given the view changes of a quorum. Returns the
-    /// latest stable checkpoint, and a digest for each later sequence number up to the highest one
-    /// that was prepared.
-    ///
-    /// As in §4.4, each digest is that "of the request … in the pre-prepare message … with the
-    /// highest view number", or that of the null request if there is no such message.
-    pub fn obligations(
-        &self,
-        changes: &Map<NodeId, Signed<ViewChange>>,
-    ) -> (Option<Stable>, Vec<(Sequence, Digest)>) {
-        let stable = changes
-            .values()
-            .filter_map(|change| change.value.stable.clone());
-        let stable = stable.max_by_key(|stable| stable.checkpoint.sequence);
-        let min = stable
-            .as_ref()
-            .map_or(Sequence::default(), |stable| stable.checkpoint.sequence);
-        let prepared = changes.values().flat_map(|change| &change.value.prepared);
-        let prepared: Vec<Assignment> = prepared.map(|proof| proof.assignment).collect();
-        let max = prepared.iter().map(|assignment| assignment.sequence).max();
-        let max = max.unwrap_or_default();
-        let mut obligations = Vec::new();
-        for sequence in (min.next().0..=max.0).map(Sequence) {
-            let here = prepared.iter().filter(|one| one.sequence == sequence);
-            // A batch that may have been executed has the certificate with the highest view.
-            let latest = here.max_by_key(|one| one.view);
-            let digest = latest.map_or_else(|| self.null(), |one| one.digest);
-            obligations.push((sequence, digest));
-        }
-        (stable, obligations)
-    }
-
-    /// Handles a new-view message. As in §4.4, "a backup accepts a new-view message … if it is
-    /// signed properly, if the view-change messages it contains are valid for view v+1, and if the
-    /// set O is correct".
-    pub(super) fn on_new_view(
-        &self,
-        state: &mut State<Self>,
-        new_view: Signed<NewView>,
-        out: &mut Outbox<Self>,
-    ) {
-        let NewView { view, changes, .. } = &new_view.value;
-        let durable = &state.durable;
-        let is_old =
-            *view < durable.view || *view == durable.view && durable.status == ViewStatus::Active;
-        if is_old || *view == View::default() || new_view.by != self.sizes.primary(*view) {
-            return;
-        }
-        let is_quorum = changes.len() == self.sizes.view_changes;
-        if !is_quorum || new_view.by == self.me || !self.keys.is_genuine(&new_view) {
-            return;
-        }
-        let valid = |(node, change): (&NodeId, &Signed<ViewChange>)| {
-            change.by == *node && change.value.view == *view && self.is_valid(change)
-        };
-        if !changes.iter().all(valid) || !self.is_obliged(&new_view.value) {
-            return;
-        }
-        self.enter_view(state, new_view, out);
-    }
-
     /// True if `new_view` has exactly the pre-prepares that follow from its view changes, each
     /// signed by the new primary.
     fn is_obliged(&self, new_view: &NewView) -> bool {
@@ -278,51 +335,5 @@ impl<K: Keys> Pbft<K> {
                         && self.keys.verify(primary, &PrePrepare(obliged), signature)
                 },
             )
-    }
-
-    /// Enters the view that `new_view` starts, and accepts the pre-prepares in that message.
-    fn enter_view(
-        &self,
-        state: &mut State<Self>,
-        new_view: Signed<NewView>,
-        out: &mut Outbox<Self>,
-    ) {
-        let NewView {
-            view,
-            changes,
-            pre_prepares,
-        } = new_view.value.clone();
-        state.durable.view = view;
-        state.durable.status = ViewStatus::Active;
-        state.durable.new_view = Some(Arc::new(new_view));
-        Self::clear_view(state);
-        (state.volatile.view_changes).retain(|_, change| view < change.value.view);
-        out.emit(Event::Entered { view });
-        // A checkpoint that is stable at another replica is stable here too (§4.4). A replica that
-        // has not reached the checkpoint requests a state transfer, and executes nothing until it
-        // has that state.
-        let (stable, _) = self.obligations(&changes);
-        if let Some(stable) = stable
-            && state.durable.low() < stable.checkpoint.sequence
-        {
-            // A primary must not order requests yet: the numbers after the checkpoint look unused
-            // until the view's pre-prepares are in their slots (`pbft/served-late-checkpoint`).
-            self.adopt_checkpoint(state, stable, out);
-        }
-        let primary = self.is_primary(&state.durable);
-        for (assignment, signature) in pre_prepares {
-            if !self.is_within(state.durable.low(), assignment.sequence) {
-                continue; // Covered by the checkpoint.
-            }
-            self.accept(state, assignment, signature, None, out);
-            // Backups may lack the batch.
-            if let Some((order, batch)) = self.order_at(&state.durable, assignment.sequence)
-                && primary
-                && !batch.0.is_empty()
-            {
-                let message = Message::PrePrepare { order, batch };
-                out.broadcast(self.others(), &message);
-            }
-        }
     }
 }
