@@ -385,7 +385,7 @@ impl Collect<'_> {
                     }
                     continue;
                 }
-                Entry::Boot(_) | Entry::Inputs { .. } => continue,
+                Entry::Boot(_) | Entry::Inputs { .. } | Entry::Choices(_) => continue,
             };
             self.events.push(ClientEvent {
                 at_us,

@@ -112,7 +112,8 @@ struct Hello {
     address: SocketAddr,
 }
 
-/// A request of the controller to a process.
+/// A request of the controller to a process. Each is sent together with the outcomes of the random
+/// choices in the step that it asks for.
 #[derive(Serialize, Deserialize)]
 enum Request {
     /// Boot. `members` has the addresses at which the controller stands in for the nodes.
@@ -191,12 +192,12 @@ impl<'a> Controller<'a> {
             }
             Instruction::Input { node, input } => {
                 self.save_journal(*node, line)?;
-                self.request(*node, &Request::Input(input.clone()))?;
+                self.request(*node, &Request::Input(input.clone()), line)?;
                 *node
             }
             Instruction::Deliver { from, to, message } => {
                 self.save_journal(*to, line)?;
-                self.request(*to, &Request::Receive)?;
+                self.request(*to, &Request::Receive, line)?;
                 let transport = &mut self.transports[*from];
                 for part in Part::all_of(message) {
                     transport.send(NodeId(*to as u64), &part);
@@ -230,8 +231,11 @@ impl<'a> Controller<'a> {
         process.ok_or("the process is not running".into())
     }
 
-    fn request(&mut self, node: usize, request: &Request) -> Result<(), String> {
-        send(self.process(node)?.stream.get_mut(), request)
+    fn request(&mut self, node: usize, request: &Request, line: &Line) -> Result<(), String> {
+        send(
+            self.process(node)?.stream.get_mut(),
+            &(request, &line.choices),
+        )
     }
 
     fn journal(&self, node: usize) -> PathBuf {
@@ -280,7 +284,7 @@ impl<'a> Controller<'a> {
         let members = (self.update_transports())
             .and_then(|()| self.sockets.iter().map(UdpSocket::local_addr).collect())
             .map_err(|error| error.to_string())?;
-        self.request(node, &Request::Boot { members })
+        self.request(node, &Request::Boot { members }, line)
     }
 
     fn spawn(&self, node: usize) -> io::Result<(TcpStream, Process)> {

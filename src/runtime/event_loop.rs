@@ -84,7 +84,8 @@ struct Heartbeat<T> {
 }
 
 impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
-    /// Boots `machine` as `me` from `durable`, the content of its disk, at time zero.
+    /// Boots `machine` as `me` from `durable`, the content of its disk, at time zero. `seed`
+    /// decides the delays of timers and the machine's random choices.
     ///
     /// # Errors
     ///
@@ -97,13 +98,14 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         mut io: Io<F, S>,
         seed: u64,
     ) -> Result<Self, Stop> {
+        let (mut runner, sealed) = Runner::boot_unchecked(machine, me, durable.clone(), seed);
         if let Some(recorder) = &mut io.recorder {
-            recorder.boot::<M>(&durable).map_err(Stop::Recording)?;
-        }
-        let (mut runner, sealed) = Runner::boot(machine, me, durable, seed)?;
-        if io.recorder.is_some() {
+            let recorded = recorder.boot::<M>(durable, runner.outcomes());
+            recorded.map_err(Stop::Recording)?;
             runner.keep_inputs();
         }
+        // The check comes last, so that a recording includes a boot that violates the invariant.
+        runner.check_invariant()?;
         let mut event_loop = Self {
             runner,
             io,
@@ -163,7 +165,8 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         let ran = self.runner.run_batch(now, inputs);
         if let Some(recorder) = &mut self.io.recorder {
             let inputs = self.runner.take_inputs();
-            recorder.inputs(now, inputs).map_err(Stop::Recording)?;
+            let recorded = recorder.inputs(now, inputs, self.runner.outcomes());
+            recorded.map_err(Stop::Recording)?;
         }
         if let Some(sealed) = ran? {
             self.submit(sealed)?;
@@ -192,12 +195,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     ///
     /// If the node must stop.
     pub fn restart(&mut self, now: Duration) -> Result<(), Stop> {
-        if let Some(recorder) = &mut self.io.recorder {
-            recorder
-                .boot::<M>(&self.runner.state().durable)
-                .map_err(Stop::Recording)?;
-        }
+        let durable = self.runner.state().durable.clone();
         let sealed = self.runner.restart(now);
+        if let Some(recorder) = &mut self.io.recorder {
+            let recorded = recorder.boot::<M>(durable, self.runner.outcomes());
+            recorded.map_err(Stop::Recording)?;
+        }
         self.submit(sealed)
     }
 

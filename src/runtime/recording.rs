@@ -1,9 +1,10 @@
 //! Recordings of a node's inputs and outputs, for replay and for checking histories.
 //!
-//! A recording covers one boot of one node. As a machine is deterministic, a replay can run the
-//! inputs through [`quorate_machine::step`] and compare the outputs. The recording also has the
-//! requests and replies of clients, with times, which form a history. This module writes
-//! recordings; `quorate_server::member::recording` reads and replays them.
+//! A recording covers one boot of one node. A machine is deterministic apart from its random
+//! choices, whose outcomes are recorded too. So a replay can run the inputs through
+//! [`quorate_machine::Coins::step`] and compare the outputs. The recording also has the requests
+//! and replies of clients, with times, which form a history. This module writes recordings;
+//! `quorate_server::member::recording` reads and replays them.
 //!
 //! | bytes | content |
 //! |---|---|
@@ -83,6 +84,9 @@ pub enum Entry<M: Machine, C = (), A = ()> {
         /// The result of the recorded command, which may be only a part of the client's reply.
         answer: A,
     },
+    /// The outcomes of the machine's [random choices](quorate_machine::Outbox::choose) in the next
+    /// [`Entry::Boot`] or [`Entry::Inputs`], in order. Absent if the machine made no choice.
+    Choices(Vec<usize>),
 }
 
 /// Writes a recording.
@@ -115,26 +119,40 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Records the state that the node boots from.
+    /// Records the state that the node boots from, and the `outcomes` of the boot's choices.
     ///
     /// # Errors
     ///
     /// If the entry cannot be written.
-    pub fn boot<M: Machine>(&mut self, durable: &M::Durable) -> io::Result<()> {
-        self.write(&Entry::<M>::Boot(durable.clone()))
+    pub fn boot<M: Machine>(&mut self, durable: M::Durable, outcomes: &[usize]) -> io::Result<()> {
+        self.choices::<M>(outcomes)?;
+        self.write(&Entry::<M>::Boot(durable))
     }
 
-    /// Records the inputs of one batch.
+    /// Records the inputs of one batch, and the `outcomes` of its choices.
     ///
     /// # Errors
     ///
     /// If the entry cannot be written.
-    pub fn inputs<M: Machine>(&mut self, at: Duration, inputs: Vec<Input<M>>) -> io::Result<()> {
+    pub fn inputs<M: Machine>(
+        &mut self,
+        at: Duration,
+        inputs: Vec<Input<M>>,
+        outcomes: &[usize],
+    ) -> io::Result<()> {
         if inputs.is_empty() {
             return Ok(());
         }
+        self.choices::<M>(outcomes)?;
         let at_us = micros(at);
         self.write(&Entry::<M>::Inputs { at_us, inputs })
+    }
+
+    fn choices<M: Machine>(&mut self, outcomes: &[usize]) -> io::Result<()> {
+        if outcomes.is_empty() {
+            return Ok(());
+        }
+        self.write(&Entry::<M>::Choices(outcomes.to_vec()))
     }
 
     /// Records outputs that are about to leave the node.

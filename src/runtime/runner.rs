@@ -1,8 +1,8 @@
 //! A node without I/O: a machine, its state and its timers, advanced batch by batch.
 //!
 //! This module uses no clock, socket or file. Time is an argument, counted from the boot, and timer
-//! delays are drawn from a seed. So the same seed, inputs and times give the same outputs, whether
-//! a socket, a simulator or a recording delivers the inputs.
+//! delays and the machine's random choices are drawn from a seed. So the same seed, inputs and
+//! times give the same outputs, whether a socket or a simulator delivers the inputs.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::statistics::Histogram;
-use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State, Step};
+use quorate_machine::{Coins, Input, Machine, NodeId, Output, Sealed, State, Step};
 
 /// The maximum number of queued messages from a node to itself. Further ones are dropped, which is
 /// safe because any message may be lost.
@@ -27,7 +27,11 @@ pub struct Runner<M: Machine> {
     state: State<M>,
     timers: Timers<M::Timer>,
     self_messages: VecDeque<M::Message>,
-    random: Random,
+    delays: Random,
+    /// Seeds the coins of each boot and batch. This stream is separate from `delays`, so that the
+    /// delays do not depend on the number of batches.
+    coin_seeds: Random,
+    outcomes: Vec<usize>,
     recorded_inputs: Option<Vec<Input<M>>>,
     timer_lateness: Histogram,
     interceptor: Option<Box<dyn Interceptor<M>>>,
@@ -36,8 +40,9 @@ pub struct Runner<M: Machine> {
 /// A layer between a runner and its machine, by which a simulator watches the machine's steps or
 /// seeds a bug into them. A deployed node has none.
 pub trait Interceptor<M: Machine>: fmt::Debug + Send + Sync {
-    /// Takes a step in place of [`quorate_machine::step`].
-    fn step(&mut self, machine: &M, state: State<M>, input: Input<M>) -> Step<M>;
+    /// Takes a step in place of [`Coins::step`]. `coins` must decide the machine's choices, or a
+    /// recording cannot be replayed.
+    fn step(&mut self, machine: &M, state: State<M>, input: Input<M>, coins: &Coins) -> Step<M>;
 
     /// The delay of a timer that is set at the time `now`, in place of [`Machine::delay`].
     fn delay(&mut self, machine: &M, timer: &M::Timer, now: Duration) -> Range<Duration>;
@@ -91,24 +96,45 @@ impl<M: Machine> Runner<M> {
         durable: M::Durable,
         seed: u64,
     ) -> Result<(Self, Sealed<M>), InvariantViolation> {
-        let Step { state, sealed } = quorate_machine::boot(&machine, durable);
+        let (runner, sealed) = Self::boot_unchecked(machine, me, durable, seed);
+        runner.check_invariant()?;
+        Ok((runner, sealed))
+    }
+
+    /// As [`Runner::boot`], but leaves [`Runner::check_invariant`] to the caller.
+    pub(crate) fn boot_unchecked(
+        machine: M,
+        me: NodeId,
+        durable: M::Durable,
+        seed: u64,
+    ) -> (Self, Sealed<M>) {
+        let mut coin_seeds = Random(!seed);
+        let coins = Coins::seeded(coin_seeds.next());
+        let Step { state, sealed } = coins.boot(&machine, durable);
         let mut runner = Self {
             machine,
             me,
             state,
             timers: Timers::default(),
             self_messages: VecDeque::new(),
-            random: Random(seed),
+            delays: Random(seed),
+            coin_seeds,
+            outcomes: coins.outcomes(),
             recorded_inputs: None,
             timer_lateness: Histogram::default(),
             interceptor: None,
         };
-        // The whole state is checked here, and later only what a batch changed.
-        if !runner.machine.holds(&runner.state) {
-            return Err(runner.violation(&runner.state));
-        }
         runner.set_timers(Duration::ZERO, &sealed);
-        Ok((runner, sealed))
+        (runner, sealed)
+    }
+
+    /// Checks the whole state. A batch checks only what it has changed.
+    pub(crate) fn check_invariant(&self) -> Result<(), InvariantViolation> {
+        if self.machine.holds(&self.state) {
+            Ok(())
+        } else {
+            Err(self.violation(&self.state))
+        }
     }
 
     /// Passes all later steps through `interceptor`.
@@ -118,8 +144,9 @@ impl<M: Machine> Runner<M> {
 
     /// Boots again from the durable state, at the time `now`.
     pub(crate) fn restart(&mut self, now: Duration) -> Sealed<M> {
-        let Step { state, sealed } =
-            quorate_machine::boot(&self.machine, self.state.durable.clone());
+        let coins = Coins::seeded(self.coin_seeds.next());
+        let Step { state, sealed } = coins.boot(&self.machine, self.state.durable.clone());
+        self.outcomes = coins.outcomes();
         self.state = state;
         self.timers = Timers::default();
         self.self_messages.clear();
@@ -171,6 +198,11 @@ impl<M: Machine> Runner<M> {
             .unwrap_or_default()
     }
 
+    /// The outcomes of the machine's random choices in the latest boot or batch, in order.
+    pub(crate) fn outcomes(&self) -> &[usize] {
+        &self.outcomes
+    }
+
     /// Runs one batch: first the timers that are due, then the node's messages to itself, then
     /// `inputs`. Each of these is one step. The outputs of all steps are sealed together, which
     /// means that they are held back until one write has made the batch durable. Returns `None` if
@@ -190,20 +222,23 @@ impl<M: Machine> Runner<M> {
     ) -> Result<Option<Sealed<M>>, InvariantViolation> {
         let mut state = self.state.clone();
         let mut batch = None;
+        let coins = Coins::seeded(self.coin_seeds.next());
         for _ in 0..TIMERS_PER_BATCH_MAX {
             let Some((due, timer)) = self.timers.pop_due(now) else {
                 break;
             };
             self.timer_lateness.time(now.saturating_sub(due));
-            state = self.step(now, state, Input::Timer(timer), &mut batch);
+            state = self.step(now, state, Input::Timer(timer), &coins, &mut batch);
         }
         let from = self.me;
         for message in std::mem::take(&mut self.self_messages) {
-            state = self.step(now, state, Input::Message { from, message }, &mut batch);
+            let input = Input::Message { from, message };
+            state = self.step(now, state, input, &coins, &mut batch);
         }
         for input in inputs {
-            state = self.step(now, state, input, &mut batch);
+            state = self.step(now, state, input, &coins, &mut batch);
         }
+        self.outcomes = coins.outcomes();
         if !self.machine.still_holds(&self.state, &state) {
             return Err(self.violation(&state));
         }
@@ -216,14 +251,15 @@ impl<M: Machine> Runner<M> {
         now: Duration,
         state: State<M>,
         input: Input<M>,
+        coins: &Coins,
         batch: &mut Option<Sealed<M>>,
     ) -> State<M> {
         if let Some(recorded_inputs) = &mut self.recorded_inputs {
             recorded_inputs.push(input.clone());
         }
         let Step { state, sealed } = match &mut self.interceptor {
-            None => quorate_machine::step(&self.machine, state, input),
-            Some(interceptor) => interceptor.step(&self.machine, state, input),
+            None => coins.step(&self.machine, state, input),
+            Some(interceptor) => interceptor.step(&self.machine, state, input, coins),
         };
         self.set_timers(now, &sealed);
         match batch {
@@ -241,7 +277,7 @@ impl<M: Machine> Runner<M> {
                         None => self.machine.delay(timer),
                         Some(interceptor) => interceptor.delay(&self.machine, timer, now),
                     };
-                    let delay = self.random.within(range);
+                    let delay = self.delays.within(range);
                     self.timers.set(timer.clone(), now.saturating_add(delay));
                 }
                 Output::CancelTimer(timer) => self.timers.cancel(timer),
@@ -325,7 +361,7 @@ impl<T: Clone + Ord> Timers<T> {
 }
 
 /// Splitmix64 (Steele, Lea, Flood, *Fast Splittable Pseudorandom Number Generators*, OOPSLA 2014).
-/// It draws timer delays, for which its quality suffices.
+/// It draws timer delays and the seeds of [`Coins`], for which its quality suffices.
 #[derive(Clone, Debug)]
 struct Random(u64);
 

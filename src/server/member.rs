@@ -108,7 +108,8 @@ impl fmt::Display for Exclusion {
 /// Random numbers that a member boots with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seeds {
-    /// Seeds the generator that draws each timer's delay from the range that the machine gives.
+    /// Seeds the generator that draws each timer's delay from the range that the machine gives,
+    /// and a second one for the machine's random choices.
     pub timer_delays: u64,
     /// The base of the client ids that this boot assigns. It must differ for every boot of every
     /// member.

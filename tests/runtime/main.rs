@@ -9,6 +9,7 @@ mod blocking;
 mod caller;
 mod causal;
 mod clocks;
+mod coins;
 mod commands;
 mod counters;
 mod database;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_machine::NodeId;
+use quorate_machine::{Machine, NodeId};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::register::Register;
 use quorate_server::member::recording;
@@ -23,6 +23,9 @@ fn record(command: Command, answer: Answer) -> Vec<u8> {
         .request::<Register>(Duration::ZERO, 300, command)
         .unwrap();
     recorder.outputs::<Register>(Duration::ZERO, &[]).unwrap();
+    // The readers of histories skip a boot, and the outcomes of its choices.
+    let empty = <Register as Machine>::Durable::default();
+    recorder.boot::<Register>(empty, &[1]).unwrap();
     recorder
         .reply::<Register>(Duration::from_micros(500), 300, answer)
         .unwrap();
@@ -127,5 +130,5 @@ fn check_history_notes_a_cut_recording_and_refuses_a_damaged_one() {
     let last = bytes.pop().unwrap();
     assert!(read(&bytes).contains("delete -> ?;a recording ends within a frame"));
     bytes.push(!last);
-    assert!(read(&bytes).contains("frame 3 is damaged"));
+    assert!(read(&bytes).contains("frame 5 is damaged"));
 }

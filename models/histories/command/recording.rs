@@ -17,6 +17,7 @@ use crate::value::Value;
 pub(crate) const MAGIC: &[u8] = b"qrtrec";
 const REQUEST: u32 = 3;
 const REPLY: u32 = 4;
+const CHOICES: u32 = 5;
 
 /// The part of a frame that has not been decoded yet.
 struct Frame<'a>(&'a [u8]);
@@ -135,7 +136,7 @@ pub(crate) fn read(
     let mut open = HashMap::new();
     let mut add = |mut frame: Frame<'_>, history: &mut History| -> Result<(), RecordingError> {
         let variant: u32 = frame.take()?;
-        if variant < REQUEST {
+        if variant < REQUEST || variant == CHOICES {
             return Ok(());
         }
         let now = booted.saturating_add(frame.take()?);

@@ -46,7 +46,7 @@ impl<M: Machine> Observer<M> {
 }
 
 impl<M: Machine> Interceptor<M> for Observer<M> {
-    fn step(&mut self, machine: &M, state: State<M>, input: Input<M>) -> Step<M> {
+    fn step(&mut self, machine: &M, state: State<M>, input: Input<M>, coins: &Coins) -> Step<M> {
         let kind = match &input {
             Input::Call(call) => self.namer.kind("call", call),
             Input::Message { message, .. } => self.namer.kind("message", message),
@@ -59,7 +59,7 @@ impl<M: Machine> Interceptor<M> for Observer<M> {
             None => handle(machine, state, input, out),
             Some(bug) => handle_modified(machine, &**bug, state, input, out),
         };
-        Coins::seeded(0).step_with(state, |state, out| match &self.referee {
+        coins.step_with(state, |state, out| match &self.referee {
             None => handler(state, input, out),
             Some(referee) => referee.step(machine, state, input, out, handler),
         })

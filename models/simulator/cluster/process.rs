@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::{Coins, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Elections, server::Server};
 use quorate_runtime::journal::{Journal, JournalError, Recovered};
 use quorate_runtime::net::{Counters, SecretKey, Transport};
@@ -110,7 +110,8 @@ pub(super) struct Activity {
 impl<M: Served> Deployment for Factory<M> {
     fn repertoire(&self, cluster: &Cluster) -> Repertoire {
         let machine = self.machine(cluster, NodeId(0));
-        let state = quorate_machine::boot(&machine, M::Durable::default()).state;
+        // The commands that a machine accepts do not depend on its choices, so any coins will do.
+        let state = Coins::seeded(0).boot(&machine, M::Durable::default()).state;
         let accepts = |command: Command| {
             let call = machine.call(1, &mut M::session(1), &state, command);
             !matches!(call, Err(Answer::Refused(_)))
@@ -164,8 +165,9 @@ impl<M: Served> Deployment for Factory<M> {
             boot.verdicts,
         );
         if let Some(referee) = referee.as_ref().filter(|_| boot.verdicts.lock().is_open) {
-            // The member boots by itself. Booting is a pure function, so this is the same step.
-            referee.boot(&machine, &durable);
+            // The member boots by itself. Booting is a pure function, so this is the same step,
+            // except that any random choices in it may have other outcomes.
+            referee.boot(&machine, &durable, &Coins::seeded(boot.seed));
         }
         let member = Member::with_machine(machine, node, durable, io, seeds);
         let mut member = member.map_err(StartError::Stopped)?;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_checker::refinement::{Judge, StateRef, Step};
-use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, Output, State};
+use quorate_machine::{Coins, Input, Machine, NodeId, NodeSet, Outbox, Output, State};
 
 /// The verdicts on the steps of all members of one run.
 #[derive(Debug, Default)]
@@ -105,8 +105,13 @@ impl<M: Machine> Referee<M> {
     }
 
     /// Boots the machine from this disk, and judges that step. Returns the state and the outputs.
-    pub(super) fn boot(&self, machine: &M, disk: &M::Durable) -> (State<M>, Vec<Output<M>>) {
-        let (mut durable, mut out) = (disk.clone(), Outbox::default());
+    pub(super) fn boot(
+        &self,
+        machine: &M,
+        disk: &M::Durable,
+        coins: &Coins,
+    ) -> (State<M>, Vec<Output<M>>) {
+        let (mut durable, mut out) = (disk.clone(), coins.outbox());
         let volatile = machine.boot(&mut durable, &mut out);
         let (state, outputs) = (State { durable, volatile }, out.drain().collect::<Vec<_>>());
         let before = StateRef {
@@ -129,7 +134,7 @@ impl<M: Machine> Referee<M> {
         if !self.verdicts.lock().is_open {
             return handler(state, input, out);
         }
-        let (before, mut own) = (state.clone(), Outbox::default());
+        let (before, mut own) = (state.clone(), out.nested());
         handler(state, input.clone(), &mut own);
         let outputs: Vec<Output<M>> = own.drain().collect();
         self.judge(machine, running(&before), Some(&input), state, &outputs);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use quorate_checker::variant::{Modification, handle_modified};
-use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle};
+use quorate_machine::{Coins, Input, Machine, NodeId, NodeSet, Output, State, handle};
 use quorate_server::clock::with_clock_at;
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
 use quorate_server::settings::Cluster;
@@ -118,6 +118,8 @@ struct Node<M: Served> {
 struct Walker<M: Served> {
     plan: Walk,
     rng: Rng,
+    /// Decides the machines' random choices, so that these do not disturb `rng`.
+    coins: Coins,
     bug: Option<Arc<dyn Modification<M>>>,
     repertoire: Repertoire,
     nodes: Vec<Node<M>>,
@@ -156,6 +158,7 @@ impl<M: Served> Walker<M> {
         Ok(Self {
             plan,
             rng: Rng::with_seed(plan.seed),
+            coins: Coins::seeded(plan.seed),
             bug: plan.bug.and_then(Bug::modification),
             repertoire: factory.repertoire(cluster),
             walked: Walked {
@@ -216,7 +219,7 @@ impl<M: Served> Walker<M> {
     fn boot(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let disk = node.state.take().map(|it| it.durable).unwrap_or_default();
-        let (state, outputs) = node.referee.boot(&node.machine, &disk);
+        let (state, outputs) = node.referee.boot(&node.machine, &disk, &self.coins);
         node.state = Some(state);
         node.timers.clear();
         self.perform(at, outputs);
@@ -270,7 +273,7 @@ impl<M: Served> Walker<M> {
         else {
             return;
         };
-        let mut out = Outbox::default();
+        let mut out = self.coins.outbox();
         referee.step(
             machine,
             state,

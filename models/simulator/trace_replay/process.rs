@@ -7,7 +7,7 @@ use std::io::BufReader;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use quorate_checker::replay::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Outcome, Stepped};
@@ -91,6 +91,8 @@ struct Replayed {
     machine: Arc<dyn EncodedMachine>,
     /// The parts of the arriving message. They are not part of the state that the trace compares.
     arriving: Arc<Mutex<Vec<u8>>>,
+    /// The outcomes that the trace gives to the random choices of the next step.
+    choices: Arc<Mutex<Vec<usize>>>,
 }
 
 impl fmt::Debug for Replayed {
@@ -116,6 +118,15 @@ impl Hash for Replayed {
 }
 
 impl Replayed {
+    fn choices(&self) -> MutexGuard<'_, Vec<usize>> {
+        self.choices.lock().expect("only this thread locks it")
+    }
+
+    /// The coins of the next step. Those of the event loop would not follow the trace.
+    fn coins(&self) -> Coins {
+        Coins::given(&self.choices())
+    }
+
     /// Passes the changes and the outputs of a step to the event loop, and returns the new volatile
     /// state.
     fn output(&self, durable: &mut Changes, stepped: Stepped, out: &mut Outbox<Self>) -> Bytes {
@@ -145,14 +156,14 @@ impl Machine for Replayed {
     type Volatile = Bytes;
 
     fn boot(&self, durable: &mut Changes, out: &mut Outbox<Self>) -> Bytes {
-        let booted = self.machine.boot(&durable.0, &Coins::given(&[]));
+        let booted = self.machine.boot(&durable.0, &self.coins());
         self.output(durable, booted, out)
     }
 
     fn on_call(&self, state: &mut State<Self>, input: LocalInput, out: &mut Outbox<Self>) {
         let stepped = self
             .machine
-            .step(&state.volatile, self.node, &input, &Coins::given(&[]));
+            .step(&state.volatile, self.node, &input, &self.coins());
         state.volatile = self.output(&mut state.durable, stepped, out);
     }
 
@@ -171,7 +182,7 @@ impl Machine for Replayed {
         let message = LocalInput::Own(std::mem::take(&mut *arriving));
         let stepped = self
             .machine
-            .step(&state.volatile, from, &message, &Coins::given(&[]));
+            .step(&state.volatile, from, &message, &self.coins());
         state.volatile = self.output(&mut state.durable, stepped, out);
     }
 
@@ -204,7 +215,7 @@ pub(crate) fn run_node(
     let address = socket.local_addr().map_err(message)?;
     let mut stream = BufReader::new(stream);
     send(stream.get_mut(), &Hello { address })?;
-    let Some(Request::Boot { members }) = receive(&mut stream)? else {
+    let Some((Request::Boot { members }, choices)) = receive(&mut stream)? else {
         return Err("the controller did not ask the node to boot".into());
     };
     let identity = identity(arguments.node);
@@ -228,6 +239,7 @@ pub(crate) fn run_node(
         node,
         machine,
         arriving: Arc::default(),
+        choices: Arc::new(Mutex::new(choices)),
     };
     let event_loop = EventLoop::boot(replayed, node, durable, io, 0);
     serve(event_loop.map_err(|stop| stop.to_string())?, &mut stream)
@@ -258,10 +270,14 @@ fn serve(mut event_loop: ReplayLoop, stream: &mut BufReader<TcpStream>) -> Resul
         }
         outcome.state.clone_from(&event_loop.state().volatile);
         send(stream.get_mut(), &outcome)?;
-        match receive(stream)? {
-            Some(Request::Input(next)) => input = Some(next),
-            Some(Request::Receive) => {}
-            Some(Request::Boot { .. }) | None => return Ok(()),
+        let Some((request, choices)) = receive(stream)? else {
+            return Ok(());
+        };
+        *event_loop.machine().choices() = choices;
+        match request {
+            Request::Input(next) => input = Some(next),
+            Request::Receive => {}
+            Request::Boot { .. } => return Ok(()),
         }
     }
 }

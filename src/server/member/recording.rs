@@ -6,11 +6,10 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind, Read};
-use std::ops::RangeBounds;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use quorate_machine::{Machine, Output, State, Step};
+use quorate_machine::{Coins, Machine, Output, State, Step};
 use quorate_runtime::files;
 use quorate_runtime::recording::{Entry as AnyEntry, MAGIC};
 pub use quorate_runtime::recording::{Header, Recorder};
@@ -25,6 +24,13 @@ pub const FLUSH: &str = "FLUSHDB";
 /// The maximum length of a frame, in bytes. It bounds the memory that is allocated for a frame
 /// whose length field is damaged.
 const FRAME_BYTES_MAX: usize = 1 << 28;
+
+// The indexes of the variants of `Entry` that a reader may skip.
+const BOOT: u8 = 0;
+const INPUTS: u8 = 1;
+const REQUEST: u8 = 3;
+const REPLY: u8 = 4;
+const CHOICES: u8 = 5;
 
 /// An entry of a member's recording.
 pub type Entry<M> = AnyEntry<M, Command, Answer>;
@@ -125,7 +131,7 @@ impl Recording {
     pub fn entry<M: Machine, C: DeserializeOwned, A: DeserializeOwned>(
         &mut self,
     ) -> Result<Option<AnyEntry<M, C, A>>, RecordingError> {
-        self.entry_from(0..)
+        self.entry_except(&[])
     }
 
     /// Reads the next entry that is a request, a reply or a list of outputs. Other entries are
@@ -137,19 +143,32 @@ impl Recording {
     pub fn observation<M: Machine, C: DeserializeOwned, A: DeserializeOwned>(
         &mut self,
     ) -> Result<Option<AnyEntry<M, C, A>>, RecordingError> {
-        self.entry_from(2..)
+        self.entry_except(&[BOOT, INPUTS, CHOICES])
     }
 
-    /// Reads the next entry whose enum variant has an index in `variants`, and skips the others.
-    fn entry_from<M: Machine, C: DeserializeOwned, A: DeserializeOwned>(
+    /// Reads the next entry that concerns the machine, with the coins for the steps in that entry.
+    fn entry_with_coins<M: Machine>(
         &mut self,
-        variants: impl RangeBounds<u8>,
+    ) -> Result<Option<(AnyEntry<M>, Coins)>, RecordingError> {
+        let mut outcomes = Vec::new();
+        loop {
+            match self.entry_except(&[REQUEST, REPLY])? {
+                Some(AnyEntry::Choices(recorded)) => outcomes = recorded,
+                entry => return Ok(entry.map(|entry| (entry, Coins::given(&outcomes)))),
+            }
+        }
+    }
+
+    /// Reads the next entry whose enum variant does not have an index in `skipped`.
+    fn entry_except<M: Machine, C: DeserializeOwned, A: DeserializeOwned>(
+        &mut self,
+        skipped: &[u8],
     ) -> Result<Option<AnyEntry<M, C, A>>, RecordingError> {
         while let Some(content) = frame(&mut self.from, self.frames)? {
             self.frames += 1;
             // postcard begins an enum with the index of its variant, so other entries can be
             // skipped without decoding them.
-            if content.first().is_none_or(|first| variants.contains(first)) {
+            if content.first().is_none_or(|first| !skipped.contains(first)) {
                 return decode(&content, self.frames - 1).map(Some);
             }
         }
@@ -253,7 +272,8 @@ pub struct Replayed<M: Machine> {
     pub state: State<M>,
 }
 
-/// Replays a recording, and compares all outputs.
+/// Replays a recording, and compares all outputs. The machine's random choices have the recorded
+/// outcomes.
 ///
 /// # Errors
 ///
@@ -263,20 +283,20 @@ pub fn replay<M: Machine>(
     recording: &mut Recording,
 ) -> Result<Replayed<M>, RecordingError> {
     let mut unsent = VecDeque::new();
-    let Some(AnyEntry::Boot(durable)) = recording.entry_from::<M, (), ()>(..3)? else {
+    let Some((AnyEntry::Boot(durable), coins)) = recording.entry_with_coins::<M>()? else {
         return Err(RecordingError::Damaged {
             number: 1,
             how: "it is not a boot",
         });
     };
-    let mut state = take_step(quorate_machine::boot(machine, durable), &mut unsent);
+    let mut state = take_step(coins.boot(machine, durable), &mut unsent);
     let mut steps = 0;
     let mut outputs = 0;
-    while let Some(entry) = recording.entry_from::<M, (), ()>(..3)? {
+    while let Some((entry, coins)) = recording.entry_with_coins::<M>()? {
         match entry {
             AnyEntry::Inputs { inputs, .. } => {
                 for input in inputs {
-                    state = take_step(quorate_machine::step(machine, state, input), &mut unsent);
+                    state = take_step(coins.step(machine, state, input), &mut unsent);
                     steps += 1;
                 }
             }
@@ -298,7 +318,7 @@ pub fn replay<M: Machine>(
                 }
             }
             AnyEntry::Boot(durable) if durable == state.durable => {
-                state = take_step(quorate_machine::boot(machine, durable), &mut unsent);
+                state = take_step(coins.boot(machine, durable), &mut unsent);
             }
             AnyEntry::Boot(_) => {
                 return Err(RecordingError::Damaged {
@@ -306,7 +326,7 @@ pub fn replay<M: Machine>(
                     how: "it is a second boot, from another disk",
                 });
             }
-            AnyEntry::Request { .. } | AnyEntry::Reply { .. } => {}
+            AnyEntry::Request { .. } | AnyEntry::Reply { .. } | AnyEntry::Choices(_) => {}
         }
     }
     Ok(Replayed {
