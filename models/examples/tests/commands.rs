@@ -21,6 +21,7 @@ use quorate::server::settings::Settings;
 use quorate::server::settings::profile::Profile;
 
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
+const BEN_OR: &str = env!("CARGO_BIN_EXE_ben_or");
 const BRACHA: &str = env!("CARGO_BIN_EXE_bracha");
 const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
 const ELECTION: &str = env!("CARGO_BIN_EXE_election");
@@ -208,6 +209,39 @@ fn reliable_broadcast_holds_with_four_nodes_and_fails_with_three() {
     bracha.expect("check --world symmetric", 0, "110,525 states");
     bracha.expect("trace three-nodes", 0, "is violated; 6 steps");
     bracha.expect("simulate-cluster", 2, "add some with `.client([..])`");
+}
+
+#[test]
+fn ben_or_agrees_whatever_the_coins_show() {
+    let ben_or = Shell::new(BEN_OR);
+    ben_or.expect("check --world ben-or", 0, "89,655 states");
+    ben_or.expect("check --world unanimous", 0, "EXHAUSTED");
+    ben_or.expect("check --world crash", 0, "EXHAUSTED");
+    ben_or.expect("trace always-tosses", 0, "`choose` returns");
+    ben_or.expect("replay --live always-tosses", 0, "processes did the same");
+}
+
+#[test]
+fn ben_or_breaks_a_tie_when_served_and_its_recordings_replay() {
+    let ben_or = Shell::new(BEN_OR);
+    let call = |call| format!("call {call} --config try/n0.toml");
+    ben_or.init();
+    // n0 and n1 each take a bit while the other is down. As n2 never starts, only coins can decide.
+    for (id, offer) in [(0, "false --at 0"), (1, "true --at 1")] {
+        let _member = ben_or.serve(id, "--bootstrap");
+        ben_or.expect(&format!("{} --timeout 2", call(offer)), 3, "");
+    }
+    let members = [0, 1].map(|id| ben_or.serve(id, &format!("--record a{id}")));
+    let [first, second] = ["false --at 0", "true --at 1"].map(|offer| {
+        let line = format!("{} --timeout 60", call(offer));
+        let output = ben_or.command(&line).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        output.stdout
+    });
+    assert_eq!(first, second);
+    drop(members);
+    ben_or.expect("replay a0", 0, "n0 of ben-or");
+    ben_or.expect("replay a1", 0, "n1 of ben-or");
 }
 
 #[test]
