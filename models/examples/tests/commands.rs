@@ -225,7 +225,7 @@ fn ben_or_agrees_whatever_the_coins_show() {
 fn ben_or_breaks_a_tie_when_served_and_its_recordings_replay() {
     let ben_or = Shell::new(BEN_OR);
     let call = |call| format!("call {call} --config try/n0.toml");
-    ben_or.init();
+    ben_or.init(3);
     // n0 and n1 each take a bit while the other is down. As n2 never starts, only coins can decide.
     for (id, offer) in [(0, "false --at 0"), (1, "true --at 1")] {
         let _member = ben_or.serve(id, "--bootstrap");
