@@ -18,7 +18,8 @@ use quorate_proofs::{
 };
 use quorate_storage::database::{
     self, Accepted, Call, Cell, Collection, Database, Durable, Event, Failure, Key, Level, Message,
-    OperationId, Outcome, Phase, Request, Stamp, Task, Transaction, Version, Volatile,
+    OperationId, Outcome, Phase, Read, Repair, Request, Stamp, Task, Transaction, Version,
+    Volatile,
 };
 use quorate_values::clock::HybridTime;
 use quorate_values::kv::{Digest, Reply};
@@ -279,12 +280,12 @@ impl OneKey {
     /// Adds the versions that plain reads have found, and may write back.
     fn add_reads(&self, volatile: &Volatile, view: &mut View<'_>) {
         for pending in volatile.pending.values() {
-            if let Task::Read {
+            if let Task::Read(Read {
                 key, cell, as_of, ..
-            }
-            | Task::Repair {
+            })
+            | Task::Repair(Repair {
                 key, cell, as_of, ..
-            } = &pending.task
+            }) = &pending.task
                 && self.is(key)
             {
                 add_as_of(cell.version(), *as_of, view);

@@ -12,7 +12,8 @@
 
 use quorate_storage::database::{
     Call, Cell, Database, Decision, Durable, Event, Fence, Hint, Level, Message, OperationId,
-    Outcome, Pending, Phase, Placement, Request, Stamp, Table, Task, Timer, Token, Volatile,
+    Outcome, Pending, Phase, Placement, Read, Repair, Request, Stamp, Table, Task, Timer, Token,
+    Volatile, Write,
 };
 
 use super::KEY;
@@ -317,9 +318,9 @@ fn uncounted(
 ) -> NodeId {
     let pending = state.volatile.pending.get(&operation.number);
     let counted = match pending.map(|pending| &pending.task) {
-        Some(Task::Read { answered, .. }) => *answered,
-        Some(Task::Write { stored, .. }) => *stored,
-        Some(Task::Repair { holders, .. }) => *holders,
+        Some(Task::Read(Read { answered, .. })) => *answered,
+        Some(Task::Write(Write { stored, .. })) => *stored,
+        Some(Task::Repair(Repair { holders, .. })) => *holders,
         Some(Task::Transact(_)) | None => return from,
     };
     let others = correct.placement.members().difference(counted);
@@ -341,7 +342,7 @@ fn keep_hint(
         number,
     };
     let pending = state.volatile.pending.get(&number);
-    let Some(Task::Write { writes, stored }) = pending.map(|pending| &pending.task) else {
+    let Some(Task::Write(Write { writes, stored })) = pending.map(|pending| &pending.task) else {
         return;
     };
     let hint = Hint {
@@ -385,7 +386,7 @@ fn answer_before_repair(
     state: &State<Database>,
     outputs: &mut Vec<Output<Database>>,
 ) {
-    let is_repair = |(_, pending): &(&u64, &Pending)| matches!(pending.task, Task::Repair { .. });
+    let is_repair = |(_, pending): &(&u64, &Pending)| matches!(pending.task, Task::Repair(_));
     let repairs = before.volatile.pending.iter().filter(is_repair);
     let answered: Vec<CallId> = repairs.map(|(_, pending)| pending.call_id).collect();
     outputs.retain(|output| {
@@ -393,7 +394,7 @@ fn answer_before_repair(
     });
     for (number, pending) in &state.volatile.pending {
         let earlier = before.volatile.pending.get(number);
-        let Task::Repair { key, cell, .. } = &pending.task else {
+        let Task::Repair(Repair { key, cell, .. }) = &pending.task else {
             continue;
         };
         if !earlier.is_some_and(|earlier| is_repair(&(number, earlier))) {

@@ -2,8 +2,8 @@
 //! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
 
 use quorate_storage::database::{
-    Cell, Database, Durable, Key, Message, OperationId, Phase, Reply, Stamp, Task, Volatile,
-    may_be_deleted,
+    Cell, Database, Durable, Key, Message, OperationId, Phase, Read, Repair, Reply, Stamp, Task,
+    Volatile, Write, may_be_deleted,
 };
 
 use crate::prelude::*;
@@ -161,13 +161,13 @@ impl<'a> Replica<'a> {
     /// True if the coordinator still waits for the cell of this replica.
     fn awaits_data(self, operation: OperationId, replica: NodeId) -> bool {
         match self.task(operation) {
-            Some(Task::Read {
+            Some(Task::Read(Read {
                 answered,
                 seen,
                 cell,
                 ..
-            }) => !answered.contains(replica) || !seen.is_in(cell),
-            Some(Task::Write { .. } | Task::Repair { .. } | Task::Transact(_)) | None => false,
+            })) => !answered.contains(replica) || !seen.is_in(cell),
+            Some(Task::Write(_) | Task::Repair(_) | Task::Transact(_)) | None => false,
         }
     }
 
@@ -178,10 +178,10 @@ impl<'a> Replica<'a> {
             .durable
             .and_then(|durable| durable.hints.get(&operation));
         let is_pending = match self.task(operation) {
-            Some(Task::Write { stored, .. }) => !stored.contains(replica),
-            Some(Task::Repair { holders, .. }) => !holders.contains(replica),
+            Some(Task::Write(Write { stored, .. })) => !stored.contains(replica),
+            Some(Task::Repair(Repair { holders, .. })) => !holders.contains(replica),
             // The repair that may follow this read will use the same operation id.
-            Some(Task::Read { .. }) => true,
+            Some(Task::Read(_)) => true,
             Some(Task::Transact(_)) | None => false,
         };
         is_pending || hint.is_some_and(|hint| hint.missing.contains(replica))
@@ -230,7 +230,7 @@ impl<'a> Replica<'a> {
             Some(Task::Transact(transaction)) => {
                 ballot == transaction.ballot && !matches!(transaction.phase, Phase::Commit { .. })
             }
-            Some(Task::Write { .. } | Task::Read { .. } | Task::Repair { .. }) | None => false,
+            Some(Task::Write(_) | Task::Read(_) | Task::Repair(_)) | None => false,
         }
     }
 }

@@ -11,7 +11,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_storage::database::{self, Cleanup, OperationId, Pending, Phase, Task};
+use quorate_storage::database::{self, Cleanup, OperationId, Pending, Phase, Repair, Task, Write};
 use quorate_storage::rebalance::{
     Call, Durable, Event, Log, Message, Rebalance, Refusal, Stage, Step, Stream, Timer, View,
     Volatile, Vote,
@@ -332,13 +332,13 @@ impl Bug {
     ) -> Option<(NodeId, database::Message)> {
         let written = database::Message::Written { operation };
         let wait = match &pending.task {
-            Task::Write { writes, stored } => Wait {
+            Task::Write(Write { writes, stored }) => Wait {
                 key: &writes.first()?.0,
                 done: *stored,
                 answer: written,
                 is_skipped: self.is_without(Rule::CountedPending),
             },
-            Task::Repair { key, holders, .. } => Wait {
+            Task::Repair(Repair { key, holders, .. }) => Wait {
                 key,
                 done: *holders,
                 answer: written,
@@ -372,7 +372,7 @@ impl Bug {
                     is_skipped: self == Self::OldMajorityAlone,
                 }
             }
-            Task::Read { .. } => return None,
+            Task::Read(_) => return None,
         };
         let is_enough = (pending.level).is_met(wait.done, view.readers(wait.key), NodeSet::EMPTY);
         let missing = view.writers(wait.key).all().difference(wait.done);
@@ -424,8 +424,10 @@ fn is_repair_of_pending(
     };
     let pending = state.volatile.database.pending.get(&operation.number);
     match pending.map(|pending| &pending.task) {
-        Some(Task::Repair { key, .. }) => !correct.view(&state.durable).readers(key).contains(*to),
-        Some(Task::Write { .. } | Task::Read { .. } | Task::Transact(_)) | None => false,
+        Some(Task::Repair(Repair { key, .. })) => {
+            !correct.view(&state.durable).readers(key).contains(*to)
+        }
+        Some(Task::Write(_) | Task::Read(_) | Task::Transact(_)) | None => false,
     }
 }
 

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::turns::Timing;
 use super::{Cell, Database, Message, OperationId, Stamp, VALUE_BYTES_MAX, Version};
 use quorate_machine::{NodeId, Outbox, State};
 
@@ -57,8 +58,30 @@ pub struct Bid {
 }
 
 impl Database {
-    /// Phase 1: promises the ballot, and returns the answer for its coordinator. The answer is a
-    /// rejection if a later promise or the fence forbids the ballot.
+    /// Phase 1b: answers the ballot with a promise or a rejection, now or when it is its turn.
+    pub(super) fn on_prepare(
+        &self,
+        state: &mut State<Self>,
+        key: &str,
+        bid: Bid,
+        out: &mut Outbox<Self>,
+    ) {
+        if !self.is_acceptor(key, None) {
+            return;
+        }
+        match self.timing(state, key, bid) {
+            Timing::Now => {
+                let answer = self.promise(state, key, bid);
+                self.send(state, [bid.coordinator], answer, out);
+            }
+            Timing::InTurn => self.await_turn(state, key, bid, out),
+            Timing::Never => {}
+        }
+    }
+
+    /// Promises to accept no earlier ballot. Returns the answer for the coordinator, which reports
+    /// the last proposal accepted, or is a rejection if a later promise or the fence forbids the
+    /// ballot.
     pub(super) fn promise(&self, state: &mut State<Self>, key: &str, bid: Bid) -> Message {
         let Some(promise) = self.promise_ballot(state, key, bid.ballot) else {
             return self.rejection(state, key, bid);
@@ -73,7 +96,7 @@ impl Database {
         }
     }
 
-    /// Phase 2: accepts the proposal, unless a later promise or the fence forbids it.
+    /// Phase 2b: accepts the proposal, unless a later promise or the fence forbids it.
     pub(super) fn on_propose(
         &self,
         state: &mut State<Self>,
@@ -105,7 +128,7 @@ impl Database {
         self.send(state, [bid.coordinator], answer, out);
     }
 
-    /// Stores a chosen version, and acknowledges it.
+    /// Learns a chosen version (§2.3): stores it, and acknowledges it.
     pub(super) fn on_commit(
         &self,
         state: &mut State<Self>,

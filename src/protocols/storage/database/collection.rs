@@ -50,8 +50,9 @@ use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+use super::operation::Operation;
 use super::table::tick;
-use super::{Cell, Database, Key, Message, Promises, Stamp, Timer};
+use super::{Cell, Database, Failure, Key, Message, OperationId, Promises, Stamp, Task, Timer};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// The size of the keys and tombstones, in bytes, beyond which a collection takes no further key.
@@ -328,7 +329,7 @@ impl Database {
             return;
         }
         let durable = &mut state.durable;
-        let is_new = |fence: &&mut Fence| fence.swept < Some(upto) && upto <= fence.upto;
+        let is_new = |fence: &&mut Fence| Some(upto) > fence.swept && upto <= fence.upto;
         let Some(fence) = durable.fences.get_mut(&group).filter(is_new) else {
             return; // A duplicate, or overtaken. A later collection takes whatever is left.
         };
@@ -374,6 +375,40 @@ impl Database {
             Some(swept) if may_be_deleted(cell, as_of, Some(swept)) => Err(swept),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// At a coordinator: handles a replica's rejection of a cell that [`may_be_deleted`].
+    pub(super) fn on_too_old(
+        state: &mut State<Self>,
+        from: NodeId,
+        id: OperationId,
+        fence: Stamp,
+        out: &mut Outbox<Self>,
+    ) {
+        Self::remove_hint_for(state, id, from, out);
+        let Some((operation, task)) = Operation::find(state, id) else {
+            return; // The operation returned long ago.
+        };
+        match task {
+            Task::Write(write) if !write.stored.contains(from) => {
+                operation.fail(state, Failure::TooOld, out);
+            }
+            // The other replicas may still suffice. If they do not, the next retry reads again.
+            Task::Repair(mut repair) if !repair.holders.contains(from) => {
+                repair.is_rejected = true;
+                operation.keep(state, Task::Repair(repair));
+            }
+            // If the other replicas have not formed a majority by the time the retry timer fires, a
+            // new ballot finds out what has become of the key.
+            Task::Transact(mut transaction) if transaction.awaits_commit_at(from) => {
+                transaction.is_preempted = true;
+                operation.keep(state, Task::Transact(transaction));
+            }
+            // The replica has rejected a duplicate, or the commit of an earlier ballot.
+            Task::Write(_) | Task::Read(_) | Task::Repair(_) | Task::Transact(_) => return,
+        }
+        // Advance the clock, so that the next stamp is later than the fence.
+        state.durable.time = state.durable.time.max(fence.time);
     }
 
     /// True if `collector` and this node belong to `group`, which is the replica set of all `keys`,

@@ -64,9 +64,9 @@ impl Database {
         state: &mut State<Self>,
         operation: OperationId,
         writes: &[(Key, Cell)],
-        replicas: NodeSet,
         out: &mut Outbox<Self>,
     ) {
+        let replicas = self.all_replicas(writes.iter().map(|(key, _)| key));
         let hint = Hint {
             writes: writes.to_vec(),
             missing: self.others(replicas),
@@ -94,11 +94,6 @@ impl Database {
             out.set_timer(Timer::Deliver);
         }
         state.durable.hints.insert(operation, hint);
-    }
-
-    /// The given nodes, without this one.
-    pub(super) fn others(&self, replicas: NodeSet) -> NodeSet {
-        replicas.iter().filter(|node| *node != self.me).collect()
     }
 
     /// Removes a replica that has the write, or rejected it, from the hint.
@@ -168,7 +163,8 @@ impl Database {
         state: &mut State<Self>,
         out: &mut Outbox<Self>,
     ) {
-        let kept: Vec<(OperationId, Hint)> = (state.durable.hints.iter())
+        let hints = state.durable.hints.iter();
+        let kept: Vec<(OperationId, Hint)> = hints
             .map(|(operation, hint)| (*operation, hint.clone()))
             .collect();
         for (operation, mut hint) in kept {
@@ -205,7 +201,8 @@ impl Database {
         }
         let start = after.cloned().map_or(Bound::Unbounded, Bound::Excluded);
         let rest = state.durable.table.cells.range((start, Bound::Unbounded));
-        let some: Vec<(Key, Cell)> = (rest.take(self.limits.handover_keys_max))
+        let some: Vec<(Key, Cell)> = rest
+            .take(self.limits.handover_keys_max)
             .map(|(key, cell)| (key.clone(), cell.clone()))
             .collect();
         let is_all = some.len() < self.limits.handover_keys_max;
@@ -214,11 +211,7 @@ impl Database {
             if self.is_replica(&key) {
                 continue;
             }
-            let operation = OperationId {
-                incarnation: state.durable.incarnation,
-                number: state.volatile.next,
-            };
-            state.volatile.next += 1;
+            let operation = Self::next_id(state);
             state.durable.table.cells.remove(&key);
             let missing = self.placement.replicas(&key);
             let hint = Hint {
@@ -242,14 +235,13 @@ impl Database {
         Self::rest(state, out);
     }
 
-    /// Sets the timers that a node needs after a boot.
-    pub(super) fn set_timers(&self, durable: &Durable, out: &mut Outbox<Self>) {
+    /// Sets the timers of the hints that a node finds on its disk after a boot.
+    pub(super) fn set_hint_timers(durable: &Durable, out: &mut Outbox<Self>) {
         if !durable.hints.is_empty() {
             out.set_timer(Timer::Deliver);
         }
         if durable.hints.values().any(|hint| !hint.lasts) {
             out.set_timer(Timer::Expire);
         }
-        self.set_replica_timers(out);
     }
 }

@@ -39,7 +39,7 @@ pub struct UnknownLevel(pub String);
 impl fmt::Display for UnknownLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "there is no consistency level {:?}: name one of", self.0)?;
-        (NAMES.iter()).try_for_each(|(name, _)| write!(f, " {name}"))
+        NAMES.iter().try_for_each(|(name, _)| write!(f, " {name}"))
     }
 }
 

@@ -13,10 +13,10 @@ pub use quorate_values::operation_id::OperationId;
 
 /// Calls of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Writes or deletes one key, or several as a batch.
     Write {
-        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
         /// The physical time, in any unit that all nodes share. It must fit in 48 bits.
         now: u64,
@@ -29,9 +29,7 @@ pub enum Call {
     },
     /// Reads a key.
     Read {
-        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// The key that is read or written.
         key: Key,
         /// The number of replicas that must answer.
         level: Level,
@@ -40,11 +38,9 @@ pub enum Call {
     },
     /// Runs a transaction: compare-and-set, or a linearizable read.
     Transact {
-        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
         /// The physical time, in the same unit as for [`Call::Write`].
         now: u64,
-        /// The key that is read or written.
         key: Key,
         /// The compare-and-set to apply, or `None` for a linearizable read.
         change: Option<CompareAndSet>,
@@ -53,7 +49,6 @@ pub enum Call {
     /// is sent. A command that is a get needs no completion record, and is answered with
     /// [`Event::Transacted`].
     Command {
-        /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
         /// The physical time, in the same unit as for [`Call::Write`].
         now: u64,
@@ -62,14 +57,10 @@ pub enum Call {
         request_id: RequestId,
         /// First use of the request id, or a possible retry.
         attempt: Attempt,
-        /// Operation to execute.
         operation: kv::Operation,
     },
     /// Replaces the set of nodes that the failure detector suspects.
-    Suspect {
-        /// Suspected nodes.
-        nodes: NodeSet,
-    },
+    Suspect { nodes: NodeSet },
 }
 
 /// The caller's knowledge of whether a request id has been used before.
@@ -90,12 +81,13 @@ pub struct CompareAndSet {
     pub new: Value,
 }
 
-/// Messages between nodes.
+/// Messages between nodes. A coordinator's request carries the id of its operation, and the
+/// replica's answer repeats that id. In anti-entropy, a [`Place`] names a subtree.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// To a replica: store these cells, unless newer ones are there.
     Write {
-        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
         /// Cells of which the receiver is a replica.
         writes: Vec<(Key, Cell)>,
@@ -104,29 +96,19 @@ pub enum Message {
         as_of: Option<Stamp>,
     },
     /// From a replica: its disk has the write or a newer one.
-    Written {
-        /// The operation id, copied from the request.
-        operation: OperationId,
-    },
+    Written { operation: OperationId },
     /// From a replica: the write or commit was rejected, because a tombstone that the replica has
     /// collected may have deleted it.
     TooOld {
-        /// The operation id, copied from the request.
         operation: OperationId,
         /// The stamp up to which the replica has collected tombstones. The coordinator advances its
         /// clock to this stamp, so that its next write is later.
         fence: Stamp,
     },
     /// To a replica: read a key.
-    Read {
-        /// Identifies the operation. The answer carries the same id.
-        operation: OperationId,
-        /// The key that is read or written.
-        key: Key,
-    },
+    Read { operation: OperationId, key: Key },
     /// From a replica: the cell of the key.
     Data {
-        /// The operation id, copied from the request.
         operation: OperationId,
         /// The sender's cell for the key.
         cell: Cell,
@@ -135,18 +117,13 @@ pub enum Message {
     },
     /// Paxos phase 1a: promise to take part in no older ballot.
     Prepare {
-        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
-        /// The key that is read or written.
         key: Key,
-        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
     },
     /// Paxos phase 1b: the sender has promised the ballot, and reports its state for the key.
     Promised {
-        /// The operation id, copied from the request.
         operation: OperationId,
-        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
         /// The last proposal that the sender accepted.
         accepted: Option<Accepted>,
@@ -157,25 +134,19 @@ pub enum Message {
     },
     /// Paxos phase 2a: accept a proposal.
     Propose {
-        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
-        /// The key that is read or written.
         key: Key,
-        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
         /// Proposed version. `None` proposes that the key stays empty.
         version: Option<Version>,
     },
     /// Paxos phase 2b: the sender has accepted the proposal.
     Accepted {
-        /// The operation id, copied from the request.
         operation: OperationId,
-        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
     },
     /// From a replica: it has promised a later ballot.
     Preempted {
-        /// The operation id, copied from the request.
         operation: OperationId,
         /// Rejected ballot.
         ballot: Stamp,
@@ -184,20 +155,15 @@ pub enum Message {
     },
     /// To a replica: store the chosen version.
     Commit {
-        /// Identifies the operation. The answer carries the same id.
         operation: OperationId,
-        /// The key that is read or written.
         key: Key,
-        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
         /// Chosen version.
         version: Version,
     },
     /// From a replica: its disk has the chosen version or a newer one.
     Committed {
-        /// The operation id, copied from the request.
         operation: OperationId,
-        /// The Paxos ballot that the message belongs to.
         ballot: Stamp,
     },
     /// To a replica: keep a place for the ballot that the sender will prepare after its current
@@ -205,21 +171,17 @@ pub enum Message {
     Reserve {
         /// The transaction that is queued at the sender.
         operation: OperationId,
-        /// The key of the transaction.
         key: Key,
-        /// The ballot of the transaction.
         ballot: Stamp,
     },
     /// To a replica: the sender has given up its transaction, so the next ballot need not wait.
     Release {
-        /// The key of the transaction.
         key: Key,
         /// The last ballot of the transaction.
         ballot: Stamp,
     },
     /// Anti-entropy: digest of the sender's cells at a place of the shared tree.
     Compare {
-        /// The subtree that the message is about.
         place: Place,
         /// The digest of the sender's cells in that subtree.
         digest: u64,
@@ -227,7 +189,6 @@ pub enum Message {
     /// Anti-entropy: the digests of a subtree differ, and the sender's subtree has children, which
     /// the receiver should compare.
     Children {
-        /// The subtree that the message is about.
         place: Place,
         /// Digests of the children, in order.
         digests: Vec<u64>,
@@ -235,9 +196,7 @@ pub enum Message {
     /// Anti-entropy: the digests of a subtree differ, and these are some of the sender's cells in
     /// it.
     Entries {
-        /// The subtree that the message is about.
         place: Place,
-        /// Cells by key.
         cells: Vec<(Key, Cell)>,
         /// The sender's fences for the replica sets of those keys.
         as_of: Map<NodeSet, Stamp>,
@@ -309,17 +268,16 @@ pub enum Timer {
 
 /// Answers to calls.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// The write is stored at as many replicas as its level requires.
     Wrote {
-        /// The call that this event answers.
         call_id: CallId,
         /// The versions written. The client should merge this into its session token.
         token: Token,
     },
     /// A read returned.
     Read {
-        /// The call that this event answers.
         call_id: CallId,
         /// Values: none for an absent key, several for siblings.
         values: Vec<String>,
@@ -328,34 +286,18 @@ pub enum Event {
     },
     /// The transaction is decided.
     Transacted {
-        /// The call that this event answers.
         call_id: CallId,
         /// The result of the read or the compare-and-set.
         outcome: Outcome,
     },
     /// The reply to a command. Either this call or an earlier one with the same request id executed
     /// the command, or the reply says why this call did not execute it and never will.
-    Replied {
-        /// The call that this event answers.
-        call_id: CallId,
-        /// The result of the command.
-        reply: kv::Reply,
-    },
+    Replied { call_id: CallId, reply: kv::Reply },
     /// The call was not begun and has no effect.
-    Refused {
-        /// The call that this event answers.
-        call_id: CallId,
-        /// The reason why the call was refused.
-        refusal: Refusal,
-    },
+    Refused { call_id: CallId, refusal: Refusal },
     /// The coordinator gave up on the call. Unless `failure` is [`Failure::NoEffect`], a write may
     /// still take effect at any time, or never.
-    Failed {
-        /// The call that this event answers.
-        call_id: CallId,
-        /// The reason why the call failed.
-        failure: Failure,
-    },
+    Failed { call_id: CallId, failure: Failure },
 }
 
 /// Reason why a call was not begun.

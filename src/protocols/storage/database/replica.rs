@@ -1,4 +1,4 @@
-//! Replicas: store newer cells and answer reads.
+//! Writes and reads at a replica (Dynamo, §4.5): it stores newer cells, and answers with its own.
 
 use alloc::vec::Vec;
 
@@ -22,7 +22,8 @@ impl Database {
         if is_oversized(writes) {
             return; // No correct coordinator sends this, and no answer could carry it.
         }
-        let mine: Vec<&(Key, Cell)> = (writes.iter())
+        let mine: Vec<&(Key, Cell)> = writes
+            .iter()
             .filter(|(key, _)| self.is_replica(key))
             .collect();
         if mine.is_empty() {
@@ -41,6 +42,7 @@ impl Database {
         out.send(from, Message::Written { operation });
     }
 
+    /// Answers with the cell of the key.
     pub(super) fn on_read(
         &self,
         state: &State<Self>,
@@ -85,7 +87,8 @@ impl Database {
 }
 
 fn is_oversized(writes: &[(Key, Cell)]) -> bool {
-    let bytes: usize = (writes.iter())
+    let bytes: usize = writes
+        .iter()
         .map(|(key, cell)| key.len() + cell.bytes())
         .sum();
     writes.len() > WRITE_KEYS_MAX

@@ -4,8 +4,7 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use super::Key;
-use super::table::{Cell, Stamp};
+use super::{Cell, Database, Key, Stamp, Tombstones};
 use quorate_machine::{Map, NodeSet};
 use quorate_values::clock::{HybridTime, Vector};
 
@@ -101,6 +100,16 @@ impl Token {
             if let Some(key) = oldest.map(|(key, _)| key.clone()) {
                 self.seen.remove(&key);
             }
+        }
+    }
+}
+
+impl Database {
+    /// The holders that a session must remember. It needs them only if tombstones are collected.
+    pub(super) fn holders_for_session(&self, holders: NodeSet) -> NodeSet {
+        match self.tombstones {
+            Tombstones::Collected => holders,
+            Tombstones::Kept => NodeSet::EMPTY,
         }
     }
 }

@@ -102,7 +102,9 @@ impl Version {
     /// Returns the completion records as of this version. A plain write has none, so every command
     /// before it counts as forgotten.
     pub(super) fn known_completions(&self) -> Records<u64> {
-        (self.completions.as_deref()).map_or_else(|| forgotten_until(self.stamp), Records::clone)
+        self.completions
+            .as_deref()
+            .map_or_else(|| forgotten_until(self.stamp), Records::clone)
     }
 
     /// Approximate size in a message, in bytes: value and completion records.

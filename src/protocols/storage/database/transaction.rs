@@ -30,36 +30,26 @@
 //!
 //! # Contention
 //!
-//! At one coordinator, transactions on one key are queued. Different coordinators
+//! At one coordinator, transactions on one key are [queued](super::queue). Different coordinators
 //! [take turns](super::turns), but after a fault one may still preempt another. The preempted
 //! transaction starts a later ballot, and may propose its change again. Other coordinators may
 //! finish any of its proposals in the meantime, so it remembers all of them. If it finds one of
 //! them as the current version, the change was applied. If it finds a version that is later than
-//! one of them, only a request id can tell whether the change was applied and overwritten.
-//!
-//! # Request ids
-//!
-//! A version carries the completion records of the commands that led to it (as in RIFL: see
-//! [`Records`]). A command that finds its own record returns the recorded reply and is not executed
-//! again; thus a preempted coordinator learns whether another one finished its proposal. Plain
-//! writes and collected tombstones lose the records. From then on a command whose request id was
-//! issued earlier is refused as forgotten, since it may have been executed. The exception is a
-//! fresh request id ([`Attempt::First`]): no other call carries it, so its command is new as long
-//! as this coordinator has not proposed it.
+//! one of them, only a [request id](super::request_ids) can tell whether the change was applied and
+//! overwritten.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::table::forgotten_until;
+use super::operation::Operation;
 use super::{
     Accepted, Attempt, CompareAndSet, Conflicts, Database, Event, Failure, KEY_BYTES_MAX, Key,
-    Level, Message, OperationId, Pending, Refusal, Stamp, Task, Timer, Turns, VALUE_BYTES_MAX,
-    Value, Version,
+    Level, Message, OperationId, Refusal, Stamp, Task, VALUE_BYTES_MAX, Value, Version,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
-use quorate_values::kv::{self, Record, Records, Reply, RequestId, Seen};
+use quorate_values::kv::{self, Reply, RequestId};
 
 /// Transaction at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -85,6 +75,7 @@ pub struct Transaction {
 
 /// Request that a transaction executes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Request {
     /// Linearizable read.
     Read,
@@ -96,7 +87,6 @@ pub enum Request {
         request_id: RequestId,
         /// First use of the request id, or a possible retry.
         attempt: Attempt,
-        /// The command to execute.
         operation: kv::Operation,
     },
     /// A replica's own read, which finishes an orphaned proposal. No client waits for it.
@@ -156,9 +146,19 @@ pub enum Outcome {
     Found(Value),
 }
 
+/// State that a replica returns with its promise.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Promised {
+    /// Last proposal accepted.
+    pub accepted: Option<Accepted>,
+    /// The version of the key that the replica stores.
+    pub version: Option<Version>,
+    /// The stamp up to which the replica has collected tombstones, if it has.
+    pub swept: Option<Stamp>,
+}
+
 impl Database {
-    /// Begins a transaction. It starts its first ballot at once, unless it must queue behind
-    /// another transaction of this node on the same key.
+    /// Begins a transaction with phase 1a: chooses a ballot, and asks the replicas to promise it.
     pub(super) fn begin_transaction(
         &self,
         state: &mut State<Self>,
@@ -168,94 +168,25 @@ impl Database {
         request: Request,
         out: &mut Outbox<Self>,
     ) -> Result<(), Refusal> {
-        if is_too_long(&key, request.new_value()) {
-            return Err(Refusal::Malformed);
-        }
-        match (self.conflicts, &request) {
-            (Conflicts::Siblings, _) => return Err(Refusal::NotHere),
-            (Conflicts::LastWriterWins, Request::Command { .. }) if self.clients_max == 0 => {
-                return Err(Refusal::NotHere);
-            }
-            (
-                Conflicts::LastWriterWins,
-                Request::Read
-                | Request::CompareAndSet(_)
-                | Request::Command { .. }
-                | Request::Finish,
-            ) => {}
-        }
-        self.admit(&state.volatile, [&key].into_iter(), Level::Quorum)?;
+        self.admit_transaction(state, &key, &request)?;
         let ballot = self.next_ballot(state, &key, now)?;
-        let number = state.volatile.next;
-        let is_first = !Self::has_transaction_on(state, &key);
-        let transaction = Transaction {
+        let operation = Operation::new(state, call_id, Level::Quorum);
+        operation.set_timer(out);
+        let transaction = Box::new(Transaction {
             key,
             request,
             ballot,
             proposed: Vec::new(),
             decision: None,
             is_preempted: false,
-            phase: if is_first { prepare() } else { Phase::Wait },
-        };
-        Self::begin_task(state, call_id, Task::Transact(Box::new(transaction)), out);
-        if is_first {
-            self.begin_phase(state, number, out);
+            phase: Phase::Wait,
+        });
+        if Self::has_transaction_on(state, &transaction.key) {
+            operation.keep(state, Task::Transact(transaction)); // Until `begin_queued` takes it.
+        } else {
+            self.begin_phase(state, operation, transaction, Phase::prepare(), out);
         }
         Ok(())
-    }
-
-    /// Issues a ballot that is later than every ballot of the key which this node knows.
-    fn next_ballot(&self, state: &mut State<Self>, key: &str, now: u64) -> Result<Stamp, Refusal> {
-        let latest = self.latest_ballot(state, key).map(|ballot| ballot.time);
-        self.next_stamp(state, now, latest.unwrap_or_default())
-    }
-
-    /// True if this node coordinates a transaction on the key.
-    pub(super) fn has_transaction_on(state: &State<Self>, key: &str) -> bool {
-        let mut pending = state.volatile.pending.values();
-        pending.any(|pending| is_transaction_on(pending, key))
-    }
-
-    /// Begins the next queued transaction of each key whose transaction ended.
-    pub(super) fn begin_queued(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        while let Some(key) = state.volatile.finished_keys.pop() {
-            let Some(&number) = queued(state, &key).first() else {
-                continue;
-            };
-            let promised = self.promised(state, &key);
-            // The transaction keeps its ballot if it can, and with it its place among the turns.
-            if let Some(next) = transaction(state, number).filter(|it| Some(it.ballot) > promised) {
-                next.phase = prepare();
-                self.begin_phase(state, number, out);
-            } else {
-                self.begin_ballot(state, number, out);
-            }
-        }
-    }
-
-    /// Begins a phase: sends its request to all replicas, this node included if it is one.
-    fn begin_phase(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
-        let operation = Self::operation_id(state, number);
-        let Some(transaction) = transaction(state, number) else {
-            return;
-        };
-        let replicas = self.placement.replicas(&transaction.key);
-        if let Some((request, _)) = transaction.request_to_replicas(operation) {
-            self.send(state, replicas, request, out);
-        }
-    }
-
-    /// Sends the request of the phase again, to the other replicas that have not answered.
-    pub(super) fn send_phase_requests(
-        &self,
-        operation: OperationId,
-        transaction: &Transaction,
-        out: &mut Outbox<Self>,
-    ) {
-        if let Some((request, answered)) = transaction.request_to_replicas(operation) {
-            let replicas = self.placement.replicas(&transaction.key);
-            out.broadcast(self.others(replicas.difference(answered)), &request);
-        }
     }
 
     /// Phase 1, at the coordinator: counts a promise, and ends the phase at a majority.
@@ -263,12 +194,12 @@ impl Database {
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        number: u64,
+        id: OperationId,
         ballot: Stamp,
         theirs: Promised,
         out: &mut Outbox<Self>,
     ) {
-        let Some(transaction) = transaction(state, number).filter(|it| it.ballot == ballot) else {
+        let Some((operation, mut transaction)) = find_ballot(state, id, ballot) else {
             return; // An earlier ballot, or the transaction has ended.
         };
         let replicas = self.placement.replicas(&transaction.key);
@@ -286,10 +217,10 @@ impl Database {
         }
         // The proposal of the latest ballot wins, as its coordinator knew of every earlier one that
         // was chosen.
-        if ballot_of(accepted.as_ref()) < ballot_of(theirs.accepted.as_ref()) {
+        if ballot_of(theirs.accepted.as_ref()) > ballot_of(accepted.as_ref()) {
             *accepted = theirs.accepted;
         }
-        if stamp_of(version.as_ref()) < stamp_of(theirs.version.as_ref()) {
+        if stamp_of(theirs.version.as_ref()) > stamp_of(version.as_ref()) {
             *version = theirs.version;
         }
         *swept = (*swept).max(theirs.swept);
@@ -299,80 +230,50 @@ impl Database {
                 version: version.take(),
                 swept: *swept,
             };
-            self.end_prepare(state, number, found, out);
+            self.end_prepare(state, operation, transaction, found, out);
+        } else {
+            operation.keep(state, Task::Transact(transaction));
         }
     }
 
-    /// Ends phase 1: finishes a proposal that may have been chosen, or evaluates the client's
-    /// request.
+    /// Phase 2a: proposes the value of the latest proposal that the majority has reported, since
+    /// that may have been chosen. If there is none to finish, the coordinator is free to propose
+    /// the result of its own request.
     fn end_prepare(
         &self,
         state: &mut State<Self>,
-        number: u64,
+        mut operation: Operation,
+        mut transaction: Box<Transaction>,
         found: Promised,
         out: &mut Outbox<Self>,
     ) {
-        let Some(transaction) = transaction(state, number) else {
-            return;
-        };
         let settled = stamp_of(found.version.as_ref());
-        let unfinished = (found.accepted)
-            .and_then(|accepted| accepted.version)
-            .filter(|it| settled < Some(it.stamp));
-        if let Some(version) = unfinished {
-            transaction.phase = propose(Some(version));
-            return self.begin_phase(state, number, out);
+        let accepted = found.accepted.and_then(|accepted| accepted.version);
+        if let Some(unfinished) = accepted.filter(|it| Some(it.stamp) > settled) {
+            let phase = Phase::propose(Some(unfinished));
+            return self.begin_phase(state, operation, transaction, phase, out);
         }
         if let Some(latest) = settled.max(found.swept)
             && transaction.is_too_early(latest)
         {
             state.durable.time = state.durable.time.max(latest.time);
-            return self.begin_ballot(state, number, out);
+            return self.begin_ballot(state, operation, transaction, out);
         }
-        let version = found.version;
-        let (version, decision) =
-            match transaction.next(self.clients_max, version.as_ref(), found.swept) {
-                Next::Propose(version, decision) => {
-                    transaction.proposed.push(version.stamp);
-                    (Some(version), decision)
-                }
-                Next::Keep(decision) => (version, decision),
-                Next::Unknown => return self.fail(state, number, Failure::TimedOut, out),
-            };
+        let next = transaction.next(self.clients_max, found.version.as_ref(), found.swept);
+        let (version, decision) = match next {
+            Next::Propose(version, decision) => {
+                transaction.proposed.push(version.stamp);
+                (Some(version), decision)
+            }
+            Next::Keep(decision) => (found.version, decision),
+            Next::Unknown => return self.give_up(state, operation, &transaction, out),
+        };
         transaction.decision = Some(decision);
-        transaction.phase = propose(version);
-        let key = transaction.key.clone();
-        // However long the transaction has waited for its turn, it needs time to finish. If it
-        // timed out after its proposal, its client would be left in doubt.
-        if transaction.proposed == [transaction.ballot]
-            && let Some(max) = self.retries_max
-            && let Some(pending) = state.volatile.pending.get_mut(&number)
-        {
-            pending.retries = pending.retries.min(max.div_ceil(2));
-        }
-        self.reserve_turn(state, key, out);
-        self.begin_phase(state, number, out);
-    }
-
-    /// Asks the replicas to keep a place for the next transaction that is queued at this node.
-    fn reserve_turn(&self, state: &mut State<Self>, key: Key, out: &mut Outbox<Self>) {
-        if self.turns == Turns::Taken
-            && let Some(&number) = queued(state, &key).first()
-            && let Some(ballot) = transaction(state, number).map(|next| next.ballot)
-        {
-            let operation = Self::operation_id(state, number);
-            let replicas = self.placement.replicas(&key);
-            self.send(
-                state,
-                replicas,
-                Message::Reserve {
-                    operation,
-                    key,
-                    ballot,
-                },
-                out,
-            );
-        }
+        transaction.phase = Phase::propose(version);
+        self.refund_retries(&mut operation, &transaction);
+        operation.keep(state, Task::Transact(transaction.clone()));
+        self.reserve_turn(state, &transaction.key, out);
+        self.ask_acceptors(state, operation.id, &transaction, out);
     }
 
     /// Phase 2, at the coordinator: counts an acceptance. At a majority, the proposal is chosen.
@@ -380,11 +281,11 @@ impl Database {
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        number: u64,
+        id: OperationId,
         ballot: Stamp,
         out: &mut Outbox<Self>,
     ) {
-        let Some(transaction) = transaction(state, number).filter(|it| it.ballot == ballot) else {
+        let Some((operation, mut transaction)) = find_ballot(state, id, ballot) else {
             return; // An earlier ballot, or the transaction has ended.
         };
         let replicas = self.placement.replicas(&transaction.key);
@@ -394,14 +295,15 @@ impl Database {
         if !replicas.contains(from) || !accepted.insert(from) {
             return; // Only replicas count, each once.
         }
-        if !self.placement.is_agreed(&transaction.key, *accepted) {
-            return;
-        }
-        if let Some(version) = version.clone() {
-            transaction.phase = commit(version);
-            self.begin_phase(state, number, out);
-        } else if let Some(decision) = transaction.decision.take() {
-            Self::decide(state, number, decision, out);
+        let is_chosen = self.placement.is_agreed(&transaction.key, *accepted);
+        if is_chosen && let Some(version) = version.take() {
+            // §2.3: the replicas learn the chosen value from the coordinator.
+            self.begin_phase(state, operation, transaction, Phase::commit(version), out);
+        } else if is_chosen && let Some(decision) = transaction.decision.take() {
+            // The key stays empty, so the replicas have nothing to store.
+            Self::decide(state, operation, &transaction, decision, out);
+        } else {
+            operation.keep(state, Task::Transact(transaction));
         }
     }
 
@@ -410,11 +312,11 @@ impl Database {
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        number: u64,
+        id: OperationId,
         ballot: Stamp,
         out: &mut Outbox<Self>,
     ) {
-        let Some(transaction) = transaction(state, number).filter(|it| it.ballot == ballot) else {
+        let Some((operation, mut transaction)) = find_ballot(state, id, ballot) else {
             return; // An earlier ballot, or the transaction has ended.
         };
         let replicas = self.placement.replicas(&transaction.key);
@@ -425,20 +327,20 @@ impl Database {
             return; // Only replicas count, each once.
         }
         if !self.placement.is_agreed(&transaction.key, *stored) {
-            return;
+            return operation.keep(state, Task::Transact(transaction));
         }
         let version = version.clone();
         if let Some(decision) = transaction.decision.take() {
-            return Self::decide(state, number, decision, out);
+            return Self::decide(state, operation, &transaction, decision, out);
         }
         // Another transaction's proposal is finished. The client's request is next.
         if transaction.is_too_early(version.stamp) {
-            return self.begin_ballot(state, number, out);
+            return self.begin_ballot(state, operation, transaction, out);
         }
         match transaction.next(self.clients_max, Some(&version), None) {
-            Next::Propose(..) => self.begin_ballot(state, number, out),
-            Next::Keep(decision) => Self::decide(state, number, decision, out),
-            Next::Unknown => self.fail(state, number, Failure::TimedOut, out),
+            Next::Propose(..) => self.begin_ballot(state, operation, transaction, out),
+            Next::Keep(decision) => Self::decide(state, operation, &transaction, decision, out),
+            Next::Unknown => self.give_up(state, operation, &transaction, out),
         }
     }
 
@@ -446,12 +348,12 @@ impl Database {
     pub(super) fn on_preempted(
         &self,
         state: &mut State<Self>,
-        number: u64,
+        id: OperationId,
         ballot: Stamp,
         promised: Stamp,
         out: &mut Outbox<Self>,
     ) {
-        let Some(transaction) = transaction(state, number).filter(|it| it.ballot == ballot) else {
+        let Some((mut operation, mut transaction)) = find_ballot(state, id, ballot) else {
             return; // An earlier ballot, or the transaction has ended.
         };
         let is_preparing = match transaction.phase {
@@ -462,97 +364,161 @@ impl Database {
         };
         if !core::mem::replace(&mut transaction.is_preempted, true) {
             // The other replicas get a whole interval to form a majority.
-            out.set_timer(Timer::Retry(number));
+            operation.set_timer(out);
         }
         // Advance the clock, so that the next ballot is later than the promised one.
         state.durable.time = state.durable.time.max(promised.time);
-        // The replica keeps a place for the next ballot, which preempts nobody from there.
-        if is_preparing
-            && self.turns == Turns::Taken
-            && let Some(pending) = state.volatile.pending.get_mut(&number)
-            && self.count_retry(pending)
-        {
-            self.begin_ballot(state, number, out);
+        if is_preparing && self.retries_at_once() && self.count_retry(&mut operation) {
+            self.begin_ballot(state, operation, transaction, out);
+        } else {
+            operation.keep(state, Task::Transact(transaction));
         }
     }
 
-    /// Retries: starts a new ballot if the current one is still preempted, and sends its requests
-    /// again otherwise.
+    /// Starts a new ballot if the current one is still preempted. Otherwise sends the request of
+    /// the phase again, to the other replicas that have not answered.
     pub(super) fn retry_transaction(
         &self,
         state: &mut State<Self>,
-        number: u64,
+        operation: Operation,
+        transaction: Box<Transaction>,
         out: &mut Outbox<Self>,
     ) {
-        if transaction(state, number).is_some_and(|it| it.is_preempted) {
-            self.begin_ballot(state, number, out);
-        } else {
-            self.send_requests(state, number, out);
+        if transaction.is_preempted {
+            return self.begin_ballot(state, operation, transaction, out);
         }
+        if let Some((request, answered)) = transaction.request_to_replicas(operation.id) {
+            let replicas = self.placement.replicas(&transaction.key);
+            out.broadcast(self.others(replicas.difference(answered)), &request);
+        }
+        operation.keep(state, Task::Transact(transaction));
     }
 
-    /// Starts a new ballot.
+    /// Phase 1a once more, with a later ballot.
     pub(super) fn begin_ballot(
         &self,
         state: &mut State<Self>,
-        number: u64,
+        operation: Operation,
+        mut transaction: Box<Transaction>,
         out: &mut Outbox<Self>,
     ) {
-        let Some(key) = transaction(state, number).map(|it| it.key.clone()) else {
-            return;
+        let Ok(ballot) = self.next_ballot(state, &transaction.key, 0) else {
+            return self.give_up(state, operation, &transaction, out);
         };
-        let Ok(ballot) = self.next_ballot(state, &key, 0) else {
-            return self.fail(state, number, Failure::TimedOut, out);
-        };
-        if let Some(transaction) = transaction(state, number) {
-            transaction.ballot = ballot;
-            transaction.decision = None;
-            transaction.is_preempted = false;
-            transaction.phase = prepare();
-        }
-        // The transactions that are queued behind this one need later ballots too.
-        for behind in queued(state, &key) {
-            if let Ok(ballot) = self.next_ballot(state, &key, 0)
-                && let Some(transaction) = transaction(state, behind)
-            {
-                transaction.ballot = ballot;
-            }
-        }
-        self.begin_phase(state, number, out);
+        transaction.ballot = ballot;
+        transaction.decision = None;
+        transaction.is_preempted = false;
+        transaction.phase = Phase::prepare();
+        operation.keep(state, Task::Transact(transaction.clone()));
+        self.renew_queued_ballots(state, &transaction.key);
+        self.ask_acceptors(state, operation.id, &transaction, out);
     }
 
-    /// Tells the replicas that a transaction has failed, so that they do not wait for its ballot.
-    pub(super) fn give_up_turn(
+    /// Issues a ballot that is later than every ballot of the key which this node knows.
+    pub(super) fn next_ballot(
         &self,
         state: &mut State<Self>,
-        failed: Transaction,
+        key: &str,
+        now: u64,
+    ) -> Result<Stamp, Refusal> {
+        let latest = self.latest_ballot(state, key).map(|ballot| ballot.time);
+        self.next_stamp(state, now, latest.unwrap_or_default())
+    }
+
+    /// Moves the transaction on to `phase`, and sends the request of that phase.
+    pub(super) fn begin_phase(
+        &self,
+        state: &mut State<Self>,
+        operation: Operation,
+        mut transaction: Box<Transaction>,
+        phase: Phase,
         out: &mut Outbox<Self>,
     ) {
-        if self.turns == Turns::Taken {
-            let Transaction { key, ballot, .. } = failed;
-            let replicas = self.placement.replicas(&key);
-            self.send(state, replicas, Message::Release { key, ballot }, out);
+        transaction.phase = phase;
+        operation.keep(state, Task::Transact(transaction.clone()));
+        self.ask_acceptors(state, operation.id, &transaction, out);
+    }
+
+    /// Sends the request of the current phase to all replicas.
+    ///
+    /// If this node is a replica, its answer is handled within this call. So the transaction must
+    /// be kept before the call, and the caller's copy is out of date after it.
+    fn ask_acceptors(
+        &self,
+        state: &mut State<Self>,
+        id: OperationId,
+        transaction: &Transaction,
+        out: &mut Outbox<Self>,
+    ) {
+        let replicas = self.placement.replicas(&transaction.key);
+        if let Some((request, _)) = transaction.request_to_replicas(id) {
+            self.send(state, replicas, request, out);
         }
     }
 
-    fn decide(state: &mut State<Self>, number: u64, decision: Decision, out: &mut Outbox<Self>) {
-        let Some(pending) = state.volatile.pending.get(&number) else {
-            return;
-        };
-        let caller = pending.caller();
-        Self::end(state, number, out);
-        let Some(call_id) = caller else {
-            return;
-        };
-        out.emit(match decision {
-            Decision::Outcome(outcome) => Event::Transacted { call_id, outcome },
-            Decision::Reply(reply) => Event::Replied { call_id, reply },
-        });
+    /// Ends the transaction, and answers its client.
+    fn decide(
+        state: &mut State<Self>,
+        operation: Operation,
+        transaction: &Transaction,
+        decision: Decision,
+        out: &mut Outbox<Self>,
+    ) {
+        operation.end(state, out);
+        Self::leave_queue(state, transaction);
+        if transaction.has_client() {
+            let call_id = operation.call_id;
+            out.emit(match decision {
+                Decision::Outcome(outcome) => Event::Transacted { call_id, outcome },
+                Decision::Reply(reply) => Event::Replied { call_id, reply },
+            });
+        }
+    }
+
+    /// Ends the transaction without a decision.
+    pub(super) fn give_up(
+        &self,
+        state: &mut State<Self>,
+        operation: Operation,
+        transaction: &Transaction,
+        out: &mut Outbox<Self>,
+    ) {
+        operation.end(state, out);
+        Self::leave_queue(state, transaction);
+        if transaction.has_client() {
+            // Finishing the proposals of others does not count as an effect.
+            let failure = if transaction.proposed.is_empty() {
+                Failure::NoEffect
+            } else {
+                Failure::TimedOut
+            };
+            let call_id = operation.call_id;
+            out.emit(Event::Failed { call_id, failure });
+        }
+        self.give_up_turn(state, transaction, out);
+    }
+
+    /// Refuses a transaction that is malformed, that the settings rule out, or that this node
+    /// cannot take on now.
+    fn admit_transaction(
+        &self,
+        state: &State<Self>,
+        key: &Key,
+        request: &Request,
+    ) -> Result<(), Refusal> {
+        if is_too_long(key, request.new_value()) {
+            return Err(Refusal::Malformed);
+        }
+        let needs_record = matches!(request, Request::Command { .. });
+        if self.conflicts == Conflicts::Siblings || (needs_record && self.clients_max == 0) {
+            return Err(Refusal::NotHere);
+        }
+        self.admit(&state.volatile, [key].into_iter(), Level::Quorum)
     }
 }
 
 /// Next step of a transaction, given the state of a majority.
-enum Next {
+pub(super) enum Next {
     /// Propose this version.
     Propose(Version, Decision),
     /// Propose the current state as it is.
@@ -563,6 +529,59 @@ enum Next {
 }
 
 impl Transaction {
+    /// Evaluates the request against `version`, the newest version in a majority that has no
+    /// unfinished proposal. `swept` is the latest stamp up to which any replica of that majority
+    /// has collected tombstones.
+    fn next(&self, clients_max: u32, version: Option<&Version>, swept: Option<Stamp>) -> Next {
+        let is_own = version.is_some_and(|version| self.proposed.contains(&version.stamp));
+        // The latest change of the key: the version, or else a tombstone that may have been there.
+        let changed = stamp_of(version).or(swept);
+        let may_be_overwritten = self.proposed.iter().any(|own| Some(*own) < changed);
+        let value = || version.and_then(|it| it.value.clone());
+        let leave = |outcome| Next::Keep(Decision::Outcome(outcome));
+        match &self.request {
+            Request::Read | Request::Finish => leave(Outcome::Found(value())),
+            // Another coordinator finished one of this transaction's proposals.
+            Request::CompareAndSet(_) if is_own => leave(Outcome::Applied),
+            Request::CompareAndSet(_) if may_be_overwritten => Next::Unknown,
+            Request::CompareAndSet(CompareAndSet { expected, .. }) if *expected != value() => {
+                leave(Outcome::Unexpected(value()))
+            }
+            Request::CompareAndSet(CompareAndSet { new, .. }) => {
+                let changed = Version {
+                    stamp: self.ballot,
+                    value: new.clone(),
+                    completions: Some(Box::new(Self::known_completions(version, swept))),
+                };
+                Next::Propose(changed, Decision::Outcome(Outcome::Applied))
+            }
+            Request::Command {
+                request_id,
+                attempt,
+                operation,
+            } => self.execute_once(
+                clients_max,
+                *request_id,
+                *attempt,
+                operation,
+                version,
+                swept,
+            ),
+        }
+    }
+
+    /// True if the request needs a later ballot, because the key may have changed at `latest`.
+    fn is_too_early(&self, latest: Stamp) -> bool {
+        match self.request {
+            Request::Read | Request::Finish => false,
+            // A plain write from a node with a fast clock would win over the proposal.
+            Request::CompareAndSet(_) => self.ballot < latest,
+            // Completion records are dated without the writer. A command with the same time as a
+            // change that lost records would count as forgotten.
+            Request::Command { .. } => self.ballot.time <= latest.time,
+        }
+    }
+
     /// The request of the current phase, and the replicas that have answered it.
     fn request_to_replicas(&self, operation: OperationId) -> Option<(Message, NodeSet)> {
         let key = self.key.clone();
@@ -598,101 +617,39 @@ impl Transaction {
         }
     }
 
-    /// True if the request needs a later ballot, because the key may have changed at `latest`.
-    fn is_too_early(&self, latest: Stamp) -> bool {
-        match self.request {
-            Request::Read | Request::Finish => false,
-            // A plain write from a node with a fast clock would win over the proposal.
-            Request::CompareAndSet(_) => self.ballot < latest,
-            // Completion records are dated without the writer. A command with the same time as a
-            // change that lost records would count as forgotten.
-            Request::Command { .. } => self.ballot.time <= latest.time,
+    /// True if the transaction waits for this replica to store its chosen version.
+    pub(super) fn awaits_commit_at(&self, replica: NodeId) -> bool {
+        matches!(self.phase, Phase::Commit { stored, .. } if !stored.contains(replica))
+    }
+
+    /// True unless the node began the transaction itself.
+    fn has_client(&self) -> bool {
+        self.request != Request::Finish
+    }
+}
+
+impl Phase {
+    pub(super) fn prepare() -> Self {
+        Self::Prepare {
+            promised: NodeSet::EMPTY,
+            accepted: None,
+            version: None,
+            swept: None,
         }
     }
 
-    /// Evaluates the request against `version`, the newest version in a majority that has no
-    /// unfinished proposal. `swept` is the latest stamp up to which any replica of that majority
-    /// has collected tombstones.
-    fn next(&self, clients_max: u32, version: Option<&Version>, swept: Option<Stamp>) -> Next {
-        let is_own = version.is_some_and(|version| self.proposed.contains(&version.stamp));
-        // The latest change of the key: the version, or else a tombstone that may have been there.
-        let changed = stamp_of(version).or(swept);
-        let may_be_overwritten = self.proposed.iter().any(|own| Some(*own) < changed);
-        let value = || version.and_then(|it| it.value.clone());
-        let leave = |outcome| Next::Keep(Decision::Outcome(outcome));
-        match &self.request {
-            Request::Read | Request::Finish => leave(Outcome::Found(value())),
-            // Another coordinator finished one of this transaction's proposals.
-            Request::CompareAndSet(_) if is_own => leave(Outcome::Applied),
-            Request::CompareAndSet(_) if may_be_overwritten => Next::Unknown,
-            Request::CompareAndSet(CompareAndSet { expected, .. }) if *expected != value() => {
-                leave(Outcome::Unexpected(value()))
-            }
-            Request::CompareAndSet(CompareAndSet { new, .. }) => {
-                let changed = Version {
-                    stamp: self.ballot,
-                    value: new.clone(),
-                    completions: Some(Box::new(known_completions(version, swept))),
-                };
-                Next::Propose(changed, Decision::Outcome(Outcome::Applied))
-            }
-            Request::Command {
-                request_id,
-                attempt,
-                operation,
-            } => self.execute_once(
-                clients_max,
-                *request_id,
-                *attempt,
-                operation,
-                version,
-                swept,
-            ),
+    fn propose(version: Option<Version>) -> Self {
+        Self::Propose {
+            version,
+            accepted: NodeSet::EMPTY,
         }
     }
 
-    /// Executes a command with a request id, unless it was executed before.
-    fn execute_once(
-        &self,
-        clients_max: u32,
-        mut request_id: RequestId,
-        attempt: Attempt,
-        operation: &kv::Operation,
-        version: Option<&Version>,
-        swept: Option<Stamp>,
-    ) -> Next {
-        let mut completions = known_completions(version, swept);
-        let is_kept = |own: &Stamp| completions.forgotten() < own.moment();
-        if attempt == Attempt::First && self.proposed.iter().all(is_kept) {
-            // No other call carries the request id, so its command is not among the forgotten ones.
-            request_id.since = request_id.since.max(completions.forgotten());
+    fn commit(version: Version) -> Self {
+        Self::Commit {
+            version,
+            stored: NodeSet::EMPTY,
         }
-        let moment = self.ballot.moment();
-        let reply = match completions.look(&request_id.client, request_id, operation, moment) {
-            Seen::Done(reply) => reply.clone(),
-            Seen::Conflict => Reply::Conflict,
-            // The command may have been chosen, and its record forgotten since.
-            Seen::Forgotten if !self.proposed.is_empty() => return Next::Unknown,
-            Seen::Forgotten => Reply::Forgotten,
-            Seen::Fresh => {
-                let value = version.and_then(|it| it.value.as_ref());
-                let (value, reply) = operation.apply(value);
-                let record = Record {
-                    serial: request_id.serial,
-                    digest: operation.digest(),
-                    reply: reply.clone(),
-                    moment,
-                };
-                completions.record(request_id.client, record, clients_max as usize);
-                let changed = Version {
-                    stamp: self.ballot,
-                    value,
-                    completions: Some(Box::new(completions)),
-                };
-                return Next::Propose(changed, Decision::Reply(reply));
-            }
-        };
-        Next::Keep(Decision::Reply(reply))
     }
 }
 
@@ -714,51 +671,16 @@ impl Request {
     }
 }
 
-/// The completion records of a key. Those of an absent key may have gone with its tombstone, in a
-/// collection up to `swept`.
-fn known_completions(version: Option<&Version>, swept: Option<Stamp>) -> Records<u64> {
-    match (version, swept) {
-        (Some(version), _) => version.known_completions(),
-        (None, Some(swept)) => forgotten_until(swept),
-        (None, None) => Records::default(),
-    }
-}
-
-/// True for a transaction on this key.
-fn is_transaction_on(pending: &Pending, key: &str) -> bool {
-    match &pending.task {
-        Task::Transact(transaction) => transaction.key == key,
-        Task::Write { .. } | Task::Read { .. } | Task::Repair { .. } => false,
-    }
-}
-
-/// The numbers of the transactions on this key that wait behind another, in their order.
-fn queued(state: &State<Database>, key: &str) -> Vec<u64> {
-    let is_queued = |pending: &Pending| match &pending.task {
-        Task::Transact(it) => it.phase == Phase::Wait && it.key == key,
-        Task::Write { .. } | Task::Read { .. } | Task::Repair { .. } => false,
+/// The transaction with this id, if `ballot` is still its ballot.
+fn find_ballot(
+    state: &State<Database>,
+    id: OperationId,
+    ballot: Stamp,
+) -> Option<(Operation, Box<Transaction>)> {
+    let Some((operation, Task::Transact(transaction))) = Operation::find(state, id) else {
+        return None;
     };
-    let pending = state.volatile.pending.iter();
-    let queued = pending.filter(|(_, pending)| is_queued(pending));
-    queued.map(|(number, _)| *number).collect()
-}
-
-fn transaction(state: &mut State<Database>, number: u64) -> Option<&mut Transaction> {
-    match &mut state.volatile.pending.get_mut(&number)?.task {
-        Task::Transact(transaction) => Some(transaction),
-        Task::Write { .. } | Task::Read { .. } | Task::Repair { .. } => None,
-    }
-}
-
-/// State that a replica returns with its promise.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Promised {
-    /// Last proposal accepted.
-    pub accepted: Option<Accepted>,
-    /// The version of the key that the replica stores.
-    pub version: Option<Version>,
-    /// The stamp up to which the replica has collected tombstones, if it has.
-    pub swept: Option<Stamp>,
+    (transaction.ballot == ballot).then_some((operation, transaction))
 }
 
 fn ballot_of(accepted: Option<&Accepted>) -> Option<Stamp> {
@@ -767,29 +689,6 @@ fn ballot_of(accepted: Option<&Accepted>) -> Option<Stamp> {
 
 fn stamp_of(version: Option<&Version>) -> Option<Stamp> {
     version.map(|version| version.stamp)
-}
-
-fn prepare() -> Phase {
-    Phase::Prepare {
-        promised: NodeSet::EMPTY,
-        accepted: None,
-        version: None,
-        swept: None,
-    }
-}
-
-fn commit(version: Version) -> Phase {
-    Phase::Commit {
-        version,
-        stored: NodeSet::EMPTY,
-    }
-}
-
-fn propose(version: Option<Version>) -> Phase {
-    Phase::Propose {
-        version,
-        accepted: NodeSet::EMPTY,
-    }
 }
 
 fn is_too_long(key: &str, value: Option<&str>) -> bool {

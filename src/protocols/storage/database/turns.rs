@@ -27,8 +27,16 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Bid, Database, Key, Message, Promise, Stamp, Timer, Turns};
+use super::operation::Operation;
+use super::queue::queued;
+use super::{Bid, Database, Key, Message, Promise, Stamp, Timer, Transaction, Turns};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
+
+/// The time for which a coordinator's turn may last, in multiples of the timeout `retry_ms`.
+pub(super) const TURN_RETRIES: u32 = 5;
+/// The time for which a replica does not wait for a slow coordinator, in the same unit. That
+/// coordinator can thus hold up a key for about a quarter of the time.
+pub(super) const PARDON_RETRIES: u32 = 3 * TURN_RETRIES;
 
 /// The place of one coordinator in a replica's queue for a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -62,35 +70,48 @@ pub enum Answer {
     Reserved,
 }
 
+/// The time at which a replica answers a [`Message::Prepare`].
+pub(super) enum Timing {
+    /// At once, as in plain Paxos.
+    Now,
+    /// When the earlier ballots of the key have ended.
+    InTurn,
+    /// Never, because the message is outdated, or repeats one that is waiting.
+    Never,
+}
+
+/// The replica's part.
 impl Database {
-    /// Phase 1, at a replica: answers the ballot when it is its turn.
-    pub(super) fn on_prepare(
+    /// Decides when to answer a ballot that has just arrived.
+    pub(super) fn timing(&self, state: &State<Self>, key: &str, bid: Bid) -> Timing {
+        let queue = queue_of(state, key);
+        let mut tickets = queue.iter().filter(|it| it.answer != Answer::Reserved);
+        let own = tickets.find(|it| it.bid.coordinator == bid.coordinator);
+        let accepted = state.durable.promises.get(key);
+        let accepted = accepted.and_then(Promise::accepted_ballot);
+        match own {
+            // The coordinator has gone on to a later ballot.
+            Some(own) if own.bid.ballot > bid.ballot => Timing::Never,
+            Some(own) if own.bid.ballot == bid.ballot => match own.answer {
+                Answer::Delayed => Timing::Never,
+                // Nobody needs to wait for a repeated message.
+                Answer::Promised | Answer::Rejected | Answer::Reserved => Timing::Now,
+            },
+            // Nor does anybody need to wait for a message that its proposal overtook.
+            _ if self.turns == Turns::Off || accepted == Some(bid.ballot) => Timing::Now,
+            _ => Timing::InTurn,
+        }
+    }
+
+    /// Gives the ballot a ticket, and answers it at once if no earlier ballot is under way.
+    pub(super) fn await_turn(
         &self,
         state: &mut State<Self>,
         key: &str,
         bid: Bid,
         out: &mut Outbox<Self>,
     ) {
-        if !self.is_acceptor(key, None) {
-            return;
-        }
         let mut queue = queue_of(state, key);
-        let mut tickets = queue.iter().filter(|it| it.answer != Answer::Reserved);
-        let own = tickets.find(|it| it.bid.coordinator == bid.coordinator);
-        let accepted = state.durable.promises.get(key);
-        let accepted = accepted.and_then(Promise::accepted_ballot);
-        let needs_ticket = match own {
-            // The coordinator has gone on to a later ballot, or this one is in the queue.
-            Some(own) if own.bid.ballot > bid.ballot => return,
-            Some(own) if own.bid.ballot == bid.ballot && own.answer == Answer::Delayed => return,
-            // Nobody needs to wait for a repeated message, or for one that its proposal overtook.
-            Some(own) if own.bid.ballot == bid.ballot => false,
-            Some(_) | None => self.turns == Turns::Taken && accepted != Some(bid.ballot),
-        };
-        if !needs_ticket {
-            let answer = self.promise(state, key, bid);
-            return self.send(state, [bid.coordinator], answer, out);
-        }
         queue.retain(|ticket| !ticket.is_of(bid.coordinator, bid.ballot));
         queue.push(Ticket {
             rank: bid.ballot,
@@ -239,6 +260,59 @@ impl Database {
     /// Waits for every coordinator again.
     pub(super) fn pardon(state: &mut State<Self>) {
         state.volatile.slow = NodeSet::EMPTY;
+    }
+}
+
+/// The coordinator's part.
+impl Database {
+    /// Asks the replicas to keep a place for the next transaction that is queued at this node.
+    pub(super) fn reserve_turn(&self, state: &mut State<Self>, key: &str, out: &mut Outbox<Self>) {
+        if self.turns == Turns::Off {
+            return;
+        }
+        let Some((operation, next)) = queued(state, key).next() else {
+            return;
+        };
+        let request = Message::Reserve {
+            operation: operation.id,
+            key: key.into(),
+            ballot: next.ballot,
+        };
+        self.send(state, self.placement.replicas(key), request, out);
+    }
+
+    /// True if a ballot that is rejected in phase 1 is followed by the next without a wait. The
+    /// replica keeps a place for that ballot, which preempts nobody from there.
+    pub(super) fn retries_at_once(&self) -> bool {
+        self.turns == Turns::Taken
+    }
+
+    /// Leaves a transaction half of its retries or more, when it first proposes its change.
+    ///
+    /// However long the transaction has waited for its turn, it needs time to finish. If it timed
+    /// out after its proposal, its client would be left in doubt.
+    pub(super) fn refund_retries(&self, operation: &mut Operation, transaction: &Transaction) {
+        if transaction.proposed == [transaction.ballot]
+            && let Some(max) = self.retries_max
+        {
+            operation.retries = operation.retries.min(max.div_ceil(2));
+        }
+    }
+
+    /// Tells the replicas that a transaction has failed, so that they do not wait for its ballot.
+    pub(super) fn give_up_turn(
+        &self,
+        state: &mut State<Self>,
+        failed: &Transaction,
+        out: &mut Outbox<Self>,
+    ) {
+        if self.turns == Turns::Taken {
+            let request = Message::Release {
+                key: failed.key.clone(),
+                ballot: failed.ballot,
+            };
+            self.send(state, self.placement.replicas(&failed.key), request, out);
+        }
     }
 }
 

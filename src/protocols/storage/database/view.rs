@@ -259,7 +259,10 @@ impl View {
             |replicas: NodeSet| replicas.difference(unreachable).len() >= replicas.majority();
         let gaining_members = self.pending().intersection(self.old().members());
         gaining_members.is_disjoint(unreachable)
-            && (self.moves().iter()).all(|one| has_majority(one.old) && has_majority(one.new))
+            && self
+                .moves()
+                .iter()
+                .all(|one| has_majority(one.old) && has_majority(one.new))
     }
 
     /// True if the change may take its next step, now that the nodes in `ready` have done their
@@ -270,7 +273,9 @@ impl View {
             Self::Announced { .. } => self.pending().is_subset(ready),
             // Reads can no longer find a quorum in the old ring, so writes need not reach that
             // ring.
-            Self::Switched { .. } => (self.moves().iter())
+            Self::Switched { .. } => self
+                .moves()
+                .iter()
                 .all(|one| ready.intersection(one.old).len() >= one.old.majority()),
         }
     }

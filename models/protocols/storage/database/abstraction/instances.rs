@@ -7,8 +7,8 @@ use std::marker::PhantomData;
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, Element, Map, NodeId, NodeSet};
 use quorate_storage::database::{
-    Call, Cell, Database, Event, Key, Message, OperationId, Phase, Promise, Request, Task,
-    Transaction, Version, Volatile,
+    Call, Cell, Database, Event, Key, Message, OperationId, Phase, Promise, Read, Repair, Request,
+    Task, Transaction, Version, Volatile,
 };
 use quorate_values::kv::Operation;
 
@@ -200,7 +200,7 @@ pub(super) fn active<'a>(
     let mut pending = state.volatile?.pending.iter();
     pending.find_map(|(number, pending)| match &pending.task {
         Task::Transact(it) if it.key == key => Some((operation_id(state, *number), &**it)),
-        Task::Transact(_) | Task::Write { .. } | Task::Read { .. } | Task::Repair { .. } => None,
+        Task::Transact(_) | Task::Write(_) | Task::Read(_) | Task::Repair(_) => None,
     })
 }
 
@@ -297,9 +297,9 @@ fn transaction_of(call: &Call) -> Option<(&Key, Request)> {
 /// The key of a read or a transaction. A write has only plain versions, which need no proof.
 fn key_of(task: &Task) -> Option<&Key> {
     match task {
-        Task::Read { key, .. } | Task::Repair { key, .. } => Some(key),
+        Task::Read(Read { key, .. }) | Task::Repair(Repair { key, .. }) => Some(key),
         Task::Transact(transaction) => Some(&transaction.key),
-        Task::Write { .. } => None,
+        Task::Write(_) => None,
     }
 }
 
@@ -396,9 +396,11 @@ fn versions_in_state<'a>(
     let tasks = volatile.pending.values().map(|it| &it.task);
     for task in tasks.filter(|task| key_of(task) == Some(name)) {
         match task {
-            Task::Read { cell, .. } | Task::Repair { cell, .. } => versions.push(cell.version()),
+            Task::Read(Read { cell, .. }) | Task::Repair(Repair { cell, .. }) => {
+                versions.push(cell.version());
+            }
             Task::Transact(transaction) => versions.extend(versions_in_phase(&transaction.phase)),
-            Task::Write { .. } => {}
+            Task::Write(_) => {}
         }
     }
     versions

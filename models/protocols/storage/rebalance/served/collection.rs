@@ -38,7 +38,7 @@ fn reading_again(world: Model<Ledger>, reader: NodeId) -> Model<Ledger> {
     world.sometimes("a read asks again", move |snapshot| {
         let state = snapshot.node(reader).and_then(NodeState::up);
         let second = state.and_then(|state| state.volatile.database.pending.get(&1));
-        second.is_some_and(|pending| matches!(pending.task, Task::Read { .. }))
+        second.is_some_and(|pending| matches!(pending.task, Task::Read(_)))
     })
 }
 

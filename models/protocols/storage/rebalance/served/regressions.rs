@@ -1,7 +1,7 @@
 //! Wrong answers that the served database once gave, put back as seeded bugs. They work for any
 //! keys and members, so the simulator of clusters uses them too.
 
-use quorate_storage::database::{self, Cell, Promise, Stamp, Task};
+use quorate_storage::database::{self, Cell, Promise, Read, Stamp, Task};
 use quorate_storage::rebalance::{Message, Rebalance};
 
 use crate::prelude::*;
@@ -139,7 +139,7 @@ fn forget_value_if_absent(state: &mut State<Rebalance>, input: &Input<Rebalance>
     }) = received(input)
         && operation.incarnation == state.durable.database.incarnation
         && let Some(pending) = state.volatile.database.pending.get_mut(&operation.number)
-        && let Task::Read { cell, holders, .. } = &mut pending.task
+        && let Task::Read(Read { cell, holders, .. }) = &mut pending.task
         && cell.stamp() < fence.swept
     {
         *cell = Cell::Empty;

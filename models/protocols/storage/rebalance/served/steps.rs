@@ -10,8 +10,8 @@
 //! are streamed to a new replica.
 
 use quorate_storage::database::{
-    self, Accepted, Cell, Database, Hint, KEY_BYTES_MAX, Key, Phase, Promise, Task,
-    WRITE_BYTES_MAX, WRITE_KEYS_MAX,
+    self, Accepted, Cell, Database, Hint, KEY_BYTES_MAX, Key, Phase, Promise, Read, Repair, Task,
+    WRITE_BYTES_MAX, WRITE_KEYS_MAX, Write,
 };
 use quorate_storage::rebalance::{
     CHUNK_BYTES_MAX, Event, Item, Message, Rebalance, Stream, Vote, Writers,
@@ -158,9 +158,9 @@ fn is_redirected(
 /// answer from another node, and has no Paxos state for the log of ring changes.
 fn begins_anew(me: NodeId, state: &State<Rebalance>) -> bool {
     let counted = |task: &Task| match task {
-        Task::Write { stored, .. } => *stored,
-        Task::Read { answered, .. } => *answered,
-        Task::Repair { holders, .. } => *holders,
+        Task::Write(Write { stored, .. }) => *stored,
+        Task::Read(Read { answered, .. }) => *answered,
+        Task::Repair(Repair { holders, .. }) => *holders,
         Task::Transact(transaction) => match transaction.phase {
             Phase::Wait => NodeSet::EMPTY,
             Phase::Prepare { promised, .. } => promised,

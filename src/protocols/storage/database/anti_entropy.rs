@@ -23,144 +23,7 @@ use quorate_values::ring::murmur3;
 /// is left.
 const ANSWERS_MAX: usize = 64;
 
-/// A tree hasher that uses Murmur3, the hash of the ring. Replicas are not Byzantine, so a
-/// non-cryptographic hash suffices: two cells of one key collide with probability 2⁻⁶⁴.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Murmur;
-
-impl Hasher for Murmur {
-    type Digest = u64;
-
-    fn empty(&self) -> u64 {
-        murmur3(&[]).0
-    }
-
-    fn leaf(&self, bytes: &[u8]) -> u64 {
-        let mut leaf = alloc::vec![0];
-        leaf.extend(bytes);
-        murmur3(&leaf).0
-    }
-
-    fn node(&self, left: &u64, right: &u64) -> u64 {
-        let mut node = alloc::vec![1];
-        node.extend(left.to_be_bytes());
-        node.extend(right.to_be_bytes());
-        murmur3(&node).0
-    }
-}
-
-impl KeyHasher for Murmur {
-    fn position(&self, key: &str) -> u64 {
-        murmur3(key.as_bytes()).0
-    }
-}
-
-/// Digest of a key and of everything that distinguishes two of its cells.
-fn digest(key: &str, cell: &Cell) -> u64 {
-    let mut bytes = Vec::from(key.as_bytes());
-    let mut push = |number: u64| bytes.extend(number.to_be_bytes());
-    push(key.len() as u64);
-    match cell {
-        Cell::Empty => {}
-        Cell::Last(version) => {
-            push(version.stamp.time.physical);
-            push(u64::from(version.stamp.time.counter));
-            push(version.stamp.writer.0);
-            push(u64::from(version.value.is_some()));
-        }
-        Cell::Siblings(siblings) => {
-            // A dot identifies one write and its causal past.
-            for version in siblings.versions() {
-                push(version.dot.node.0);
-                push(version.dot.counter);
-            }
-        }
-    }
-    Murmur.leaf(&bytes)
-}
-
 impl Database {
-    /// Sets the timers of a replica: one for each other replica, and those that clean up.
-    pub(super) fn set_replica_timers(&self, out: &mut Outbox<Self>) {
-        let members = self.placement.members();
-        if !members.contains(self.me) {
-            return;
-        }
-        if self.anti_entropy.is_some() {
-            for peer in members.iter().filter(|node| *node != self.me) {
-                out.set_timer(Timer::Compare(peer));
-            }
-        }
-        match self.tombstones {
-            super::Tombstones::Kept => {}
-            super::Tombstones::Collected => out.set_timer(Timer::Collect),
-        }
-        match self.promises {
-            super::Promises::Kept => {}
-            super::Promises::Freed => out.set_timer(Timer::Finish),
-        }
-    }
-
-    /// Trees of the cells that this node shares with each other replica.
-    pub(super) fn trees(&self, cells: &Map<Key, Cell>) -> Map<NodeId, KeyedTree<u64>> {
-        let Some(shape) = self.anti_entropy else {
-            return Map::new();
-        };
-        let mut shared: Map<NodeId, Vec<(Key, u64)>> = Map::new();
-        for (key, cell) in cells {
-            for peer in self.co_replicas(key) {
-                let leaf = (key.clone(), digest(key, cell));
-                shared.entry_or_insert_with(peer, Vec::new).push(leaf);
-            }
-        }
-        let trees = shared.iter().map(|(peer, leaves)| {
-            let tree = KeyedTree::of(&Murmur, shape, leaves.iter().cloned());
-            (*peer, tree)
-        });
-        trees.collect()
-    }
-
-    /// Other replicas of a key that this node replicates.
-    fn co_replicas(&self, key: &str) -> NodeSet {
-        let mut replicas = self.placement.replicas(key);
-        if replicas.remove(self.me) {
-            replicas
-        } else {
-            NodeSet::EMPTY
-        }
-    }
-
-    /// Updates the trees after a step. The cost is that of the cells that changed since `before`.
-    pub(super) fn update_trees(&self, before: &Map<Key, Cell>, state: &mut State<Self>) {
-        let Some(shape) = self.anti_entropy else {
-            return;
-        };
-        let cells = &state.durable.table.cells;
-        let trees = &mut state.volatile.trees;
-        for (key, cell) in cells.changed_since(before) {
-            for peer in self.co_replicas(key) {
-                let tree = trees.entry_or_insert_with(peer, KeyedTree::default);
-                tree.insert(&Murmur, shape, key, digest(key, cell));
-            }
-        }
-        for key in cells.removed_since(before) {
-            for peer in self.co_replicas(key) {
-                if let Some(tree) = trees.get_mut(&peer) {
-                    tree.remove(&Murmur, shape, key);
-                    if tree.is_empty() {
-                        trees.remove(&peer);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Tree of the cells that this node shares with `peer`.
-    fn tree(state: &State<Self>, peer: NodeId) -> KeyedTree<u64> {
-        let tree = state.volatile.trees.get(&peer);
-        tree.cloned().unwrap_or_default()
-    }
-
     /// Begins a comparison at the root.
     pub(super) fn compare(&self, state: &State<Self>, peer: NodeId, out: &mut Outbox<Self>) {
         let Some(shape) = self.anti_entropy else {
@@ -313,6 +176,66 @@ impl Database {
             }
         }
     }
+
+    /// Trees of the cells that this node shares with each other replica.
+    pub(super) fn trees(&self, cells: &Map<Key, Cell>) -> Map<NodeId, KeyedTree<u64>> {
+        let Some(shape) = self.anti_entropy else {
+            return Map::new();
+        };
+        let mut shared: Map<NodeId, Vec<(Key, u64)>> = Map::new();
+        for (key, cell) in cells {
+            for peer in self.co_replicas(key) {
+                let leaf = (key.clone(), digest(key, cell));
+                shared.entry_or_insert_with(peer, Vec::new).push(leaf);
+            }
+        }
+        let trees = shared.iter().map(|(peer, leaves)| {
+            let tree = KeyedTree::of(&Murmur, shape, leaves.iter().cloned());
+            (*peer, tree)
+        });
+        trees.collect()
+    }
+
+    /// Other replicas of a key that this node replicates.
+    fn co_replicas(&self, key: &str) -> NodeSet {
+        let mut replicas = self.placement.replicas(key);
+        if replicas.remove(self.me) {
+            replicas
+        } else {
+            NodeSet::EMPTY
+        }
+    }
+
+    /// Updates the trees after a step. The cost is that of the cells that changed since `before`.
+    pub(super) fn update_trees(&self, before: &Map<Key, Cell>, state: &mut State<Self>) {
+        let Some(shape) = self.anti_entropy else {
+            return;
+        };
+        let cells = &state.durable.table.cells;
+        let trees = &mut state.volatile.trees;
+        for (key, cell) in cells.changed_since(before) {
+            for peer in self.co_replicas(key) {
+                let tree = trees.entry_or_insert_with(peer, KeyedTree::default);
+                tree.insert(&Murmur, shape, key, digest(key, cell));
+            }
+        }
+        for key in cells.removed_since(before) {
+            for peer in self.co_replicas(key) {
+                if let Some(tree) = trees.get_mut(&peer) {
+                    tree.remove(&Murmur, shape, key);
+                    if tree.is_empty() {
+                        trees.remove(&peer);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Tree of the cells that this node shares with `peer`.
+    fn tree(state: &State<Self>, peer: NodeId) -> KeyedTree<u64> {
+        let tree = state.volatile.trees.get(&peer);
+        tree.cloned().unwrap_or_default()
+    }
 }
 
 /// Cells of these keys, in batches that fit one datagram each.
@@ -335,4 +258,60 @@ fn batches<'a>(
         }
         Some(batch)
     })
+}
+
+/// A tree hasher that uses Murmur3, the hash of the ring. Replicas are not Byzantine, so a
+/// non-cryptographic hash suffices: two cells of one key collide with probability 2⁻⁶⁴.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Murmur;
+
+impl Hasher for Murmur {
+    type Digest = u64;
+
+    fn empty(&self) -> u64 {
+        murmur3(&[]).0
+    }
+
+    fn leaf(&self, bytes: &[u8]) -> u64 {
+        let mut leaf = alloc::vec![0];
+        leaf.extend(bytes);
+        murmur3(&leaf).0
+    }
+
+    fn node(&self, left: &u64, right: &u64) -> u64 {
+        let mut node = alloc::vec![1];
+        node.extend(left.to_be_bytes());
+        node.extend(right.to_be_bytes());
+        murmur3(&node).0
+    }
+}
+
+impl KeyHasher for Murmur {
+    fn position(&self, key: &str) -> u64 {
+        murmur3(key.as_bytes()).0
+    }
+}
+
+/// Digest of a key and of everything that distinguishes two of its cells.
+fn digest(key: &str, cell: &Cell) -> u64 {
+    let mut bytes = Vec::from(key.as_bytes());
+    let mut push = |number: u64| bytes.extend(number.to_be_bytes());
+    push(key.len() as u64);
+    match cell {
+        Cell::Empty => {}
+        Cell::Last(version) => {
+            push(version.stamp.time.physical);
+            push(u64::from(version.stamp.time.counter));
+            push(version.stamp.writer.0);
+            push(u64::from(version.value.is_some()));
+        }
+        Cell::Siblings(siblings) => {
+            // A dot identifies one write and its causal past.
+            for version in siblings.versions() {
+                push(version.dot.node.0);
+                push(version.dot.counter);
+            }
+        }
+    }
+    Murmur.leaf(&bytes)
 }
