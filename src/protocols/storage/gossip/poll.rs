@@ -14,7 +14,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::store::latest;
-use super::{Gossip, Message};
+use super::{Gossip, Message, Sweep};
 use quorate_machine::{NodeId, Outbox, State};
 use quorate_values::clock::Vector;
 use quorate_values::group::hash;
@@ -49,6 +49,11 @@ impl Tally {
 }
 
 impl Gossip {
+    /// Declares the sweep overdue, if a tombstone still waits for it.
+    pub(super) fn begin_polling(sweep: &mut Sweep) {
+        sweep.is_overdue = sweep.wanted > sweep.stable;
+    }
+
     /// Asks the peer of an exchange for its tally, if the sweep is overdue.
     pub(super) fn poll(&self, state: &mut State<Self>, peer: NodeId, out: &mut Outbox<Self>) {
         if state.volatile.sweep.is_overdue {
@@ -107,7 +112,7 @@ impl Gossip {
         }
         let stable = sweep.stable;
         let is_news =
-            |(member, time): &(NodeId, u64)| self.members.contains(*member) && stable < *time;
+            |(member, time): &(NodeId, u64)| self.members.contains(*member) && *time > stable;
         for (member, time) in tally.closed.iter().filter(is_news) {
             // Adopt the entry only if this node has seen the member's writes. Otherwise a write
             // that the tombstone deletes may still be on its way here. A later poll brings the
@@ -138,7 +143,7 @@ impl Gossip {
             tally.closed.raise(self.me, clock);
         }
         let complete = least(&tally.closed);
-        if stable < complete {
+        if complete > stable {
             tally.acknowledged.raise(self.me, complete);
         }
         let acknowledged = least(&tally.acknowledged);

@@ -145,7 +145,9 @@ impl Durable {
         Ok(Version { dot, past, value })
     }
 
-    /// Merges versions into the cell of a key. True if that changed it.
+    /// Merges versions into the cell of a key, and returns true if that changed it. The version
+    /// with the larger timestamp supersedes the other (Demers et al., §1.1). With siblings, a
+    /// version supersedes only those that its client had read.
     pub(crate) fn take(
         &mut self,
         conflicts: Conflicts,
@@ -199,7 +201,7 @@ impl Durable {
     /// Removes the tombstones of writes up to the time `stable`, which every member has seen.
     pub(super) fn collect(&mut self, stable: u64, index: &mut Index) {
         let stays =
-            |version: &&Version<Value>| version.value.is_some() || stable < version.dot.counter;
+            |version: &&Version<Value>| version.value.is_some() || version.dot.counter > stable;
         for (key, cell) in &self.cells.clone() {
             let left = cell.versions().iter().filter(stays);
             if left.clone().count() < cell.versions().len() {
@@ -299,14 +301,14 @@ impl Index {
         for (origin, time) in old.iter().filter(|(it, time)| new.get(*it) != *time) {
             let key = key.clone();
             self.writes.remove(&LastWrite { origin, time, key });
-            if seen.get(origin) < time {
+            if time > seen.get(origin) {
                 self.toggle_strays(origin, hash(origin, time));
             }
         }
         for (origin, time) in new.iter().filter(|(it, time)| old.get(*it) != *time) {
             let key = key.clone();
             self.writes.insert(LastWrite { origin, time, key }, ());
-            if seen.get(origin) < time {
+            if time > seen.get(origin) {
                 self.toggle_strays(origin, hash(origin, time));
             }
         }

@@ -1,5 +1,10 @@
 //! Removal of tombstones: Golding's acknowledgements, aggregated over one spanning tree.
 //!
+//! A tombstone keeps an older value from returning from a node that missed the delete (Demers et
+//! al., §2). It is removed once every member is known to have seen all writes up to its time, which
+//! is then *stable*. From then on, no write that the tombstone deleted is new to any node, and a
+//! late copy of such a write is recognized by its time.
+//!
 //! Each link of the tree divides the members into two sides. A node reports to a neighbour about
 //! its own side of their link: itself, and what its other neighbours have reported. So a node
 //! learns about all members from a few neighbours. Without deletes, nothing is sent.
@@ -8,7 +13,8 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Gossip, Message, Tally, Timer, Volatile};
+use super::store::latest_tombstone;
+use super::{Durable, Gossip, Message, Tally, Timer, Volatile};
 use quorate_machine::{Map, NodeId, Outbox, State};
 use quorate_values::clock::Vector;
 
@@ -51,9 +57,16 @@ impl Sweep {
 }
 
 impl Gossip {
+    /// Begins to sweep after a boot, if the disk has tombstones.
+    pub(super) fn resume_sweep(&self, durable: &Durable, out: &mut Outbox<Self>) -> Sweep {
+        let mut sweep = Sweep::default();
+        self.want(&mut sweep, latest_tombstone(durable.cells.values()), out);
+        sweep
+    }
+
     /// Starts or extends sweeping, so that it continues until `time` is stable.
     pub(super) fn want(&self, sweep: &mut Sweep, time: u64, out: &mut Outbox<Self>) {
-        if sweep.wanted <= sweep.stable && sweep.stable < time {
+        if sweep.wanted <= sweep.stable && time > sweep.stable {
             out.set_timer(Timer::Sweep);
             if self.has_polls {
                 out.set_timer(Timer::Overdue);
@@ -125,7 +138,7 @@ impl Gossip {
         side.closed = side.closed.max(known.closed);
         side.acknowledged = side.acknowledged.max(known.acknowledged);
         if side != known {
-            let seen = if known.closed < side.closed {
+            let seen = if side.closed > known.closed {
                 state.durable.seen.clone()
             } else {
                 Vector::new()

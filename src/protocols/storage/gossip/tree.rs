@@ -1,4 +1,9 @@
 //! Eager push along the tree of a write's origin, and the repair of that tree.
+//!
+//! With direct mail (Demers et al., §1.2), the origin sends a write to every site. Here it sends
+//! the write only to its children, which pass it on, in a tree that each member computes alone
+//! (El-Ansary et al., IPTPS 2003). A node *bypasses* a child that does not acknowledge, and a node
+//! that notices a gap in the pushes begins a [repair](super::repair).
 
 use alloc::vec::Vec;
 
