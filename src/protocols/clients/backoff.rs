@@ -63,8 +63,8 @@ pub struct Backoff {
 
 /// A request of the local application at a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Call {
-    /// Identifies the call.
     pub call_id: CallId,
 }
 
@@ -102,6 +102,7 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// A slot ended. The server emits this event once for each request in the slot.
     Tried {
@@ -116,22 +117,15 @@ pub enum Event {
     },
     /// A client waits before it tries again.
     Waits {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The number of doublings of the longest wait.
         doublings: u32,
     },
     /// The reply to a call: it was executed.
-    Returned {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Returned { call_id: CallId },
     /// The reply to a call that was not tried: this node is the server, or a client with another
     /// call in progress.
-    Refused {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Refused { call_id: CallId },
 }
 
 /// State that survives a crash. Only the server has any.

@@ -117,17 +117,16 @@ quorate_values::timeouts! {
 
 /// Requests of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// At a batcher: appends an item.
     Append {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The item to append.
         value: String,
     },
     /// At the server: reads a page of the log.
     Read {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The index of the first item.
         first: u64,
@@ -182,12 +181,10 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// A batcher queued an item, behind all earlier ones.
-    Queued {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Queued { call_id: CallId },
     /// A batcher sent a batch.
     Sent {
         /// The serial of the first item.
@@ -208,7 +205,6 @@ pub enum Event {
     },
     /// The reply to [`Call::Read`].
     Read {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The index of the first item.
         first: u64,
@@ -217,18 +213,12 @@ pub enum Event {
     },
     /// The reply to [`Call::Append`].
     Returned {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The item's index in the log, or the reason why the item was not appended.
         outcome: Outcome,
     },
     /// The reply to a call that was not executed.
-    Refused {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-        /// The reason why the call was refused.
-        refusal: Refusal,
-    },
+    Refused { call_id: CallId, refusal: Refusal },
 }
 
 /// The reason why a call was refused.

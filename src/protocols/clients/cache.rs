@@ -199,12 +199,11 @@ pub enum Fallback {
 
 /// Requests of the local application at a cache.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Reads a key.
     Get {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The key that is read or written.
         key: String,
         /// The required freshness.
         need: Need,
@@ -213,30 +212,21 @@ pub enum Call {
     },
     /// Writes a key.
     Put {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The key that is read or written.
         key: String,
-        /// The key's new value.
         value: String,
     },
 }
 
 /// Messages between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// To the store: a request for a key's value.
-    Fetch {
-        /// The id of the cache's request.
-        request: RequestId,
-        /// The key that is read or written.
-        key: String,
-    },
+    Fetch { request: RequestId, key: String },
     /// From the store: the answer to a fetch.
     Fetched {
-        /// The id of the cache's request.
         request: RequestId,
-        /// The key that is read or written.
         key: String,
         /// The version of the value.
         version: Version,
@@ -245,16 +235,12 @@ pub enum Message {
     },
     /// To the store: a put.
     Write {
-        /// The id of the cache's request.
         request: RequestId,
-        /// The key that is read or written.
         key: String,
-        /// The key's new value.
         value: String,
     },
     /// From the store: the answer to a put.
     Written {
-        /// The id of the cache's request.
         request: RequestId,
         /// Whether all caches have confirmed the put's invalidation.
         reach: Reach,
@@ -268,7 +254,6 @@ pub enum Message {
     },
     /// To the store: confirms that the cache holds no older value of the key.
     Invalidated {
-        /// The key that was invalidated.
         key: String,
         /// The lowest version kept.
         version: Version,
@@ -298,6 +283,7 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// A cache counted a tick.
     Ticked,
@@ -305,18 +291,14 @@ pub enum Event {
     Stored {
         /// The cache that sent the put.
         from: NodeId,
-        /// The id of the cache's request.
         request: RequestId,
-        /// The key that is read or written.
         key: String,
         /// The new version.
         version: Version,
-        /// The key's new value.
         value: String,
     },
     /// The reply to [`Call::Get`].
     Got {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The version of the value.
         version: Version,
@@ -327,28 +309,18 @@ pub enum Event {
     },
     /// The reply to a get that failed: the store did not answer, and no cached value was acceptable
     /// as a fallback.
-    Unanswered {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Unanswered { call_id: CallId },
     /// The reply to [`Call::Put`].
     Put {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// Whether all caches have confirmed the put's invalidation.
         reach: Reach,
     },
     /// The reply to a put with an unknown outcome. It may take effect later.
-    Unknown {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Unknown { call_id: CallId },
     /// The reply to a call that was not executed, because too many calls are in progress, a call
     /// with this id is in progress, or this node is not a cache.
-    Refused {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Refused { call_id: CallId },
 }
 
 /// A bound on the staleness of an answer.
@@ -374,12 +346,12 @@ pub struct Durable {
 
 /// One change of the durable state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Change {
     /// A cache booted, and this is its new incarnation number.
     Booted(u64),
     /// The store has a new value.
     Value {
-        /// The key that was put.
         key: String,
         /// The version that the store gave the put. It is larger than the key's earlier versions.
         version: Version,
@@ -553,6 +525,9 @@ impl Machine for Cache {
         };
         volatile.waiting.values().all(is_asked)
             && volatile.waiting.len() <= self.waiting_max
-            && (volatile.entries.values()).all(|entry| entry.ticks <= self.kept_ticks)
+            && volatile
+                .entries
+                .values()
+                .all(|entry| entry.ticks <= self.kept_ticks)
     }
 }

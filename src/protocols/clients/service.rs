@@ -163,12 +163,11 @@ impl Debug for Add {
 
 /// A call of the application at a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Call<O = Add> {
-    /// Identifies the call.
     pub call_id: CallId,
     /// The tenant that the call counts for.
     pub tenant: Tenant,
-    /// The request to execute.
     pub request: Request<O>,
     /// True if the application has called this request before, and the outcome was unknown. The
     /// call then costs one retry from the budget.
@@ -177,6 +176,7 @@ pub struct Call<O = Add> {
 
 /// A request, to be executed once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Request<O = Add> {
     /// Identifies the request. Every retry carries the same id, so the server can detect
     /// duplicates.
@@ -184,7 +184,6 @@ pub struct Request<O = Add> {
     /// The client has received the results of all its requests with serials below this number, so
     /// the server may discard them.
     pub acknowledged: u64,
-    /// The operation that the request asks for.
     pub operation: O,
 }
 
@@ -201,23 +200,20 @@ impl<O: Debug> Debug for Request<O> {
 
 /// Messages between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message<O = Add, R = i64> {
     /// From a caller: an attempt.
     Try {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The number of the attempt, from 1.
         attempt: u32,
-        /// The request to execute.
         request: Request<O>,
     },
     /// From the server: the answer to an attempt.
     Tried {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The number of the attempt.
         attempt: u32,
-        /// The outcome of the request.
         result: Outcome<R>,
     },
 }
@@ -251,10 +247,10 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event<O = Add, R = i64> {
     /// A caller sent an attempt.
     Attempted {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The number of the attempt, from 1.
         attempt: u32,
@@ -286,31 +282,20 @@ pub enum Event<O = Add, R = i64> {
     Executed {
         /// The client that made the request, and the request's serial number.
         request_id: RequestId,
-        /// The operation that the request asks for.
         operation: O,
-        /// The result of the operation.
         result: R,
     },
     /// The reply to a call: the outcome of its request.
     Returned {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The outcome, as the server reported it.
         outcome: Outcome<R>,
     },
     /// The reply to a call with an unknown outcome. The request may have been executed, or be
     /// executed later.
-    Unknown {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Unknown { call_id: CallId },
     /// The reply to a call that was not tried.
-    Refused {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-        /// The reason why the call was refused.
-        refusal: Refusal,
-    },
+    Refused { call_id: CallId, refusal: Refusal },
 }
 
 /// The reason why a call was not tried.
@@ -384,10 +369,10 @@ pub struct Volatile<O: Element + Ord = Add> {
 
 /// A call in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Pending<O = Add> {
     /// The tenant that the call counts for.
     pub tenant: Tenant,
-    /// The request to execute.
     pub request: Request<O>,
     /// The number of the present attempt, from 1.
     pub attempt: u32,

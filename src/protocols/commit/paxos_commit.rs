@@ -106,10 +106,10 @@ quorate_values::timeouts! {
 
 /// Messages between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// From the coordinator to a participant: a request to prepare and to vote.
     Prepare {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// All participants of the transaction.
         participants: NodeSet,
@@ -118,7 +118,6 @@ pub enum Message {
     },
     /// From a leader to the acceptors: a request to accept nothing in a lower ballot.
     Phase1a {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// The leader's ballot.
         ballot: Ballot,
@@ -126,7 +125,6 @@ pub enum Message {
     /// From an acceptor to a leader: a promise to accept nothing in a lower ballot, with the values
     /// that the acceptor accepted last.
     Phase1b {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// The leader's ballot.
         ballot: Ballot,
@@ -138,7 +136,6 @@ pub enum Message {
     /// A request that the acceptors accept these values. In ballot 0 a participant sends it; in
     /// higher ballots the leader does.
     Phase2a {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// All participants of the transaction.
         participants: NodeSet,
@@ -150,7 +147,6 @@ pub enum Message {
     },
     /// From an acceptor to the leader, or in ballot 0 to the coordinator: the values are accepted.
     Phase2b {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// The leader's ballot.
         ballot: Ballot,
@@ -160,7 +156,6 @@ pub enum Message {
     /// From an acceptor to a leader: the request is rejected, because the acceptor has promised a
     /// higher ballot.
     Overtaken {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// The leader's ballot.
         ballot: Ballot,
@@ -169,11 +164,9 @@ pub enum Message {
     },
     /// The outcome, from a node that knows it.
     Decision {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// All participants of the transaction.
         participants: NodeSet,
-        /// Whether the transaction committed or aborted.
         outcome: Outcome,
     },
 }
@@ -421,7 +414,8 @@ impl Machine for PaxosCommit {
                 name.coordinator == self.me
                     && name.incarnation == *incarnation
                     && name.number < *next
-                    && (leading.get(name))
+                    && leading
+                        .get(name)
                         .is_some_and(|leading| leading.participants == pending.participants())
             })
             // A node leads only transactions that it coordinates or is in doubt about, and stops

@@ -104,10 +104,10 @@ quorate_values::timeouts! {
 
 /// Requests of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Begins a transaction.
     Begin {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The writes of each participant.
         branches: Map<NodeId, Writes>,
@@ -116,10 +116,10 @@ pub enum Call {
 
 /// Messages between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// From the coordinator: a request to prepare and to vote.
     Prepare {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// All participants of the transaction.
         participants: NodeSet,
@@ -128,28 +128,19 @@ pub enum Message {
     },
     /// From a participant: its vote.
     Vote {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// Whether the participant can commit.
         vote: Vote,
     },
     /// The outcome, from the coordinator or from a participant that knows it.
     Decision {
-        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// Whether the transaction committed or aborted.
         outcome: Outcome,
     },
     /// From a participant to the coordinator: the participant has durably committed.
-    Acknowledge {
-        /// The id of the transaction concerned.
-        transaction: Transaction,
-    },
+    Acknowledge { transaction: Transaction },
     /// From a participant in doubt: a request for the outcome.
-    Inquire {
-        /// The id of the transaction concerned.
-        transaction: Transaction,
-    },
+    Inquire { transaction: Transaction },
 }
 
 /// Timers of a node.
@@ -166,17 +157,15 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// The coordinator began a transaction for a call.
     Begun {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The id of the transaction concerned.
         transaction: Transaction,
     },
     /// A participant voted.
     Voted {
-        /// The id of the transaction concerned.
         transaction: Transaction,
         /// Whether the participant can commit.
         vote: Vote,
@@ -184,32 +173,19 @@ pub enum Event {
     /// A participant learned or decided the outcome. If the outcome is a commit, the participant
     /// has applied its writes.
     Decided {
-        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// Whether the transaction committed or aborted.
         outcome: Outcome,
     },
     /// A node stopped waiting for votes.
-    TimedOut {
-        /// The id of the transaction concerned.
-        transaction: Transaction,
-    },
+    TimedOut { transaction: Transaction },
     /// The reply to a call: the transaction's outcome.
     Done {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
-        /// The id of the transaction concerned.
         transaction: Transaction,
-        /// Whether the transaction committed or aborted.
         outcome: Outcome,
     },
     /// The reply to a call that was not begun and has no effect.
-    Refused {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-        /// The reason why the call was refused.
-        refusal: Refusal,
-    },
+    Refused { call_id: CallId, refusal: Refusal },
 }
 
 /// The reason why a call was not begun.
@@ -546,7 +522,7 @@ impl Commit {
         if outcome == Outcome::Commit && !others.is_empty() {
             // The commit record. The decision leaves the node only once the record is durable.
             state.durable.commits.insert(transaction, others);
-            (state.volatile.unacknowledged).insert(transaction, others);
+            state.volatile.unacknowledged.insert(transaction, others);
         } else {
             // No record is needed: an abort is presumed, and a commit without other participants
             // leaves nobody in doubt.

@@ -68,12 +68,10 @@ pub struct Detector {
 
 /// Requests of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Reads the suspected nodes.
-    Suspects {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Suspects { call_id: CallId },
 }
 
 /// Messages between nodes.
@@ -105,6 +103,7 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// This node suspects another one.
     Suspected {
@@ -117,12 +116,7 @@ pub enum Event {
         peer: NodeId,
     },
     /// The reply to [`Call::Suspects`].
-    Suspects {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-        /// The suspected nodes.
-        suspects: NodeSet,
-    },
+    Suspects { call_id: CallId, suspects: NodeSet },
 }
 
 /// State that survives a crash.

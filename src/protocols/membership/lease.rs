@@ -125,20 +125,14 @@ pub enum Part {
 
 /// Requests of the local application at a holder.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Acquires the lease.
-    Acquire {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Acquire { call_id: CallId },
     /// Renews the lease for another term.
-    Renew {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Renew { call_id: CallId },
     /// Writes to the resource, under the lease.
     Write {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The value, at most [`VALUE_BYTES_MAX`] bytes long.
         value: String,
@@ -147,34 +141,29 @@ pub enum Call {
 
 /// Messages between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// To the authority: a request for a lease.
     Request {
-        /// The id of the holder's request.
         request: RequestId,
         /// The token of the lease to renew; `None` for a new lease.
         renews: Option<Epoch>,
     },
     /// From the authority: a lease. Its term began when the authority first handled the request.
     Granted {
-        /// The id of the holder's request.
         request: RequestId,
         /// The fencing token of the lease.
         epoch: Epoch,
     },
     /// From the authority: a refusal, because another node holds the lease, or because the lease to
     /// renew has ended.
-    Denied {
-        /// The id of the holder's request.
-        request: RequestId,
-    },
+    Denied { request: RequestId },
     /// To the resource: a write.
     Write {
         /// The token of the writer's lease.
         epoch: Epoch,
         /// The number of the write under that lease, from 1.
         number: u64,
-        /// The value to write.
         value: String,
     },
     /// From the resource: the write is accepted.
@@ -207,30 +196,23 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// A holder started the timer for a term, and asked the authority for that term.
-    Requested {
-        /// The id of the holder's request.
-        request: RequestId,
-    },
+    Requested { request: RequestId },
     /// A holder got the lease, or a new term of it.
     Held {
-        /// The id of the holder's request.
         request: RequestId,
         /// The fencing token of the lease.
         epoch: Epoch,
     },
     /// A holder stopped relying on the term of this request, because the term expired or was
     /// refused, abandoned or replaced by a renewal.
-    Stopped {
-        /// The id of the holder's request.
-        request: RequestId,
-    },
+    Stopped { request: RequestId },
     /// The authority granted a lease.
     Leased {
         /// The node that holds the lease.
         to: NodeId,
-        /// The id of the holder's request.
         request: RequestId,
         /// The fencing token of the lease.
         epoch: Epoch,
@@ -239,7 +221,6 @@ pub enum Event {
     Extended {
         /// The node that holds the lease.
         to: NodeId,
-        /// The id of the holder's request.
         request: RequestId,
     },
     /// The term ended at the authority.
@@ -260,12 +241,7 @@ pub enum Event {
         epoch: Epoch,
     },
     /// The reply to a call.
-    Done {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-        /// The result of the call.
-        outcome: Outcome,
-    },
+    Done { call_id: CallId, outcome: Outcome },
 }
 
 /// The outcome of a call.

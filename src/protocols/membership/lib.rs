@@ -92,15 +92,12 @@ pub struct Membership {
 
 /// Requests of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Reads this worker's view of the members.
-    Members {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Members { call_id: CallId },
     /// Writes to the resource, as the service.
     Write {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The value, at most [`lease::VALUE_BYTES_MAX`] bytes long.
         value: String,
@@ -158,7 +155,7 @@ impl quorate_machine::Durable for Durable {
     fn changes_since(&self, older: &Self) -> Vec<Change> {
         let swim = self.swim.changes_since(&older.swim).into_iter();
         let lease = self.lease.changes_since(&older.lease).into_iter();
-        (swim.map(Change::Swim))
+        swim.map(Change::Swim)
             .chain(lease.map(Change::Lease))
             .collect()
     }

@@ -91,6 +91,7 @@ pub struct Singleton {
 
 /// Inputs of the local detector, and requests of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// From the detector: a changed view.
     ViewChanged {
@@ -101,7 +102,6 @@ pub enum Call {
     },
     /// Writes to the resource, as the service.
     Write {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The value, at most [`lease::VALUE_BYTES_MAX`] bytes long.
         value: String,

@@ -133,7 +133,10 @@ impl Timing {
     /// heartbeats would have revealed the overlap.
     pub fn is_sound(&self) -> bool {
         let intervals = self.heartbeat_ms.saturating_mul(3);
-        let until_aside = (self.missing_ms.saturating_add(self.limit_ms)).saturating_add(intervals);
+        let until_aside = self
+            .missing_ms
+            .saturating_add(self.limit_ms)
+            .saturating_add(intervals);
         self.heartbeat_ms < self.missing_ms
             && self.settle_ms < self.limit_ms
             && until_aside < self.settle_ms.saturating_add(self.margin_ms)
@@ -142,22 +145,18 @@ impl Timing {
 
 /// Requests of the local application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Asks whether this node may serve now.
-    MayServe {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    MayServe { call_id: CallId },
     /// Adds a member.
     Admit {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The new member. Its id must be below 64, and must never have been used by a member.
         node: NodeId,
     },
     /// Removes a member.
     Retire {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The member to remove.
         node: NodeId,
@@ -193,16 +192,12 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// The node's status changed.
     StatusChanged(Status),
     /// The reply to a call.
-    Answered {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-        /// The result of the call.
-        answer: Answer,
-    },
+    Answered { call_id: CallId, answer: Answer },
 }
 
 /// The answer to a call.

@@ -223,17 +223,12 @@ pub type MemberStates = BTreeMap<NodeId, MemberState>;
 
 /// Requests of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Reads this member's view.
-    Members {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Members { call_id: CallId },
     /// Leaves the group. The member joins again when it restarts.
-    Leave {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Leave { call_id: CallId },
 }
 
 /// Messages between members. Each carries the state of its sender, the state of its receiver if the
@@ -347,6 +342,7 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// The member booted.
     Began {
@@ -377,16 +373,12 @@ pub enum Event {
     },
     /// The reply to [`Call::Members`].
     Members {
-        /// The id of the call, as the application chose it.
         call_id: CallId,
         /// The member's view, which includes the member itself and dead members.
         states: MemberStates,
     },
     /// The reply to [`Call::Leave`].
-    Left {
-        /// The id of the call, as the application chose it.
-        call_id: CallId,
-    },
+    Left { call_id: CallId },
 }
 
 /// State that survives a crash.
@@ -488,7 +480,7 @@ impl Machine for Swim {
         if self.neighbours_max.is_some() {
             out.set_timer(Timer::Exchange { after: self.me });
         }
-        if incarnation > 0 && LARGE <= self.members.ids().len() {
+        if incarnation > 0 && self.members.ids().len() >= LARGE {
             // Deaths from before the restart are no longer being spread, and this member would take
             // long to find them by its own probes. So it asks a few members for their views.
             for peer in self.pick_helpers(&volatile, self.me, volatile.number) {
@@ -696,7 +688,8 @@ impl Swim {
         let turns = others.saturating_mul(2).saturating_sub(1);
         let suspicion =
             (u64::from(self.suspicion_periods.clamp(1, 1_000)) + 1) * u64::from(self.timeouts(0));
-        (turn.saturating_mul(turns)).saturating_add(period.saturating_mul(suspicion))
+        turn.saturating_mul(turns)
+            .saturating_add(period.saturating_mul(suspicion))
     }
 
     /// Leaves the group: notifies the neighbours, and stops probing.

@@ -210,10 +210,10 @@ impl Setting {
 
 /// An operation of the local application. The event that answers repeats its `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Writes a value.
     Put {
-        /// Identifies the call.
         call_id: CallId,
         /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
@@ -222,14 +222,12 @@ pub enum Call {
     },
     /// Deletes the key.
     Delete {
-        /// Identifies the call.
         call_id: CallId,
         /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
     },
     /// Reads the value.
     Get {
-        /// Identifies the call.
         call_id: CallId,
         /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
@@ -237,7 +235,6 @@ pub enum Call {
     /// Executes a command at most once. Only CP supports commands that write. A command that is a
     /// get is answered like a [`Call::Get`].
     Command {
-        /// Identifies the call.
         call_id: CallId,
         /// The request id, which is the same in every retry. Its field `since` is the Lamport time
         /// of the key's version that the client knew when it chose the id.
@@ -248,7 +245,6 @@ pub enum Call {
     /// Executes a command that its client will not send again. The command needs no request id, and
     /// displaces no completion record. Only CP supports it. It is answered by [`Event::Replied`].
     Apply {
-        /// Identifies the call.
         call_id: CallId,
         /// The operation, with the same limits on key and values.
         operation: kv::Operation,
@@ -257,41 +253,33 @@ pub enum Call {
 
 /// Messages between members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// Asks for the receiver's version of a key. In CP, it also asks the receiver to join the
     /// sender's epoch.
     Query {
-        /// Identifies the operation at its coordinator.
         operation: Operation,
         /// Epoch of the sender; the default if there are no leaders.
         epoch: Epoch,
-        /// The key that is read or written.
         key: String,
     },
     /// Answers a query. The sender has joined the epoch.
     Answer {
-        /// The operation id, copied from the request.
         operation: Operation,
         /// The sender's current version of the key.
         version: Version,
     },
     /// Asks to store a version, unless a later one is present.
     Store {
-        /// Identifies the operation at its coordinator.
         operation: Operation,
-        /// The key that is read or written.
         key: String,
         /// The version to store. Its tag has the epoch of the sender.
         version: Version,
     },
     /// Acknowledges a store: this version or a later one is on disk.
-    Stored {
-        /// The operation id, copied from the request.
-        operation: Operation,
-    },
+    Stored { operation: Operation },
     /// Rejects a request: the sender has joined a later epoch.
     Behind {
-        /// The operation id, copied from the request.
         operation: Operation,
         /// The later epoch that the sender has joined.
         epoch: Epoch,
@@ -316,6 +304,7 @@ pub enum Timer {
 
 /// Replies and elections.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// A majority has joined this node's epoch.
     Elected {
@@ -324,14 +313,12 @@ pub enum Event {
     },
     /// The put or the delete took effect.
     Done {
-        /// Identifies the call.
         call_id: CallId,
         /// Tag of the new version.
         tag: Tag,
     },
     /// The get returned.
     Got {
-        /// Identifies the call.
         call_id: CallId,
         /// Tag of the version read.
         tag: Tag,
@@ -340,18 +327,14 @@ pub enum Event {
     },
     /// The result of a command, from this call or an earlier one with the same request id.
     Replied {
-        /// Identifies the call.
         call_id: CallId,
         /// Tag of the version that records the reply.
         tag: Tag,
-        /// The result of the command.
         reply: Reply,
     },
     /// The call was refused.
     Refused {
-        /// Identifies the call.
         call_id: CallId,
-        /// The reason why the call was refused.
         refusal: Refusal,
         /// Whether the refused call may still take effect.
         effect: Effect,
@@ -399,10 +382,9 @@ pub struct Volatile {
 
 /// A pending operation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Pending {
-    /// Identifies the call.
     pub call_id: CallId,
-    /// The key that is read or written.
     pub key: String,
     /// Whether the operation is a get, a put or a command.
     pub goal: Goal,
@@ -421,6 +403,7 @@ pub struct Pending {
 
 /// Kind of the operation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Goal {
     /// Writes this value, or a tombstone if `None`.
     Put(Option<String>),
@@ -428,9 +411,7 @@ pub enum Goal {
     Get,
     /// Executes a command at most once.
     Once {
-        /// Request id of the command.
         request_id: RequestId,
-        /// The command to execute.
         operation: kv::Operation,
     },
     /// Executes a command that is not retried.
@@ -597,8 +578,11 @@ impl Cap {
         };
         led && looked_at.all(|version| state.durable.has_observed(version.tag))
             && pending.len() <= PENDING_MAX
-            && (spread.keys()).all(|peer| self.spreads() && self.peers().contains(*peer))
-            && (pending.iter())
+            && spread
+                .keys()
+                .all(|peer| self.spreads() && self.peers().contains(*peer))
+            && pending
+                .iter()
                 .all(|(number, pending)| number < next && self.pending_holds(pending, epoch))
     }
 

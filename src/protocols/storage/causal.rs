@@ -161,10 +161,10 @@ impl Timeouts {
 /// same `call_id`. Pass the token from the client's last answer, or an empty vector for its first
 /// call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Writes a value.
     Put {
-        /// Identifies the call.
         call_id: CallId,
         /// The client's session token: the updates that the client has seen.
         token: Vector,
@@ -175,11 +175,9 @@ pub enum Call {
     },
     /// Reads the value.
     Get {
-        /// Identifies the call.
         call_id: CallId,
         /// The client's session token: the updates that the client has seen.
         token: Vector,
-        /// The key that is read or written.
         key: String,
     },
 }
@@ -220,6 +218,7 @@ pub enum Timer {
 
 /// Replies and deliveries.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// The node made an update, and thereby delivered it.
     Sent(Update),
@@ -227,14 +226,12 @@ pub enum Event {
     Delivered(Update),
     /// The put is on this node's disk.
     Done {
-        /// Identifies the call.
         call_id: CallId,
         /// The client's new session token, to be sent with its next call.
         token: Vector,
     },
     /// The get returned.
     Got {
-        /// Identifies the call.
         call_id: CallId,
         /// The value; `None` if nobody has written the key.
         value: Option<String>,
@@ -242,12 +239,7 @@ pub enum Event {
         token: Vector,
     },
     /// The call was refused. It has no effect, now or later.
-    Refused {
-        /// Identifies the call.
-        call_id: CallId,
-        /// The reason why the call was refused.
-        refusal: Refusal,
-    },
+    Refused { call_id: CallId, refusal: Refusal },
 }
 
 /// Reason to refuse a call.
@@ -369,9 +361,10 @@ impl Machine for Causal {
                 }
             }
             Timer::GiveUp(call_id) => {
-                let before = state.volatile.waiting.len();
-                (state.volatile.waiting).retain(|call| call.call_id() != call_id);
-                if state.volatile.waiting.len() < before {
+                let waiting = &mut state.volatile.waiting;
+                let before = waiting.len();
+                waiting.retain(|call| call.call_id() != call_id);
+                if waiting.len() < before {
                     let refusal = Refusal::Behind;
                     out.emit(Event::Refused { call_id, refusal });
                 }
@@ -441,13 +434,14 @@ impl Causal {
             && waiting.iter().all(|call| !clock.dominates(call.token()))
             && *stable == self.stable(&state.durable)
             // The log has no stable update.
-            && (stable.iter()).all(|(node, count)| log.range(dots(node, count)).next().is_none())
+            && stable.iter().all(|(node, count)| log.range(dots(node, count)).next().is_none())
             && looked_at.all(|(dot, update)| {
                 let version = &update.version;
                 *dot == version.dot()
                     && clock.dominates(&version.stamp)
                     // The key has this version or a later one.
-                    && (store.get(update.key.as_str()))
+                    && store
+                        .get(update.key.as_str())
                         .is_some_and(|last| version.rank() <= last.rank())
             })
     }
@@ -527,11 +521,9 @@ impl Causal {
     fn answer_waiting(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let clock = state.durable.clock.clone();
         let is_ready = |call: &&Call| clock.dominates(call.token());
-        let ready: Vec<Call> = (state.volatile.waiting.iter())
-            .filter(is_ready)
-            .cloned()
-            .collect();
-        (state.volatile.waiting).retain(|call| !is_ready(&call));
+        let waiting = &mut state.volatile.waiting;
+        let ready: Vec<Call> = waiting.iter().filter(is_ready).cloned().collect();
+        waiting.retain(|call| !is_ready(&call));
         for call in ready {
             out.cancel_timer(Timer::GiveUp(call.call_id()));
             self.answer(state, call, out);
@@ -598,7 +590,8 @@ impl Causal {
         if !call.fits() {
             return Some(Refusal::TooLong);
         }
-        if !(call.token().iter()).all(|(node, _)| self.members.contains(node)) {
+        let token = call.token();
+        if !token.iter().all(|(node, _)| self.members.contains(node)) {
             return Some(Refusal::UnknownMember);
         }
         if call.token().get(self.me) > state.durable.clock.get(self.me) {

@@ -198,6 +198,7 @@ quorate_values::timeouts! {
 
 /// Calls of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Call of the database.
     Database(database::Call),
@@ -205,27 +206,25 @@ pub enum Call {
     Change {
         /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// The proposed change of the ring.
         proposal: Proposal,
     },
 }
 
 /// Messages between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// A message between the databases of two nodes. It is dropped unless both nodes are at the
     /// same stage.
     Database {
         /// Stage of the sender.
         stage: Stage,
-        /// Message of the database.
         message: database::Message,
     },
     /// To a [`Log::Node`]: begin or abort a change, if the last settled ring is of this epoch.
     Propose {
         /// Epoch of the ring that the proposal applies to.
         at: Epoch,
-        /// The proposed change of the ring.
         proposal: Proposal,
     },
     /// From the log: a step was taken.
@@ -260,7 +259,6 @@ pub enum Message {
         stage: Stage,
         /// The chunk begins after this key.
         after: Option<Key>,
-        /// Items by key.
         items: Vec<Item>,
         /// The last key that the chunk covers, or `None` if this is the last chunk.
         next: Option<Key>,
@@ -315,6 +313,7 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// Event of the database.
     Database(database::Event),
@@ -328,7 +327,6 @@ pub enum Event {
     Refused {
         /// The [`Call::Change`] that this event answers.
         call_id: CallId,
-        /// The reason why the change was refused.
         refusal: Refusal,
     },
     /// The node learned a step, or took one as the log.

@@ -102,10 +102,10 @@ pub enum Reads {
 /// An operation that the local application requests. The [`Event`] that answers the call carries
 /// the same `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Writes a value.
     Put {
-        /// Identifies the call.
         call_id: CallId,
         /// The key to write, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
@@ -114,7 +114,6 @@ pub enum Call {
     },
     /// Reads the value of a key.
     Get {
-        /// Identifies the call.
         call_id: CallId,
         /// The key to read, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
@@ -123,35 +122,25 @@ pub enum Call {
 
 /// Messages between coordinators and replicas.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// Asks a replica for its version of a key.
-    Query {
-        /// Identifies the operation at its coordinator.
-        operation: Operation,
-        /// The key that the operation reads or writes.
-        key: String,
-    },
+    Query { operation: Operation, key: String },
     /// Answers a query.
     Answer {
-        /// The operation id, copied from the request.
         operation: Operation,
         /// The replica's current version of the key.
         version: Version,
     },
     /// Asks a replica to store a version, unless it has a newer one.
     Store {
-        /// Identifies the operation at its coordinator.
         operation: Operation,
-        /// The key that the operation reads or writes.
         key: String,
         /// The version to store.
         version: Version,
     },
     /// Acknowledges a store: the replica has this version or a newer one on disk.
-    Stored {
-        /// The operation id, copied from the request.
-        operation: Operation,
-    },
+    Stored { operation: Operation },
 }
 
 /// Orders the writes of a key: by number, then by writer. No two writes share a tag.
@@ -201,26 +190,18 @@ pub enum Timer {
 
 /// Replies to calls.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// The put took effect.
-    Done {
-        /// Identifies the call.
-        call_id: CallId,
-    },
+    Done { call_id: CallId },
     /// The get returned.
     Got {
-        /// Identifies the call.
         call_id: CallId,
         /// The value; `None` if nobody has written.
         value: Option<String>,
     },
     /// The call did not start and has no effect.
-    Refused {
-        /// Identifies the call.
-        call_id: CallId,
-        /// The reason why the call was refused.
-        refusal: Refusal,
-    },
+    Refused { call_id: CallId, refusal: Refusal },
 }
 
 /// Reason to refuse a call.
@@ -301,10 +282,9 @@ pub struct Volatile {
 
 /// A pending operation at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Pending {
-    /// Identifies the call.
     pub call_id: CallId,
-    /// The key that the operation reads or writes.
     pub key: String,
     /// Whether the operation is a put or a get.
     pub goal: Goal,

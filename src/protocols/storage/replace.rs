@@ -238,7 +238,7 @@ impl Rebuild for Rebalance {
     fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
         let (_, first) = copies
             .first()
-            .filter(|_| 1 < self.first.factor())
+            .filter(|_| self.first.factor() > 1)
             .ok_or(Refusal::OnlyReplica)?;
         let mut new = first.clone();
         let view = self.view(first);

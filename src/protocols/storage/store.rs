@@ -169,9 +169,9 @@ impl Timeouts {
     /// Returns advice on what to change if the timeouts are inconsistent with each other, and
     /// otherwise `None`.
     pub fn conflict(&self) -> Option<&'static str> {
-        if self.election_ms / 2 < self.heartbeat_ms {
+        if self.heartbeat_ms > self.election_ms / 2 {
             Some("make election_ms at least twice heartbeat_ms, or followers depose their leader")
-        } else if self.quorum_check_ms / 2 < self.heartbeat_ms {
+        } else if self.heartbeat_ms > self.quorum_check_ms / 2 {
             Some("make quorum_check_ms at least twice heartbeat_ms, or leaders step down")
         } else if self.give_up_ms <= self.resend_ms {
             Some("make give_up_ms longer than resend_ms, or no lost call is forwarded again")
@@ -201,17 +201,16 @@ pub struct Store {
 
 /// An operation of the local application. The event that answers repeats its `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Reads the value.
     Get {
-        /// Identifies the call.
         call_id: CallId,
         /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
     },
     /// Writes a value.
     Put {
-        /// Identifies the call.
         call_id: CallId,
         /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
@@ -220,7 +219,6 @@ pub enum Call {
     },
     /// Writes `new` if the current value is `expected`.
     CompareAndSwap {
-        /// Identifies the call.
         call_id: CallId,
         /// The key, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
@@ -231,7 +229,6 @@ pub enum Call {
     },
     /// Executes a command at most once. A command that is a get is answered like a [`Call::Get`].
     Command {
-        /// Identifies the call.
         call_id: CallId,
         /// The request id, which is the same in every retry. Its field `since` is the version of
         /// the key that the client knew when it chose the id.
@@ -242,7 +239,6 @@ pub enum Call {
     /// Executes a command that its client will not send again. The command needs no request id, and
     /// displaces no completion record. It is answered by [`Event::Replied`].
     Apply {
-        /// Identifies the call.
         call_id: CallId,
         /// The operation, with the same limits on key and values.
         operation: Operation,
@@ -251,6 +247,7 @@ pub enum Call {
 
 /// Messages between members. Each carries a term, by which stale messages are recognized.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message {
     /// From a candidate: asks for a vote.
     RequestVote {
@@ -273,7 +270,6 @@ pub enum Message {
         term: Term,
         /// Number of the round, unique within the term.
         number: u64,
-        /// The key whose record is concerned.
         key: String,
     },
     /// To the leader: answers an inquiry, and confirms that the sender has promised no later term.
@@ -282,7 +278,6 @@ pub enum Message {
         term: Term,
         /// The number of the round, copied from the request.
         number: u64,
-        /// The key whose record is concerned.
         key: String,
         /// The record on disk, if any.
         record: Option<Record>,
@@ -293,7 +288,6 @@ pub enum Message {
         term: Term,
         /// Number of the round, unique within the term.
         number: u64,
-        /// The key whose record is concerned.
         key: String,
         /// The key's new version, value and completion records.
         write: Write,
@@ -304,7 +298,6 @@ pub enum Message {
         term: Term,
         /// The number of the round, copied from the request.
         number: u64,
-        /// The key whose record is concerned.
         key: String,
     },
     /// From the leader, in the second phase: the write is decided. This message is not answered,
@@ -313,7 +306,6 @@ pub enum Message {
     Commit {
         /// The leader's term.
         term: Term,
-        /// The key whose record is concerned.
         key: String,
         /// The key's new version, value and completion records.
         write: Write,
@@ -388,6 +380,7 @@ pub enum Timer {
 
 /// Replies, elections and decisions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// This member has persisted the promise of a term, and rejects leaders of older ones.
     Promised {
@@ -403,7 +396,6 @@ pub enum Event {
     Decided {
         /// The leader's term.
         term: Term,
-        /// The key whose record is concerned.
         key: String,
         /// The key's version number after this write.
         version: u64,
@@ -411,42 +403,22 @@ pub enum Event {
         value: Option<String>,
     },
     /// The put or the swap took effect.
-    Done {
-        /// Identifies the call.
-        call_id: CallId,
-    },
+    Done { call_id: CallId },
     /// The get returned.
     Got {
-        /// Identifies the call.
         call_id: CallId,
         /// The value; `None` if the key is absent.
         value: Option<String>,
     },
     /// The current value was not the expected one. The swap has no effect.
-    Mismatched {
-        /// Identifies the call.
-        call_id: CallId,
-    },
+    Mismatched { call_id: CallId },
     /// The result of a command, from this call or an earlier one with the same request id.
-    Replied {
-        /// Identifies the call.
-        call_id: CallId,
-        /// The result of the command.
-        reply: Reply,
-    },
+    Replied { call_id: CallId, reply: Reply },
     /// The call has no effect and never will.
-    Refused {
-        /// Identifies the call.
-        call_id: CallId,
-        /// The reason why the call was refused.
-        refusal: Refusal,
-    },
+    Refused { call_id: CallId, refusal: Refusal },
     /// The outcome of a write is unknown: it may take effect now, later or never. Either the leader
     /// was deposed during the write, or it did not answer the [`server`] that forwarded the write.
-    Unknown {
-        /// Identifies the call.
-        call_id: CallId,
-    },
+    Unknown { call_id: CallId },
 }
 
 impl Call {
@@ -703,7 +675,7 @@ impl Machine for Store {
     }
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let changed = (after.durable.records).changed_since(&before.durable.records);
+        let changed = after.durable.records.changed_since(&before.durable.records);
         let records = changed.map(|(_, record)| record);
         before.durable.term <= after.durable.term && self.is_sound(after, records)
     }
@@ -731,7 +703,7 @@ impl Store {
                 Role::Leader(leader) => {
                     *vote == Some(self.me)
                         && leader.work.len() <= KEYS_MAX
-                        && (leader.work.iter()).all(|(key, work)| {
+                        && leader.work.iter().all(|(key, work)| {
                             self.work_holds(leader.next, work, *term, records.get(key))
                         })
                 }

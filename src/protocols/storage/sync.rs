@@ -83,12 +83,12 @@ quorate_values::timeouts! {
 
 /// Calls of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Reads a key at this replica.
     Get {
         /// Identifies the call. The event that answers it carries the same id.
         call_id: CallId,
-        /// The key to read.
         key: String,
     },
     /// Writes or deletes a key.
@@ -125,10 +125,10 @@ impl fmt::Debug for Entry {
 /// delayed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Message<D: quorate_machine::Value> {
     /// Asks the receiver to compare its digest of a subtree with the sender's.
     Compare {
-        /// The subtree that the message is about.
         place: Place,
         /// The digest of the sender's entries in that subtree.
         digest: D,
@@ -136,14 +136,12 @@ pub enum Message<D: quorate_machine::Value> {
     /// The digests of a subtree differ, and the sender's subtree has children, which the receiver
     /// should compare.
     Children {
-        /// The subtree that the message is about.
         place: Place,
         /// The digests of the subtree's children, in order.
         digests: Vec<D>,
     },
     /// The digests of a subtree differ, and the sender has only these few keys in it.
     Offer {
-        /// The subtree that the message is about.
         place: Place,
         /// Keys with their versions.
         versions: Vec<(String, Stamp)>,
@@ -155,7 +153,6 @@ pub enum Message<D: quorate_machine::Value> {
     },
     /// Sends an entry.
     Push {
-        /// The key of the entry.
         key: String,
         /// The sender's entry, which the receiver stores if it is newer than its own.
         entry: Entry,
@@ -171,6 +168,7 @@ pub enum Timer {
 
 /// Events for observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
     /// The replica stored a new entry.
     Stored {
@@ -181,24 +179,19 @@ pub enum Event {
     },
     /// The write is on this replica's disk.
     Done {
-        /// The call that this event answers.
         call_id: CallId,
         /// Version of the write.
         version: Stamp,
     },
     /// The reply to a get, from this replica's copy.
     Got {
-        /// The call that this event answers.
         call_id: CallId,
         /// The value, or `None` if the key is absent or deleted.
         value: Option<String>,
     },
     /// Nothing was written, because the key or the value is too long, or the logical clock would
     /// overflow.
-    Refused {
-        /// The call that this event answers.
-        call_id: CallId,
-    },
+    Refused { call_id: CallId },
 }
 
 /// State that survives a crash.

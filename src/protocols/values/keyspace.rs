@@ -282,7 +282,7 @@ impl Keyspace {
             | Action::Flush
             | Action::Sweep
             | Action::SetQuota(_) => false,
-            Action::Scan(..) | Action::Count => 0 < self.rows.totals().deadline_bytes,
+            Action::Scan(..) | Action::Count => self.rows.totals().deadline_bytes > 0,
             Action::Get
             | Action::Length
             | Action::Set { .. }
@@ -303,7 +303,7 @@ impl Keyspace {
     pub fn chore(&self, now: u64, quota: u64) -> Option<Step> {
         let action = if self.quota() != quota {
             Action::SetQuota(quota)
-        } else if 0 < self.backlog().keys || self.expiring(0..now).next().is_some() {
+        } else if self.backlog().keys > 0 || self.expiring(0..now).next().is_some() {
             Action::Sweep
         } else {
             return None;
@@ -356,7 +356,7 @@ impl Keyspace {
 
     /// Returns the deadline of a key, even if the key has expired.
     fn stored_deadline(&self, key: &[u8]) -> Option<u64> {
-        let has_any = 0 < self.rows.totals().deadline_bytes;
+        let has_any = self.rows.totals().deadline_bytes > 0;
         has_any.then(|| self.rows.number(&Table::Deadlines.row(key)))?
     }
 
@@ -384,7 +384,7 @@ impl Keyspace {
     /// Returns the rows of the deadline index whose deadlines are in `times`, earliest first.
     fn expiring(&self, times: Range<u64>) -> impl Iterator<Item = &[u8]> {
         let bound = |time: u64| Table::ByDeadline.row(&time.to_be_bytes());
-        let has_any = 0 < self.rows.totals().deadline_bytes;
+        let has_any = self.rows.totals().deadline_bytes > 0;
         let rows = has_any.then(|| self.rows.range(bound(times.start)..bound(times.end)));
         rows.into_iter().flatten().map(|(row, _)| row)
     }

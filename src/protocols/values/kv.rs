@@ -43,31 +43,19 @@ pub struct Digest(pub u64);
 /// A command on one key, or a batch of transactions. Execution is deterministic: the same operation
 /// turns equal stores into equal stores.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Operation {
     /// Reads the value.
-    Get {
-        /// The key to read.
-        key: String,
-    },
+    Get { key: String },
     /// Writes the value.
-    Put {
-        /// The key to write.
-        key: String,
-        /// The new value.
-        value: String,
-    },
+    Put { key: String, value: String },
     /// Deletes the key.
-    Delete {
-        /// The key to delete.
-        key: String,
-    },
+    Delete { key: String },
     /// Writes `new` if the current value is `expected`.
     CompareAndSwap {
-        /// The key to compare and write.
         key: String,
         /// The value that the key must have; `None` requires an absent key.
         expected: Option<String>,
-        /// The new value.
         new: String,
     },
     /// Adds to the value as a number; an absent key counts as 0.

@@ -231,7 +231,7 @@ impl Comparison {
                 clock,
             } => {
                 let round_trip = uptime.checked_sub(asked_at)?;
-                let is_newer = (self.readings.get(&from)).is_none_or(|it| it.round < round);
+                let is_newer = self.readings.get(&from).is_none_or(|it| it.round < round);
                 if is_newer && round <= self.round && round_trip <= ROUND_TRIP_MS_MAX {
                     let reading = Reading {
                         round,
@@ -260,7 +260,7 @@ impl Comparison {
         for (node, reading) in self.readings_of(witnesses, uptime) {
             let lead = reading.lead_of(clock, uptime);
             let agrees = lead.unsigned_abs() <= self.tolerance_ms;
-            if OBJECTION_MS_MAX < reading.age(uptime) {
+            if reading.age(uptime) > OBJECTION_MS_MAX {
                 // An old reading never counts as an objection, because a silent member could not
                 // withdraw it.
                 silent_agreeing += usize::from(agrees);
@@ -329,7 +329,7 @@ impl Comparison {
             Proposal::Ordered(time) => (time, 3),
         };
         let margin = self.tolerance_ms.saturating_mul(tolerances);
-        time <= (self.agreed(clock, uptime, witnesses)).saturating_add(margin)
+        time <= self.agreed(clock, uptime, witnesses).saturating_add(margin)
     }
 
     /// Returns the time against which proposals are judged. A replica whose own clock is wrong uses

@@ -10,10 +10,10 @@ use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// An invalidation in progress, after a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Invalidation {
     /// The cache that sent the put.
     pub from: NodeId,
-    /// The id of the cache's request.
     pub request: RequestId,
     /// The caches that have not confirmed the invalidation.
     pub missing: NodeSet,

@@ -33,10 +33,10 @@ pub struct Fetch {
 
 /// A call in progress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Waiting {
     /// A get that waits for the store's answer to a fetch of its key.
     Get {
-        /// The key that is read or written.
         key: String,
         /// The lowest request number whose answer is recent enough for this call.
         since: u64,
@@ -178,7 +178,9 @@ impl Cache {
             value,
             ticks: fetch.ticks,
         };
-        let served: Vec<(u64, Need)> = (volatile.waiting.iter())
+        let served: Vec<(u64, Need)> = volatile
+            .waiting
+            .iter()
             .filter_map(|(call_id, waiting)| match waiting {
                 Waiting::Get {
                     key: of,
@@ -220,7 +222,8 @@ impl Cache {
         }
         let number = self.send_fetch(state, key, floor, out);
         let mut waiting = state.volatile.waiting.clone();
-        let call_ids: Vec<u64> = (waiting.iter())
+        let call_ids: Vec<u64> = waiting
+            .iter()
             .filter(|(_, one)| one.is_for(key))
             .map(|(call_id, _)| *call_id)
             .collect();
@@ -243,8 +246,12 @@ impl Cache {
         out: &mut Outbox<Self>,
     ) {
         let entries = &mut state.volatile.entries;
-        let is_old = (entries.get(&key)).is_some_and(|entry| entry.version < version);
-        let is_new = (entries.get(&key)).is_some_and(|entry| entry.version >= version);
+        let is_old = entries
+            .get(&key)
+            .is_some_and(|entry| entry.version < version);
+        let is_new = entries
+            .get(&key)
+            .is_some_and(|entry| entry.version >= version);
         if is_old {
             entries.remove(&key);
         }

@@ -120,7 +120,9 @@ impl Branches {
     /// The transactions in doubt: those for which this participant voted yes and knows no outcome.
     pub fn in_doubt(&self) -> impl Iterator<Item = Transaction> {
         let prepared = |branch: &Branch| matches!(branch, Branch::Prepared { .. });
-        (self.known.iter()).filter_map(move |(name, branch)| prepared(branch).then_some(*name))
+        self.known
+            .iter()
+            .filter_map(move |(name, branch)| prepared(branch).then_some(*name))
     }
 
     /// Votes on a transaction. Returns the vote, and true if it was cast now and not earlier.

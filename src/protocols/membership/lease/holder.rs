@@ -22,8 +22,8 @@ pub struct Holder {
 
 /// A call that is waiting to acquire the lease.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Acquiring {
-    /// The id of the call, as the application chose it.
     pub call_id: CallId,
     /// The number of further requests that the call may make.
     pub attempts: u32,
@@ -49,8 +49,8 @@ pub struct Holding {
 
 /// A call that is waiting for a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Renewing {
-    /// The id of the call, as the application chose it.
     pub call_id: CallId,
     /// The number of the request that asks for the renewal.
     pub number: u64,
@@ -58,10 +58,9 @@ pub struct Renewing {
 
 /// A call that is waiting for the resource to answer a write.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Writing {
-    /// The id of the call, as the application chose it.
     pub call_id: CallId,
-    /// The value to write.
     pub value: String,
 }
 
@@ -230,8 +229,8 @@ impl Lease {
         if request.incarnation != state.durable.incarnation {
             return; // Addressed to an earlier incarnation.
         }
-        let is_awaited = (state.volatile.acquiring.as_ref())
-            .is_some_and(|acquiring| acquiring.number == Some(request.number));
+        let acquiring = state.volatile.acquiring.as_ref();
+        let is_awaited = acquiring.is_some_and(|it| it.number == Some(request.number));
         if is_awaited {
             out.cancel_timer(Timer::Stop(request.number));
             out.emit(Event::Stopped { request });
@@ -243,8 +242,8 @@ impl Lease {
 
     /// Ends the term of a request, slightly earlier than the authority does.
     pub(super) fn on_stop(state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
-        let is_awaited = (state.volatile.acquiring.as_ref())
-            .is_some_and(|acquiring| acquiring.number == Some(number));
+        let acquiring = state.volatile.acquiring.as_ref();
+        let is_awaited = acquiring.is_some_and(|it| it.number == Some(number));
         if is_awaited {
             let request = request_id(state, number);
             out.emit(Event::Stopped { request });
@@ -347,7 +346,8 @@ impl Lease {
 
 /// Stops holding the lease, and answers a write in progress with `outcome`.
 fn stop_holding(state: &mut State<Lease>, outcome: Outcome, out: &mut Outbox<Lease>) {
-    let renewing = (state.volatile.holding.as_ref()).and_then(|one| one.renewing.clone());
+    let holding = state.volatile.holding.as_ref();
+    let renewing = holding.and_then(|one| one.renewing.clone());
     if let Some(Renewing { number, .. }) = renewing {
         give_up_renewing(state, number, out);
     }

@@ -69,7 +69,7 @@ impl Links {
 
     /// True if the authority or the resource does not answer this worker in time.
     fn is_down(&self) -> bool {
-        UNANSWERED_MAX < self.pings.saturating_sub(self.answered())
+        self.pings.saturating_sub(self.answered()) > UNANSWERED_MAX
     }
 }
 
@@ -141,7 +141,7 @@ impl Singleton {
             number: links.pings,
             // Require an actual answer. Otherwise a worker that restarts while it is cut off from
             // the resource would claim to be able, and depose its successor.
-            is_able: 0 < links.answered() && !links.is_down(),
+            is_able: links.answered() > 0 && !links.is_down(),
         };
         out.set_timer(Timer::Ping);
         out.broadcast([self.lease.authority, self.lease.resource], &ping);

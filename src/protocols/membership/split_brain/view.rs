@@ -37,7 +37,10 @@ impl Roster {
         let up = self.up;
         (unsure.len() <= CHANGES_MAX).then(|| {
             (0..1_u32 << unsure.len()).map(move |chosen| {
-                let chosen = (unsure.iter().enumerate()).filter(|(bit, _)| chosen >> bit & 1 == 1);
+                let chosen = unsure
+                    .iter()
+                    .enumerate()
+                    .filter(|(bit, _)| chosen >> bit & 1 == 1);
                 up.union(chosen.map(|(_, node)| *node).collect())
             })
         })
@@ -84,7 +87,9 @@ impl View {
     pub fn is_whole(&self) -> bool {
         let known = self.roster.known();
         known.iter().all(|node| {
-            (self.reports.get(&node)).is_some_and(|reachable| known.is_subset(*reachable))
+            self.reports
+                .get(&node)
+                .is_some_and(|reachable| known.is_subset(*reachable))
         })
     }
 }
@@ -181,7 +186,7 @@ fn keeps(strategy: &Strategy, members: NodeSet, side: NodeSet) -> bool {
     match strategy {
         Strategy::StaticQuorum(size) => {
             let size = usize::try_from(*size).unwrap_or(usize::MAX);
-            0 < size && members.len() < size.saturating_mul(2) && size <= ours.len()
+            size > 0 && members.len() < size.saturating_mul(2) && ours.len() >= size
         }
         Strategy::KeepMajority => has_majority(members, side),
         Strategy::KeepOldest(seniority, alone) => {

@@ -76,7 +76,7 @@ impl Swim {
                 .take(radix - 1)
         };
         once(1)
-            .chain(strides.take_while(|stride| 1 < *stride))
+            .chain(strides.take_while(|stride| *stride > 1))
             .take(count.div_ceil(radix - 1))
             .map(|stride| line(stride).copied().collect())
             .collect()
@@ -282,7 +282,7 @@ impl Swim {
             }
             return; // A duplicate, or a request for a probe that has already ended.
         }
-        if RELAYS_MAX <= relays.len() && !relays.contains_key(&from) {
+        if relays.len() >= RELAYS_MAX && !relays.contains_key(&from) {
             relays.clear(); // This is as safe as a restart, and most entries are stale by now.
         }
         relays.insert(from, Relay::open(number, target));
@@ -350,8 +350,9 @@ impl Swim {
             return;
         }
         let probe = &state.volatile.probe;
-        let is_awaited =
-            (probe.as_ref()).is_some_and(|probe| (probe.target, probe.number) == (target, number));
+        let is_awaited = probe
+            .as_ref()
+            .is_some_and(|probe| (probe.target, probe.number) == (target, number));
         if !is_awaited {
             // The answer is late or a duplicate. Its states are old, and the next ping will fetch
             // current ones. Ignoring them bounds the time during which an answer can have any

@@ -119,7 +119,8 @@ impl Swim {
             return; // No incarnation is greater.
         };
         state.durable.next = incarnation.saturating_add(1);
-        (state.volatile.view).insert(self.me, MemberState::alive(incarnation));
+        let alive = MemberState::alive(incarnation);
+        state.volatile.view.insert(self.me, alive);
         // Lifeguard §III.A: a suspected member may be slow.
         self.lower_health(&mut state.volatile);
         out.emit(Event::Refuted {
@@ -284,7 +285,9 @@ impl Swim {
         volatile: &Volatile,
         to: NodeId,
     ) -> impl Iterator<Item = NodeId> + use<> {
-        let mut updates: alloc::vec::Vec<(u32, NodeId)> = (volatile.updates.iter())
+        let mut updates: alloc::vec::Vec<(u32, NodeId)> = volatile
+            .updates
+            .iter()
             .filter(|(node, _)| **node != to)
             .map(|(node, left)| (u32::MAX - left, *node))
             .collect();

@@ -52,7 +52,8 @@ impl Cap {
         let skips_query = is_blind || is_known;
         let number = state.volatile.next;
         state.volatile.next += 1;
-        (state.volatile.pending).insert(number, Pending { epoch, ..pending });
+        let pending = Pending { epoch, ..pending };
+        state.volatile.pending.insert(number, pending);
         if leads && skips_query {
             self.end_query(state, number, out);
         } else {

@@ -32,7 +32,12 @@ impl Causal {
     /// The updates that all members are known to have delivered.
     pub(super) fn stable(&self, durable: &Durable) -> Vector {
         let count = |origin| {
-            let known = |member| (durable.known.get(&member)).map_or(0, |clock| clock.get(origin));
+            let known = |member| {
+                durable
+                    .known
+                    .get(&member)
+                    .map_or(0, |clock| clock.get(origin))
+            };
             let counts = self.others().iter().map(known);
             counts.fold(durable.clock.get(origin), u64::min)
         };

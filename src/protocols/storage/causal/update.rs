@@ -32,8 +32,8 @@ pub struct Version {
 
 /// The version of a key, as it is broadcast.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Update {
-    /// The key that is read or written.
     pub key: String,
     /// The key's new value, with its origin and its vector clock.
     pub version: Version,
@@ -80,7 +80,10 @@ impl Version {
         // VT(p_j)[k] + 1 for k = i, and VT(m)[k] <= VT(p_j)[k] for all others.
         let dot = self.dot();
         clock.get(dot.node).checked_add(1) == Some(dot.counter)
-            && (self.stamp.iter()).all(|(node, count)| node == dot.node || count <= clock.get(node))
+            && self
+                .stamp
+                .iter()
+                .all(|(node, count)| node == dot.node || count <= clock.get(node))
     }
 }
 
@@ -99,5 +102,7 @@ impl Update {
 
 /// True if the vector counts only updates of members, within [`COUNT_MAX`].
 pub(super) fn is_counted(vector: &Vector, members: NodeSet) -> bool {
-    (vector.iter()).all(|(node, count)| members.contains(node) && count <= COUNT_MAX)
+    vector
+        .iter()
+        .all(|(node, count)| members.contains(node) && count <= COUNT_MAX)
 }

@@ -50,10 +50,10 @@ pub enum Round {
 
 /// A call whose proposed change is waiting for the next step to be chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct PendingChange {
     /// The call to answer once the next step is chosen.
     pub call_id: CallId,
-    /// The proposed change of the ring.
     pub proposal: Proposal,
     /// True once this node has proposed the change in phase 2. Until then, a chosen step that
     /// equals the change may be an old one that this node has only just learned.

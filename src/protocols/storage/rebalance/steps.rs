@@ -50,8 +50,9 @@ impl Rebalance {
 
     /// The nodes from which no poll has arrived for too long.
     fn unreachable(&self, state: &State<Self>) -> NodeSet {
-        let is_too_many = |missed: u32| self.missed_polls_max.is_some_and(|max| max < missed);
-        (state.volatile.missed_polls.iter())
+        let is_too_many = |missed: u32| self.missed_polls_max.is_some_and(|max| missed > max);
+        let missed_polls = state.volatile.missed_polls.iter();
+        missed_polls
             .filter(|(_, missed)| is_too_many(**missed))
             .map(|(node, _)| *node)
             .collect()

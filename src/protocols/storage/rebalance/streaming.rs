@@ -172,7 +172,8 @@ impl Rebalance {
         // Take one key more than a chunk examines, to find out whether any follow.
         let with_cells = cells.range(range()).take(keys_max + 1);
         let with_promises = promises.range(range()).take(keys_max + 1);
-        let keys: BTreeSet<&Key> = (with_cells.map(|(key, _)| key))
+        let keys: BTreeSet<&Key> = with_cells
+            .map(|(key, _)| key)
             .chain(with_promises.map(|(key, _)| key))
             .collect();
         let sized = keys.into_iter().map(|key| {

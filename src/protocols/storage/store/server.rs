@@ -261,7 +261,12 @@ impl Server {
             serial: last,
             answer,
             ..
-        } = (state.volatile.slots.get(&(from, slot)).cloned()).unwrap_or_default();
+        } = state
+            .volatile
+            .slots
+            .get(&(from, slot))
+            .cloned()
+            .unwrap_or_default();
         if last.checked_add(1) == Some(serial) && self.leader(state) == Some(self.0.me) {
             catch_up(&state.durable, from, &call, out);
             let taken = SlotCall {

@@ -40,8 +40,8 @@ pub struct Work {
 
 /// A call without its key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Request {
-    /// Identifies the call.
     pub call_id: CallId,
     /// The operation to perform on the key.
     pub action: Action,
@@ -49,6 +49,7 @@ pub struct Request {
 
 /// Actions on a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Action {
     /// Reads the key's value.
     Get,
@@ -58,14 +59,11 @@ pub enum Action {
     CompareAndSwap {
         /// The value that the key must have; `None` requires an absent key.
         expected: Option<String>,
-        /// The new value.
         new: String,
     },
     /// Executes a command at most once.
     Once {
-        /// Request id of the command.
         request_id: RequestId,
-        /// The command to execute.
         operation: Operation,
     },
     /// Executes a command that is not retried.

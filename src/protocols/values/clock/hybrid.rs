@@ -117,7 +117,7 @@ impl Hybrid {
         drift_max: u64,
     ) -> Result<HybridTime, Refusal> {
         let ahead = sent.physical.saturating_sub(now);
-        if drift_max < ahead {
+        if ahead > drift_max {
             return Err(Refusal::Drift { ahead });
         }
         // Fig. 5 of the paper, receive event. The counter continues from the later of the two

@@ -122,9 +122,9 @@ impl<'a> Execution<'a> {
             // send the batch again through the log.
             return verdicts;
         }
-        let has_backlog = 0 < self.keyspace.backlog().keys;
+        let has_backlog = self.keyspace.backlog().keys > 0;
         for steps in batch.transactions.iter() {
-            if self.limits.batch_cost_max <= self.cost || !batch.is_logged && writes(steps) {
+            if self.cost >= self.limits.batch_cost_max || !batch.is_logged && writes(steps) {
                 break;
             }
             if has_backlog {
@@ -173,7 +173,7 @@ impl<'a> Execution<'a> {
     }
 
     fn set_backlog(&mut self, keys: u64) {
-        let backlog = (0 < keys).then(|| encode(&[self.now, keys]));
+        let backlog = (keys > 0).then(|| encode(&[self.now, keys]));
         self.set_row(&Table::Backlog.row(&[]), backlog);
     }
 
@@ -193,14 +193,14 @@ impl<'a> Execution<'a> {
                 ceiling,
             ),
         };
-        let may_exceed = bytes_max < bytes.saturating_add(growth);
+        let may_exceed = bytes.saturating_add(growth) > bytes_max;
         // Keep a copy for the rollback only if one may be needed, because a shared copy makes the
         // next write slow. A single step can fail after writing only by exceeding the quota.
-        let before = (1 < steps.len() || may_exceed).then(|| self.keyspace.clone());
+        let before = (steps.len() > 1 || may_exceed).then(|| self.keyspace.clone());
         let mut result = work(self);
         // If the quota was lowered below the size of the data, writes that do not grow the data are
         // still allowed.
-        let is_over = bytes.max(bytes_max) < self.keyspace.data_bytes();
+        let is_over = self.keyspace.data_bytes() > bytes.max(bytes_max);
         if result.is_ok() && is_over {
             result = Err(Abort::OverQuota);
         }
@@ -241,7 +241,7 @@ impl<'a> Execution<'a> {
             Action::TimeToLive => until(self.now),
             Action::Deadline => until(0),
             Action::Count => number(keyspace.count()),
-            Action::Set { value: new, .. } if self.limits.value_bytes_max < new.len() => {
+            Action::Set { value: new, .. } if new.len() > self.limits.value_bytes_max => {
                 Outcome::TooLong
             }
             Action::Set {
@@ -265,7 +265,7 @@ impl<'a> Execution<'a> {
             Action::Append(more) => {
                 let new = [&*old.unwrap_or_default(), more].concat();
                 self.cost += new.len() / 64;
-                if self.limits.value_bytes_max < new.len() {
+                if new.len() > self.limits.value_bytes_max {
                     return Ok(Outcome::TooLong);
                 }
                 let deadline = keyspace.stored_deadline(key);
@@ -397,8 +397,8 @@ impl<'a> Execution<'a> {
         let older = Table::ByStamp.row(&[])..Table::ByStamp.row(&latest.to_be_bytes());
         while let Some(oldest) = self.keyspace.first_row(older.clone())
             && let Some((watch, key)) = split_number(&oldest[2..])
-            && (self.limits.watches_max <= latest - watch
-                || self.limits.watch_bytes_max < self.keyspace.rows.totals().watch_bytes)
+            && (latest - watch >= self.limits.watches_max
+                || self.keyspace.rows.totals().watch_bytes > self.limits.watch_bytes_max)
         {
             self.change_mark(STAMP, key, Some(watch), None);
         }
@@ -406,7 +406,7 @@ impl<'a> Execution<'a> {
     }
 
     fn latest_watch(&self, key: &[u8]) -> Option<u64> {
-        let has_any = 0 < self.keyspace.watches();
+        let has_any = self.keyspace.watches() > 0;
         has_any.then(|| self.keyspace.rows.number(&Table::Stamps.row(key)))?
     }
 

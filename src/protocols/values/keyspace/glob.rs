@@ -9,7 +9,7 @@ pub(super) fn spend(work: usize, cost: &mut usize, limits: &Limits) -> Result<()
     *cost += work;
     // A transaction begins only while the cost is below `batch_cost_max`. So above this sum, the
     // transaction alone has cost more than `transaction_cost_max`.
-    if limits.transaction_cost_max + limits.batch_cost_max < *cost {
+    if *cost > limits.transaction_cost_max + limits.batch_cost_max {
         return Err(Abort::TooLarge);
     }
     Ok(())

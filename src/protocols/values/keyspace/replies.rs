@@ -52,7 +52,7 @@ impl Keyspace {
         }
         let now = record.moment;
         sessions.record(client, record, clients_max);
-        while 0 < self.rows.totals().reply_bytes
+        while self.rows.totals().reply_bytes > 0
             && let Some(oldest) = self.first_row(Table::Replies.rows_from(&[]))
             && let Some((moment, client)) = split_number(&oldest[2..])
         {

@@ -227,7 +227,7 @@ impl Rows {
                 Some(packed) => page.extend(packed),
                 None => drop(entries.insert(row.into(), value.to_bytes())),
             }
-            if packing.page_bytes_max / 2 < page.len() {
+            if page.len() > packing.page_bytes_max / 2 {
                 entries.insert(page_name(row), Bytes::from(&page));
                 page.clear();
             }
@@ -290,7 +290,9 @@ impl Rows {
             let next_loose = loose.peek().map(|(row, _)| &row[..]);
             match packed.next_if(|(row, _)| next_loose.is_none_or(|other| *row < other)) {
                 Some((row, value)) => Some((row, Value::Packed(value))),
-                None => (loose.next()).map(|(row, value)| (&row[..], Value::Loose(value))),
+                None => loose
+                    .next()
+                    .map(|(row, value)| (&row[..], Value::Loose(value))),
             }
         })
     }
@@ -344,7 +346,7 @@ impl Rows {
             self.entries.remove(&joined);
         }
         let mut rest = &page[..];
-        if packing.page_bytes_max < page.len() {
+        if page.len() > packing.page_bytes_max {
             let ends = unpack(&page).scan(0, |end, (row, value)| {
                 *end += packed_len((row, value));
                 Some((row, *end))

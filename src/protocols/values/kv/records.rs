@@ -189,7 +189,7 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
     /// most `clients_max` records are left.
     pub fn record(&mut self, client: C, record: Record<R>, clients_max: usize) {
         self.insert(client, record);
-        while clients_max < self.len()
+        while self.len() > clients_max
             && let Some(((oldest, _), ())) = self.by_moment.first()
         {
             let oldest = *oldest;

@@ -63,7 +63,7 @@ impl Growth {
     pub(super) fn shrink(&mut self, has_leader: bool, out: &mut Outbox<Server>) {
         if has_leader && !self.is_extended {
             self.doublings = 0;
-        } else if 0 < self.doublings {
+        } else if self.doublings > 0 {
             out.set_timer(Timer::Shrink);
         }
     }

@@ -45,7 +45,8 @@ impl Server {
         // return with a long timeout.
         let was_asking = !state.volatile.pre_votes.is_empty();
         if !was_asking && (self.leader(state).is_some() || state.durable.vote.is_some()) {
-            (state.volatile.growth).double(self.0.election_doublings_max, out);
+            let growth = &mut state.volatile.growth;
+            growth.double(self.0.election_doublings_max, out);
         }
         self.run(state, out, Store::step_down);
         out.set_timer(Timer::Election);
@@ -148,7 +149,8 @@ impl Server {
             state.volatile.heard = NodeSet::EMPTY;
             out.set_timer(Timer::QuorumCheck);
         } else {
-            (state.volatile.growth).double(self.0.election_doublings_max, out);
+            let growth = &mut state.volatile.growth;
+            growth.double(self.0.election_doublings_max, out);
             self.run(state, out, Store::step_down);
         }
     }
