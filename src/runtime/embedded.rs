@@ -105,7 +105,10 @@ impl Options {
 
     /// Checks the members and their keys, and returns the address to bind.
     fn validate(&self) -> Result<SocketAddr, StartError> {
-        let own = (self.members.get(&self.node)).ok_or(StartError::NotAMember(self.node))?;
+        let own = self
+            .members
+            .get(&self.node)
+            .ok_or(StartError::NotAMember(self.node))?;
         let mut seen = BTreeMap::new();
         for (&node, &address) in &self.members {
             let is_unusable = address.port() == 0 || address.ip().is_unspecified();

@@ -399,7 +399,7 @@ impl Journal {
 
 fn make(directory: &Path) -> Result<Directory, JournalError> {
     let made = make_directory(directory).map_err(Problem::Unusable);
-    (made.and_then(|()| directory::checked_names(directory)))
+    made.and_then(|()| directory::checked_names(directory))
         .and_then(|_| Directory::lock(directory))
         .map_err(fails(directory))
 }
@@ -578,7 +578,8 @@ impl<S: Storage> Journal<S> {
         }
         let end = found.end as u64;
         let tidied = erase(&mut storage, name, found.end, found.torn_bytes);
-        (tidied.and_then(|()| remove_before(&mut storage, first)))
+        tidied
+            .and_then(|()| remove_before(&mut storage, first))
             .map_err(|error| fails(&place.join(name.to_string()))(Problem::Unwritable(error)))?;
         let extent = (end, found.length as u64);
         let mut journal = Self::at(storage, place, identity, last, extent, found.commits);

@@ -341,7 +341,9 @@ impl Caller {
         policy: Policy,
         observer: impl FnMut(&CallerEvent) + Send + 'static,
     ) -> io::Result<Self> {
-        let password = (cluster.password()).map_err(|error| io::Error::other(error.to_string()))?;
+        let password = cluster
+            .password()
+            .map_err(|error| io::Error::other(error.to_string()))?;
         let machine = Service {
             work: RemoteWork,
             me: ME,
@@ -705,7 +707,10 @@ impl Client<'_> {
             until,
             answer,
         };
-        (self.caller.commands.send(call)).map_err(|_| CallError::Stopped)?;
+        self.caller
+            .commands
+            .send(call)
+            .map_err(|_| CallError::Stopped)?;
         response.recv().unwrap_or(Err(CallError::Stopped))
     }
 }

@@ -310,7 +310,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         // The keyspace would refuse all of this batch, but it would record that refusal under the
         // request id, and so repeat it to a client that tries again at another member.
         if let Some(doubt @ Doubt::FarOff { .. }) = guard.doubt()
-            && (batch.transactions.iter()).all(|steps| keyspace.depends_on_time(steps))
+            && batch
+                .transactions
+                .iter()
+                .all(|steps| keyspace.depends_on_time(steps))
         {
             let refusal =
                 format!("BUSY {doubt}; the command depends on time, and was not executed");
@@ -488,7 +491,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let machine = self.event_loop.machine();
         let state = self.state();
         let is_ready = machine.is_ready(state, reachable)
-            || (self.roster())
+            || self
+                .roster()
                 .is_some_and(|it| machine.is_ready_through(state, &it.reachable_from_others()));
         let excluded = self.exclusion().map(|exclusion| exclusion.to_string());
         excluded.or_else(|| (!is_ready).then(|| "too few members answer or none leads".into()))
@@ -836,7 +840,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let settings = self.states().into_iter().chain(counts);
         let lines = settings.map(|(what, value)| format!("{what}:{value}\r\n"));
         let stored = self.stored();
-        let stored_lines = (stored.iter())
+        let stored_lines = stored
+            .iter()
             .map(|Stored { name, count, .. }| format!("stored_{name}:{count}\r\n"))
             .chain([format!("uncollected:{}\r\n", uncollected(&stored))]);
         format!("# {}\r\n", M::NAME) + &lines.chain(stored_lines).collect::<String>()

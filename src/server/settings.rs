@@ -509,7 +509,7 @@ impl Settings {
             data: settings.data.map(|data| directory.join(data)),
             key: settings.key.map(|key| directory.join(key)),
             password: settings.password.map(|password| directory.join(password)),
-            operator_password: (settings.operator_password).map(|file| directory.join(file)),
+            operator_password: settings.operator_password.map(|file| directory.join(file)),
             ..settings
         })
     }

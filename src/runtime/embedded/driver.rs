@@ -121,7 +121,9 @@ impl<M: Machine> Driver<M> {
                 Vec::new()
             };
             let is_backlogged = CALLS_MAX <= self.held.len();
-            (self.shared.is_backlogged).store(is_backlogged, Ordering::Relaxed);
+            self.shared
+                .is_backlogged
+                .store(is_backlogged, Ordering::Relaxed);
             self.event_loop.is_heartbeat = *locked(&self.shared.is_heartbeat);
             let events = self.event_loop.run_batch(now, calls)?;
             self.publish(events);

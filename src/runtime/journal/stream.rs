@@ -60,7 +60,9 @@ impl<R: Read + Seek> Window<R> {
 /// Divides a range into blocks.
 pub(super) fn blocks(range: Range<usize>) -> impl DoubleEndedIterator<Item = Range<usize>> {
     let end = range.end;
-    (range.step_by(BLOCK_BYTES)).map(move |start| start..end.min(start + BLOCK_BYTES))
+    range
+        .step_by(BLOCK_BYTES)
+        .map(move |start| start..end.min(start + BLOCK_BYTES))
 }
 
 /// A function that receives each block of an encoding. It may modify the block in place.

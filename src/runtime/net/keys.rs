@@ -136,7 +136,9 @@ impl SecretKey {
         let text = read_secret(path)?;
         let malformed = || KeyError::Malformed(path.into());
         let quoted = text.trim().strip_prefix("secret = \"");
-        let digits = (quoted.and_then(|it| it.strip_suffix('"'))).ok_or_else(malformed)?;
+        let digits = quoted
+            .and_then(|it| it.strip_suffix('"'))
+            .ok_or_else(malformed)?;
         let mut seed = Zeroizing::new([0; 32]);
         hex::decode_to_slice(digits, seed.as_mut_slice()).map_err(|_| malformed())?;
         Ok(Self(SigningKey::from_bytes(&seed)))

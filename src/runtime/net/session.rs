@@ -119,7 +119,10 @@ impl Session {
     /// True if the session is established, and the other side acknowledges what it is sent.
     pub(super) fn is_live(&self, now: Duration) -> bool {
         let patience = STALL + 4 * self.connection.rtt();
-        self.is_established && (self.unanswered_since).is_none_or(|since| now < since + patience)
+        self.is_established
+            && self
+                .unanswered_since
+                .is_none_or(|since| now < since + patience)
     }
 
     /// Sends an item after those that were sent before. Returns false if the item is dropped.
@@ -197,7 +200,10 @@ impl Session {
     /// one is harmless, because any network may duplicate a message.
     fn repeat_heartbeat(&mut self, now: Duration) {
         let overdue = REPEAT + self.connection.min_rtt();
-        let is_slow = (self.outgoing.front()).is_some_and(|it| it.queued_at + overdue <= now);
+        let is_slow = self
+            .outgoing
+            .front()
+            .is_some_and(|it| it.queued_at + overdue <= now);
         if is_slow
             && self.repeated_at + REPEAT <= now
             && let Some(heartbeat) = self.heartbeat.clone()
@@ -299,7 +305,9 @@ impl Session {
     /// Reads the next chunk of the earliest unfinished stream. Returns false if nothing has arrived
     /// for it.
     fn read_stream(&mut self) -> Result<bool, Refusal> {
-        self.incoming = (self.incoming).or_else(|| self.connection.streams().accept(Dir::Uni));
+        self.incoming = self
+            .incoming
+            .or_else(|| self.connection.streams().accept(Dir::Uni));
         let Some(id) = self.incoming else {
             return Ok(false);
         };

@@ -181,7 +181,8 @@ impl Sessions {
 
     /// True if there is a session with the member, and the roster has admitted or rejected it.
     pub(super) fn is_judged(&self, node: NodeId) -> bool {
-        (self.current(node)).is_some_and(|it| it.admission.verdict.is_some())
+        self.current(node)
+            .is_some_and(|it| it.admission.verdict.is_some())
     }
 
     /// The number of members with a session that works.
@@ -203,7 +204,10 @@ impl Sessions {
         peer.used_at = now;
         if let Some(handle) = peer.current {
             self.touched.insert(handle);
-            return (self.all.get_mut(&handle)).is_some_and(|session| session.send(now, item));
+            return self
+                .all
+                .get_mut(&handle)
+                .is_some_and(|session| session.send(now, item));
         }
         let has_room = peer.waiting_bytes + item.bytes.len() <= WAITING_BYTES_MAX;
         if has_room {
@@ -257,7 +261,11 @@ impl Sessions {
     /// Handles the timers that are due, and collects the packets to send.
     pub(super) fn poll(&mut self) {
         let now = self.now;
-        if (self.roster.as_mut()).is_some_and(|roster| roster.advance(now)) {
+        if self
+            .roster
+            .as_mut()
+            .is_some_and(|roster| roster.advance(now))
+        {
             self.report();
         }
         if self.next_tending <= now {
@@ -272,7 +280,11 @@ impl Sessions {
         }
         while let Some(handle) = self.touched.pop_first() {
             self.transmit(handle);
-            if (self.all.get(&handle)).is_some_and(|session| session.connection.is_closed()) {
+            if self
+                .all
+                .get(&handle)
+                .is_some_and(|session| session.connection.is_closed())
+            {
                 self.close(handle);
             }
         }
@@ -421,7 +433,10 @@ impl Sessions {
         {
             session.on_answer(self.now);
         }
-        let is_open = (self.all.get(&handle)).is_some_and(|it| !it.connection.is_closed());
+        let is_open = self
+            .all
+            .get(&handle)
+            .is_some_and(|it| !it.connection.is_closed());
         if is_ignored && is_open {
             return Err(Refusal::Forged);
         }
@@ -630,7 +645,9 @@ impl Sessions {
 
     /// True if messages for the member wait for a session, or are stuck in one.
     fn needs_session(&self, node: NodeId) -> bool {
-        (self.peers.get(&node)).is_some_and(|it| it.current.is_some() || !it.waiting.is_empty())
+        self.peers
+            .get(&node)
+            .is_some_and(|it| it.current.is_some() || !it.waiting.is_empty())
     }
 
     /// Collects the packets that a session may send now.
@@ -671,7 +688,9 @@ impl Sessions {
         };
         let node = session.peer;
         let instant = self.epoch + self.now;
-        (session.connection).close(instant, VarInt::from_u32(0), Bytes::new());
+        session
+            .connection
+            .close(instant, VarInt::from_u32(0), Bytes::new());
         self.transmit(handle);
         self.all.remove(&handle);
         let (endpoint, _) = self.endpoint();

@@ -86,7 +86,8 @@ impl Socket for SystemSocket {
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         if self.unread.is_empty() {
             let buffers = &mut [IoSliceMut::new(&mut self.received)];
-            (self.state).recv((&self.socket).into(), buffers, &mut self.meta)?;
+            self.state
+                .recv((&self.socket).into(), buffers, &mut self.meta)?;
             self.unread = 0..self.meta[0].len;
         }
         let start = self.unread.start;

@@ -500,7 +500,10 @@ impl<S: Socket> Transport<S> {
     }
 
     fn log_reachability(&mut self) {
-        let Some(roster) = (self.sessions.roster.as_ref())
+        let Some(roster) = self
+            .sessions
+            .roster
+            .as_ref()
             .filter(|_| self.sessions.is_eager && SILENCE_MAX < self.sessions.now)
         else {
             return;

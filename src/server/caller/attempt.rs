@@ -104,7 +104,7 @@ impl Router {
         if let Some(next) = after.or(self.members.keys().next()) {
             let order = Ordering::Relaxed;
             // An error means that the preference has already changed.
-            let _ = (self.leader).compare_exchange(node.0, next.0, order, order);
+            let _ = self.leader.compare_exchange(node.0, next.0, order, order);
         }
     }
 

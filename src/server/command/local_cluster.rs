@@ -266,7 +266,9 @@ impl LocalCluster {
 
     fn spawn(&mut self, launch: &Launch) -> Result<(), LocalClusterError> {
         let mut command = launch.command();
-        let recording = (self.recordings.as_ref())
+        let recording = self
+            .recordings
+            .as_ref()
             .map(|earlier| self.directory.join(format!("{}.recording", earlier.len())));
         if let Some(recording) = &recording {
             command.arg("--record").arg(recording);

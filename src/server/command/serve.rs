@@ -190,7 +190,7 @@ impl Serving<'_> {
             .configured(cluster, local)
             .map_err(ServeError::Configuration)?;
         let secret = match cluster.network {
-            Network::Hostile => Some((local.secret(cluster)).map_err(ServeError::Configuration)?),
+            Network::Hostile => Some(local.secret(cluster).map_err(ServeError::Configuration)?),
             Network::Trusted => None,
         };
         // Bind all addresses before the journal is opened, so that a node that is started twice by

@@ -59,7 +59,9 @@ impl ClockGuard {
         let now = uptime();
         self.uptime = millis(now);
         for (from, message) in transport.take_notes() {
-            let answer = (self.comparison).on_message(from, message, self.clock, self.uptime);
+            let answer = self
+                .comparison
+                .on_message(from, message, self.clock, self.uptime);
             if let Some(answer) = answer {
                 transport.send_note(from, &answer);
             }
@@ -86,7 +88,9 @@ impl ClockGuard {
 
     fn judge(&mut self) {
         let node = self.node;
-        let verdict = (self.comparison).check(self.clock, self.uptime, self.witnesses);
+        let verdict = self
+            .comparison
+            .check(self.clock, self.uptime, self.witnesses);
         let was_far_off = matches!(self.verdict, Err(Doubt::FarOff { .. }));
         match verdict {
             Err(doubt @ Doubt::FarOff { .. }) if !was_far_off => {
@@ -118,7 +122,8 @@ impl ClockGuard {
 
     /// Whether the readings from `first_round` on confirm the clock.
     pub(crate) fn confirm(&self, first_round: u64) -> Result<(), Doubt> {
-        (self.comparison).confirm(first_round, self.clock, self.uptime, self.witnesses)
+        self.comparison
+            .confirm(first_round, self.clock, self.uptime, self.witnesses)
     }
 
     /// Gives a batch its time. This is the same reading of the clock that is judged, so a step of
@@ -130,6 +135,7 @@ impl ClockGuard {
 
     /// True if the member may accept a message that proposes this timestamp for the log.
     pub(crate) fn admits(&self, proposal: Proposal) -> bool {
-        (self.comparison).admits(proposal, self.clock, self.uptime, self.witnesses)
+        self.comparison
+            .admits(proposal, self.clock, self.uptime, self.witnesses)
     }
 }

@@ -241,7 +241,9 @@ impl Scrape<'_> {
         families.gauges(
             "quorate_stored",
             "Items that the member keeps besides live data, such as tombstones.",
-            (self.stored.iter()).map(|it| gauge(&[("what", it.name)], it.count as u64)),
+            self.stored
+                .iter()
+                .map(|it| gauge(&[("what", it.name)], it.count as u64)),
         );
         families.gauge(
             "quorate_uncollected",

@@ -144,7 +144,8 @@ pub(crate) fn write(path: &Path, entries: &BTreeMap<Bytes, Stored>) -> Result<()
 /// keys.
 pub(crate) fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String, OperatorError> {
     let text = fs::read_to_string(path).map_err(|error| error.to_string());
-    let mut entries = (text.and_then(|text| parse(&text)))
+    let mut entries = text
+        .and_then(|text| parse(&text))
         .map_err(|why| Invalid(format!("cannot import {}: {why}", path.display())))?;
     let count = count(&entries);
     let is_plain = |key: &Bytes, (value, deadline): &Stored| {
@@ -166,7 +167,8 @@ pub(crate) fn import(operator: &mut Operator<'_>, path: &Path) -> Result<String,
             )));
         }
     }
-    let needed: u64 = (entries.iter())
+    let needed: u64 = entries
+        .iter()
         .map(|(key, (value, deadline))| Usage::of_key(key, value, deadline.is_some()))
         .sum();
     if let Some(free) = operator.free_quota()?.filter(|free| *free < needed) {
@@ -436,6 +438,8 @@ fn in_parallel<T: Sync>(
     thread::scope(|scope| {
         let shares = items.chunks(items.len().div_ceil(WORKERS).max(1));
         let workers: Vec<_> = shares.map(|share| scope.spawn(|| run(share))).collect();
-        (workers.into_iter()).try_for_each(|worker| worker.join().expect("a worker does not panic"))
+        workers
+            .into_iter()
+            .try_for_each(|worker| worker.join().expect("a worker does not panic"))
     })
 }

@@ -224,7 +224,9 @@ fn write_member(
     shared: &Settings,
 ) -> Result<PathBuf, InitError> {
     let key = format!("{node}.key");
-    (secret.write(&directory.join(&key))).map_err(InitError::Key)?;
+    secret
+        .write(&directory.join(&key))
+        .map_err(InitError::Key)?;
     let settings = Settings {
         id: Some(node.0),
         data: Some(node.to_string().into()),

@@ -479,8 +479,10 @@ impl<W: Write> Process<W> {
         requester: &Requester,
         reply: Result<Reply, Failure>,
     ) -> Result<(), MaelstromError> {
-        let me =
-            (self.initialized.as_ref()).map_or(requester.node.as_str(), |(names, _)| names.name());
+        let me = self
+            .initialized
+            .as_ref()
+            .map_or(requester.node.as_str(), |(names, _)| names.name());
         let line = match reply {
             Ok(reply) => reply_line(me, requester, reply),
             Err(failure) => error_line(me, requester, &failure),
@@ -494,8 +496,10 @@ impl<W: Write> Process<W> {
 
     /// Logs a problem, with the name that Maelstrom gave to this node.
     fn log(&self, what: &str) {
-        let name =
-            (self.initialized.as_ref()).map_or("uninitialized node", |(names, _)| names.name());
+        let name = self
+            .initialized
+            .as_ref()
+            .map_or("uninitialized node", |(names, _)| names.name());
         tracing::warn!(event = "maelstrom", "{name} {what}");
     }
 }

@@ -674,7 +674,11 @@ impl Connection {
     /// Executes `SET` with options, by repeating a read and a compare-and-swap until no other write
     /// interferes.
     async fn set(&mut self, key: &str, value: &str, options: &[&str]) -> Value {
-        let has = |name: &str| (options.iter()).any(|option| option.eq_ignore_ascii_case(name));
+        let has = |name: &str| {
+            options
+                .iter()
+                .any(|option| option.eq_ignore_ascii_case(name))
+        };
         let absent = has("NX");
         let present = has("XX");
         let get = has("GET");

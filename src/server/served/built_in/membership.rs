@@ -192,7 +192,9 @@ impl Health for Membership {
                 number.to_string()
             },
         );
-        let view: Vec<String> = (swim.view.iter())
+        let view: Vec<String> = swim
+            .view
+            .iter()
             .map(|(node, member_state)| {
                 let status = match member_state.status {
                     Status::Alive => "alive",

@@ -108,7 +108,7 @@ pub fn new_view_bytes_max(sizes: &Sizes, window: u64) -> usize {
     let stable = 1 + NUMBER + DIGEST + NUMBER + sizes.checkpoints * signer;
     let change = NUMBER + stable + NUMBER + window.saturating_mul(certificate) + signer;
     let orders = NUMBER + window.saturating_mul(assignment + SIGNATURE);
-    let changes = NUMBER + (sizes.view_changes).saturating_mul(NODE + change);
+    let changes = NUMBER + sizes.view_changes.saturating_mul(NODE + change);
     1 + NUMBER + changes + orders + signer
 }
 

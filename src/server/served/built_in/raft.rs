@@ -87,7 +87,9 @@ impl Served for Server {
     }
 
     fn timeouts_conflict(&self) -> Option<&'static str> {
-        (self.raft.timeouts_conflict()).or_else(|| self.timeouts.conflict())
+        self.raft
+            .timeouts_conflict()
+            .or_else(|| self.timeouts.conflict())
     }
 
     fn is_heartbeat(message: &Message) -> bool {

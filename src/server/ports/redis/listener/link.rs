@@ -211,7 +211,10 @@ impl Link {
             let outcome = future.as_mut().poll(context);
             if outcome.is_pending() && self.unread_since.is_none() {
                 let mut byte = [0];
-                let unread = (self.slot.stream).poll_peek(context, &mut ReadBuf::new(&mut byte));
+                let unread = self
+                    .slot
+                    .stream
+                    .poll_peek(context, &mut ReadBuf::new(&mut byte));
                 self.unread_since = unread.is_ready().then(Instant::now);
             }
             outcome
