@@ -352,6 +352,9 @@ impl<L: Library> Cluster<L> {
         if types.contains("::ByDebug<") {
             world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
         }
+        if types.contains("::asynchronous::Packet<") {
+            world = world.rests_on("one order of tasks, and clocks that only the glue advances");
+        }
         if L::DIGESTS_INPUTS {
             world = world.rests_on("the digest of the inputs that were not ignored (audited)");
         } else if has_digest {

@@ -6,9 +6,12 @@
 //! type, and for a reliable [`channel`]. Glue that is [`Answering`] replies to clients, so that a
 //! world can require linearizability.
 //!
-//! The core needs no `Clone`, `Eq` or `Hash`. To take a step, the search builds a new core and
-//! replays the inputs that led to the present state. This is affordable because a world of millions
-//! of states has only thousands of distinct steps of single nodes, and each is computed once.
+//! The core needs no `Clone`, `Eq` or `Hash`. To take a step, the search uses a core that it has
+//! kept alive in the present state, or builds a new one and replays the inputs that led there. This
+//! is affordable because a world of millions of states has only thousands of distinct steps of
+//! single nodes, and each is computed once.
+//!
+//! With the feature `tokio`, the module `asynchronous` makes a core of an async library.
 //!
 //! ```
 //! use quorate_foreign::prelude::*;
@@ -54,7 +57,10 @@
 //! world.assert_holds();
 //! ```
 
+mod alive;
 mod answers;
+#[cfg(feature = "tokio")]
+pub mod asynchronous;
 mod bounds;
 mod canonical;
 pub mod channel;
@@ -65,6 +71,8 @@ mod hosted;
 mod library;
 pub mod log;
 mod opaque;
+#[cfg(feature = "tokio")]
+mod panics;
 mod replay;
 pub mod replicas;
 mod states;

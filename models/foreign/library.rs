@@ -48,7 +48,8 @@ impl<T: Debug> PartialEq for ByDebug<T> {
 /// The glue of a library. `self` holds the settings that all nodes share.
 ///
 /// Every method must be deterministic: it may read no clock, and may draw random numbers only from
-/// [`choose`](crate::choose). The [crate's documentation](crate) has an example.
+/// [`choose`](crate::choose). Many cores are alive at once, so they may share no mutable state. The
+/// [crate's documentation](crate) has an example.
 pub trait Library: Sized + Send + Sync + 'static {
     /// One node of the library, with whatever an application keeps beside it.
     type Core;

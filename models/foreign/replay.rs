@@ -1,5 +1,5 @@
 //! Takes a step of a *core*, which is one node of a third-party library. A core cannot be cloned,
-//! so it is built anew for each step, and all its earlier inputs are replayed.
+//! so unless one in the right state is still alive, it is built anew and its inputs are replayed.
 
 use std::any::Any;
 use std::fmt;
@@ -65,11 +65,28 @@ pub(crate) enum Outcome {
     Failed(String),
 }
 
+/// A core without its type.
+pub(crate) struct Core {
+    value: Box<dyn Any>,
+    /// With `Library::DIGESTS_INPUTS`, the hash of the list of the inputs that it has not ignored.
+    heeded: u128,
+}
+
 /// A library without its types, so that the code that drives it is compiled once.
 pub(crate) trait Replay: Send + Sync {
-    /// Takes `steps`, of which the first is a start. Returns the outcome of the last step, and the
-    /// text of the digest after it.
-    fn replay(&self, id: NodeId, steps: &[&Step]) -> (Outcome, Option<String>);
+    /// Takes `steps` on `core`, which is `None` before a start and after an unfinished step.
+    /// Returns the outcome of the last step, and the text of the digest after it.
+    fn resume(
+        &self,
+        id: NodeId,
+        core: &mut Option<Core>,
+        steps: &[&Step],
+    ) -> (Outcome, Option<String>);
+
+    /// As [`Replay::resume`] on a new core, so the first step is a start.
+    fn replay(&self, id: NodeId, steps: &[&Step]) -> (Outcome, Option<String>) {
+        self.resume(id, &mut None, steps)
+    }
 }
 
 /// A library with the bugs that a world seeds into it.
@@ -110,7 +127,12 @@ impl<L: Library> Seeded<L> {
         Ok(core)
     }
 
-    fn run(&self, id: NodeId, steps: &[&Step]) -> Fallible<(Effect, Option<String>)> {
+    fn run(
+        &self,
+        id: NodeId,
+        core: Option<Core>,
+        steps: &[&Step],
+    ) -> Fallible<(Effect, Option<String>, Core)> {
         let mut io = Io {
             id,
             nodes: self.nodes,
@@ -118,8 +140,8 @@ impl<L: Library> Seeded<L> {
             outputs: Vec::new(),
             ignores_input: false,
         };
-        let mut core = None;
-        let mut heeded = 0;
+        let mut heeded = core.as_ref().map_or(0, |it| it.heeded);
+        let mut core = core.map(|it| *it.value.downcast().expect("the core is of this library"));
         for step in steps {
             io.outputs.clear();
             io.ignores_input = false;
@@ -145,7 +167,8 @@ impl<L: Library> Seeded<L> {
             durable: self.library.durable(&core).map(Opaque::new),
             digest: digest.as_ref().map(fingerprint),
         };
-        Ok((effect, digest))
+        let value = Box::new(core);
+        Ok((effect, digest, Core { value, heeded }))
     }
 
     /// The glue's own digest, or else the ready-made one. `heeded` is the hash of the list of the
@@ -182,9 +205,17 @@ impl<L: Library> Seeded<L> {
 }
 
 impl<L: Library> Replay for Seeded<L> {
-    fn replay(&self, id: NodeId, steps: &[&Step]) -> (Outcome, Option<String>) {
-        match catch_unwind(AssertUnwindSafe(|| self.run(id, steps))) {
-            Ok(Ok((effect, digest))) => (Outcome::Finished(effect), digest),
+    fn resume(
+        &self,
+        id: NodeId,
+        core: &mut Option<Core>,
+        steps: &[&Step],
+    ) -> (Outcome, Option<String>) {
+        match catch_unwind(AssertUnwindSafe(|| self.run(id, core.take(), steps))) {
+            Ok(Ok((effect, digest, after))) => {
+                *core = Some(after);
+                (Outcome::Finished(effect), digest)
+            }
             Ok(Err(error)) => (
                 Outcome::Failed(format!("the glue returns an error: {error}")),
                 None,

@@ -1,8 +1,10 @@
 //! The known states of one *core*, which is one node of a third-party library.
 //!
-//! A core cannot be cloned, so a state is reached by replaying a *list* of inputs. States are
-//! identified by their *digest*, a text that the user computes from the core. The *audit* in this
-//! module tests that the core is deterministic, and that the digest omits nothing that matters.
+//! A core cannot be cloned, so a state is reached by a *list* of inputs. A step is taken on a core
+//! that has had exactly that list and is still [alive](crate::alive), or else on a new core that
+//! replays the list. States are identified by their *digest*, a text that the user computes from
+//! the core. The *audit* in this module tests that the core is deterministic, and that the digest
+//! omits nothing that matters. A step uses its core up, so each repetition has another core.
 //!
 //! The first list of inputs that reaches a state defines the state. If the digest is complete,
 //! every other list that reaches the state behaves like the first. The search takes each step only
@@ -14,7 +16,7 @@
 //!   again after the new list. Early in the search all those steps are repeated. Later only one is,
 //!   chosen in rotation.
 //!
-//! Early in the search, the audit also replays each new step many times, repeats a step that
+//! Early in the search, the audit also repeats each new step many times, repeats a step that
 //! returns to its own state, and extends other lists by several known steps in a row.
 
 use std::collections::{HashMap, VecDeque};
@@ -23,6 +25,7 @@ use std::sync::Arc;
 use quorate_checker::error::{CheckError, Rule};
 use quorate_machine::NodeId;
 
+use crate::alive::Alive;
 use crate::opaque::fingerprint;
 use crate::replay::{Cause, Effect, Outcome, Replay, Step};
 
@@ -36,8 +39,8 @@ const DETOUR_MAX: usize = 6;
 /// The number of times that a list is replayed to distinguish a nondeterministic core from an
 /// incomplete digest.
 const REPEATS: usize = 20;
-/// A node's first steps, up to this number, are audited more thoroughly: each is replayed
-/// [`REPEATS`] times, and its list is extended by further known steps. One replay would not be
+/// A node's first steps, up to this number, are audited more thoroughly: each is repeated
+/// [`REPEATS`] times, and its list is extended by further known steps. One would not be
 /// enough, since a small hash map often iterates in the same order twice by chance.
 const EARLY_STEPS: usize = 64;
 /// The most known steps that one call of `follow` takes.
@@ -48,8 +51,8 @@ const LAPS: usize = 32;
 /// timers and once to other inputs. Timers count separately because ignored messages would use up a
 /// common allowance.
 const LOOPS: usize = 16;
-/// The maximum length of a list of inputs. Each step replays all earlier inputs, so the cost of a
-/// list grows with the square of its length.
+/// The maximum length of a list of inputs. A step may replay all earlier inputs, so the cost of a
+/// list can grow with the square of its length.
 const INPUTS_MAX: usize = 2_000;
 
 /// Identifies a state of a core.
@@ -67,17 +70,24 @@ pub(crate) fn successor(from: Key, step: &Step, effect: &Effect) -> Key {
 
 /// A list of inputs. Lists share their beginnings.
 #[derive(Clone, Default)]
-struct Inputs(Option<Arc<(Inputs, Step)>>);
+struct Inputs {
+    /// The list without its last step, and that step. `None` for the empty list.
+    split: Option<Arc<(Inputs, Step)>>,
+    hash: u128,
+}
 
 impl Inputs {
     fn then(&self, step: &Step) -> Self {
-        Self(Some(Arc::new((self.clone(), step.clone()))))
+        Self {
+            split: Some(Arc::new((self.clone(), step.clone()))),
+            hash: fingerprint(&(self.hash, step)),
+        }
     }
 
     fn steps(&self) -> Vec<&Step> {
         let mut steps = Vec::new();
         let mut rest = self;
-        while let Some((earlier, last)) = rest.0.as_deref() {
+        while let Some((earlier, last)) = rest.split.as_deref() {
             steps.push(last);
             rest = earlier;
         }
@@ -100,6 +110,7 @@ pub(crate) struct States {
     library: Arc<dyn Replay>,
     id: NodeId,
     known: HashMap<Key, State>,
+    alive: Alive,
     /// True if the world has declared that its verdict depends on a digest. Otherwise the library
     /// must not return one.
     has_digest: bool,
@@ -120,6 +131,7 @@ impl States {
             library,
             id,
             known,
+            alive: Alive::new(),
             has_digest,
             audits: 0,
             steps: 0,
@@ -147,11 +159,13 @@ impl States {
     }
 
     fn take_new(&mut self, from: Key, step: &Step) -> Result<Outcome, CheckError> {
+        #[cfg(feature = "tokio")]
+        crate::panics::watch();
+        let inputs = self.known[&from].first.then(step);
+        let outcome = self.run(&inputs);
         let state = self.known.get_mut(&from).expect("the caller has found it");
-        let inputs = state.first.then(step);
-        // Without a second list, the first is replayed once more, which tests determinism.
+        // Without a second list, the first is run once more, which tests determinism.
         let second = state.second.as_ref().unwrap_or(&state.first).clone();
-        let (outcome, _) = self.library.replay(self.id, &inputs.steps());
         let index = state.taken.len();
         state.taken.push((step.clone(), outcome.clone()));
         self.check_limits(&inputs, step, &outcome)?;
@@ -167,12 +181,34 @@ impl States {
             for _ in 0..REPEATS {
                 self.retake(from, &self.known[&from].first, index)?;
             }
+            // Cores that share state, such as a thread-local clock, disturb each other while they
+            // are alive. A replay is not interrupted, so it then has another outcome.
+            let (replayed, _) = self.library.replay(self.id, &inputs.steps());
+            if replayed != outcome {
+                return Err(self.explain([(&inputs, &outcome), (&inputs, &replayed)]));
+            }
             self.follow(to, second.then(step))?;
         }
         if to == from {
             self.repeat_loop(from, inputs, index)?;
         }
         Ok(outcome)
+    }
+
+    /// Returns the outcome of the last of `inputs`, and keeps the core alive.
+    fn run(&self, inputs: &Inputs) -> Outcome {
+        let (earlier, last) = inputs.split.as_deref().expect("there is at least a start");
+        let mut core = self.alive.take(earlier.hash);
+        let steps = if core.is_some() {
+            vec![last]
+        } else {
+            inputs.steps()
+        };
+        let (outcome, _) = self.library.resume(self.id, &mut core, &steps);
+        if let Some(core) = core {
+            self.alive.keep(inputs.hash, core);
+        }
+        outcome
     }
 
     /// Returns an error if a step exceeds a limit of the search, such as the number of draws. The
@@ -269,7 +305,7 @@ impl States {
         let state = &self.known[&key];
         let (step, expected) = &state.taken[index];
         let inputs = other.then(step);
-        let (found, _) = self.library.replay(self.id, &inputs.steps());
+        let found = self.run(&inputs);
         if found != *expected {
             return Err(self.explain([(&state.first.then(step), expected), (&inputs, &found)]));
         }
@@ -310,7 +346,8 @@ impl States {
                 let evidence = format!(
                     "the core of {id} is not deterministic. The inputs{list}\n  lead once to \
                      {outcome:?}\n  and once to {other:?}.\nGive the library a generator that \
-                     has a fixed seed or calls `choose`, and sort what you take from a hash map."
+                     has a fixed seed or calls `choose`, sort what you take from a hash map, and \
+                     keep no state in static or thread-local variables."
                 );
                 return CheckError::Broken {
                     rule: Rule::Deterministic,

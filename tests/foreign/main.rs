@@ -3,6 +3,7 @@
 mod answers;
 mod hosting;
 mod ignored_inputs;
+mod living_cores;
 mod methods;
 mod reliable_channel;
 mod replicated_data;

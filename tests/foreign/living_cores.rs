@@ -1,0 +1,88 @@
+//! Cores that stay alive between steps.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use quorate_checker::error::Rule;
+use quorate_foreign::prelude::*;
+
+thread_local! {
+    static SHARED: Cell<u8> = const { Cell::new(0) };
+}
+
+/// Counts calls in a core that is not `Send`.
+#[derive(Default)]
+struct Counter {
+    /// A mistake: the count is in a thread-local variable, which each start resets.
+    shares_count: bool,
+    starts: Arc<AtomicUsize>,
+}
+
+impl Library for Counter {
+    type Core = Rc<u8>;
+    type Call = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    type View = u8;
+
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Rc<u8>> {
+        self.starts.fetch_add(1, Ordering::Relaxed);
+        SHARED.set(0);
+        Ok(Rc::new(0))
+    }
+
+    fn step(&self, core: &mut Rc<u8>, _: Input<Self>, _: &mut Io<Self>) -> Fallible {
+        let before = if self.shares_count {
+            SHARED.get()
+        } else {
+            **core
+        };
+        SHARED.set(before + 1);
+        *core = Rc::new(before + 1);
+        Ok(())
+    }
+
+    fn view(&self, core: &Rc<u8>) -> u8 {
+        **core
+    }
+}
+
+fn world(glue: Counter) -> LibraryWorld<Counter> {
+    Cluster::new(1, glue)
+        .client([(); 200])
+        .world("test")
+        .sometimes("all are counted", |state| {
+            views(state).all(|(_, it)| *it == 200)
+        })
+}
+
+/// If each run of a step began with a new core, the audits would need over 1,600 starts.
+#[test]
+fn a_chain_of_steps_needs_fewer_starts_than_steps() {
+    let starts = Arc::new(AtomicUsize::new(0));
+    let glue = Counter {
+        starts: Arc::clone(&starts),
+        ..Counter::default()
+    };
+    world(glue).assert_holds();
+    let starts = starts.load(Ordering::Relaxed);
+    assert!(starts < 200, "{starts} starts");
+}
+
+#[test]
+fn cores_that_share_state_are_not_deterministic() {
+    let glue = Counter {
+        shares_count: true,
+        ..Counter::default()
+    };
+    match world(glue).report() {
+        Err(CheckError::Broken { rule, evidence }) => {
+            assert_eq!(rule, Rule::Deterministic);
+            assert!(evidence.contains("thread-local"), "{evidence}");
+        }
+        other => panic!("expected a broken rule, got {other:?}"),
+    }
+}
