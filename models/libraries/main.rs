@@ -1,13 +1,16 @@
 //! Published crates under quorate's checker: `cargo run -- list`, `check` and `trace`.
 
+#[cfg(test)]
+#[path = "../../tests/foreign/asynchronous.rs"]
+mod asynchronous;
 mod automerge;
 mod common;
 mod crdts;
 mod foca;
 mod noraft;
 mod omnipaxos;
+mod openraft;
 mod raft;
-mod raftbare;
 mod renet;
 #[cfg(test)]
 #[path = "../../tests/foreign/libraries.rs"]
@@ -21,7 +24,7 @@ fn registry() -> [Suite; 8] {
     [
         raft::checks(),
         noraft::checks(),
-        raftbare::checks(),
+        openraft::checks(),
         omnipaxos::checks(),
         foca::checks(),
         crdts::checks(),

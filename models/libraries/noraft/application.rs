@@ -1,13 +1,10 @@
 //! The duties that `noraft` leaves to every application: the disk, the contents of commands, and
 //! snapshots. Nothing here depends on quorate.
-//!
-//! This file is also compiled against `raftbare`, the predecessor of `noraft`, so the parent module
-//! supplies the crate as `library`, and the function `receive`.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use super::library::{
+use noraft::{
     Action, ClusterConfig, Log, LogEntries, LogEntry, LogPosition, Message, Node, NodeId, Term,
 };
 
@@ -88,7 +85,7 @@ impl Host {
     pub(crate) fn receive(&mut self, body: Body) -> Result<(), Box<dyn Error>> {
         match body {
             Body::Raft(message, mut commands) => {
-                super::receive(&mut self.node, message)?;
+                self.node.handle_message(&message)?;
                 commands.retain(|position, _| self.node.log().entries().contains(*position));
                 self.durable.commands.extend(commands);
             }

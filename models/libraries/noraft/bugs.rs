@@ -1,4 +1,4 @@
-//! The bugs that are seeded into the application of `noraft` and of `raftbare`.
+//! The bugs that are seeded into the application of `noraft`.
 
 use quorate_foreign::prelude::*;
 

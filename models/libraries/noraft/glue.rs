@@ -1,10 +1,10 @@
-//! Adapts `noraft` and `raftbare` to the checker. Neither library has linearizable reads.
+//! Adapts `noraft` to the checker. The library has no linearizable reads.
 
+use noraft::Message;
 use quorate_foreign::log::{Call, Entry, View};
 use quorate_foreign::prelude::*;
 
 use super::application::{Body, Durable, Host};
-use super::library::Message;
 use crate::common::{Timer, set_timer_of_role};
 
 pub(crate) struct Glue {

@@ -4,7 +4,6 @@ mod application;
 mod bugs;
 mod glue;
 
-use noraft as library;
 use quorate_foreign::checker::check::Suite;
 use quorate_foreign::log::Call::{Add, Compact, Remove, Write};
 use quorate_foreign::prelude::*;
@@ -13,10 +12,6 @@ use crate::common::*;
 use glue::Glue;
 
 const THREE: Glue = Glue { voters: 3 };
-
-fn receive(node: &mut library::Node, message: library::Message) -> Result<(), library::Error> {
-    node.handle_message(&message)
-}
 
 fn two_elections() -> Cluster<Glue> {
     elections(THREE, 2).timer_budget(pattern!(Timer::Heartbeat), 0)
