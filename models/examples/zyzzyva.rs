@@ -132,7 +132,9 @@ fn attested<T: Data>(signed: &BTreeSet<Signed<T>>, count: usize) -> Option<&T> {
 /// The signatures in `signed` of this statement.
 fn matching<T: Data>(signed: &BTreeSet<Signed<T>>, statement: &T) -> BTreeSet<Signed<T>> {
     let equal = signed.iter().filter(|it| it.value == *statement);
-    equal.cloned().collect()
+    // A Byzantine node can sign one statement in many ways, and must still count only once.
+    let by_signer: BTreeMap<NodeId, &Signed<T>> = equal.map(|it| (it.by, it)).collect();
+    by_signer.into_values().cloned().collect()
 }
 
 fn enter(node: &mut Node<Zyzzyva>, view: u32) {

@@ -15,7 +15,7 @@ state! {
     #[derive(Copy)]
     struct Vault { round: u8, needs: usize, counts: Counts }
     #[derive(Copy)]
-    enum Counts { Signers, SignersOfAnyRound, Signatures }
+    enum Counts { Signers, SignersOfAnyRound, Signatures, DistinctSignatures }
     struct Approve { round: u8 }
     struct Deny { round: u8 }
     struct Minutes(Option<Signed<Approve>>);
@@ -70,6 +70,7 @@ impl Protocol for Vault {
                     approvals.iter().map(|it| it.by).collect::<NodeSet>().len()
                 }
                 Counts::Signatures => current.count(),
+                Counts::DistinctSignatures => current.collect::<BTreeSet<_>>().len(),
             };
             node.volatile.is_open |= count >= self.needs;
         }
@@ -122,6 +123,19 @@ fn a_certificate_is_assembled_from_an_own_a_plain_and_a_nested_signature() {
 fn a_received_signature_is_used_even_outside_the_domains() {
     assert!(opens(0, 2, Counts::Signers, domains().values([1_u8])));
     assert!(!opens(0, 3, Counts::Signers, domains().values([1_u8])));
+}
+
+#[test]
+fn one_statement_is_signed_in_several_ways() {
+    let twice = || domains().signatures_per_statement(2);
+    assert!(opens(1, 2, Counts::DistinctSignatures, twice()));
+    assert!(!opens(1, 2, Counts::Signers, twice()));
+    let world = vault(4, 1, 2, Counts::DistinctSignatures).byzantine_from(N3, domains());
+    let premises = check(world).unwrap().premises.concat();
+    assert!(
+        premises.contains("sign a statement in one way"),
+        "{premises}"
+    );
 }
 
 #[test]

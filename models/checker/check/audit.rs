@@ -87,6 +87,13 @@ pub(super) fn premises(
             "recoveries follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
         );
     }
+    let is_eventual = |it: &Property| it.kind == Kind::Eventually;
+    if world.has_chosen() && world.properties().iter().any(is_eventual) {
+        premises.push(
+            "in a fair run, an outcome of `choose` that changes nothing is not repeated forever"
+                .to_owned(),
+        );
+    }
     if world.bounds_timers {
         premises.push("the bound of `timers_fire_if`".to_owned());
     }

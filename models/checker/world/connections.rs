@@ -54,7 +54,7 @@ impl AnyWorld {
         self.is_notice(envelope) && !state.network.iter().any(is_earlier)
     }
 
-    /// All nodes but the Byzantine ones, which have no connections.
+    /// All nodes but the Byzantine ones, whose messages are never queued.
     pub(crate) fn correct_nodes(&self) -> NodeSet {
         NodeSet::first(self.len()).difference(self.faults.byzantine)
     }

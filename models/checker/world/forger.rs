@@ -67,6 +67,13 @@ impl<P: Protocol> WorldOf<P> {
         let nodes = nodes.into();
         let all = NodeSet::first(self.len());
         match Derived::new(nodes, all, domains) {
+            Ok(forger) if forger.shape.is_signed_anywhere() && !P::SIGNS => self.with(|world| {
+                world.note_mistake(
+                    "the messages have signed values, but no node verifies them: add `const \
+                     SIGNS: bool = true;` to the protocol"
+                        .to_owned(),
+                );
+            }),
             Ok(forger) => self.rests_on(&forger.premise()).byzantine(nodes, forger),
             Err(mistake) => self.with(|world| world.note_mistake(mistake)),
         }

@@ -21,6 +21,13 @@ impl Signer for Symbolic {
     }
 
     fn verify(&self, by: NodeId, statement: &[u8], signature: &Signature) -> bool {
-        Self(by).sign(statement) == *signature
+        signature.0.starts_with(&Self(by).sign(statement).0)
     }
+}
+
+/// Makes another valid signature of the same statement, for each `form` above 0. The owner of an
+/// Ed25519 key can do that too, by choosing another nonce.
+pub(crate) fn in_form(mut signature: Signature, form: u8) -> Signature {
+    signature.0.extend((form > 0).then_some(form));
+    signature
 }

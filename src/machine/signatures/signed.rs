@@ -26,6 +26,9 @@ impl Debug for Signature {
 
 /// A statement, its author and the signature. After a change of any field, the signature no longer
 /// verifies.
+///
+/// A Byzantine author can sign one statement in many valid ways, which are unequal values. So count
+/// the distinct authors in a set of signed values, and not its elements.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Signed<T> {
     /// The author.

@@ -41,7 +41,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// when one of the network's `resets` is spent on it, or, at no cost, while a message on it
     /// waits for a cut to heal or for a node to restart. The newest messages in each direction may
     /// be lost, and so is all that a node sends to the other before it gets its notice. What it
-    /// sends afterwards travels on a new connection, and arrives after the other's notice.
+    /// sends afterwards travels on a new connection, and arrives after the other's notice. A
+    /// Byzantine node can cause a notice at any time.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -294,9 +295,13 @@ impl AnyWorld {
         };
         let _running = Running::new(Code::Forger);
         let forged = forge(from, seen).into_iter();
-        forged
-            .map(|(to, message)| AnyEnvelope::sent(from, to, message))
-            .collect()
+        let forged = forged.map(|(to, message)| AnyEnvelope::sent(from, to, message));
+        // A Byzantine node may also close its connections at any time.
+        let notices = self
+            .correct_nodes()
+            .iter()
+            .filter_map(|to| self.notice(from, to));
+        forged.chain(notices).collect()
     }
 
     /// Records a mistake unless `is_kept`, which says that this call of the builder method `method`

@@ -19,10 +19,11 @@ const ALL_SETS_NODES_MAX: usize = 8;
 /// | type | values, unless [`Domains::values`] lists them |
 /// |---|---|
 /// | a number, a character, text | none: they must be listed, or those of a type around them |
-/// | `bool`, `NodeId`, `NodeSet` of up to 8 nodes | all |
+/// | `bool` | both |
+/// | `NodeId`; `NodeSet` in a world of up to 8 nodes | the members, and all sets of them |
 /// | a struct, an enum, a tuple, an `Option` | all combinations of the values of its parts |
 /// | a list, a set, a map | all with at most as many elements as the world has nodes |
-/// | `Signed<T>` | each `T` signed by each Byzantine node, and those that were received |
+/// | `Signed<T>` | each `T` signed once by each Byzantine node, and those that were received |
 ///
 /// Types are built from the inside out, so where nested certificates give too many messages, narrow
 /// the innermost type first. **A value that is left out is an attack that is not checked.**
@@ -70,6 +71,15 @@ impl<M: Value> Domains<M> {
         self.bounds.one_per_signer.insert(name);
         let words = format!("no node signs twice in a `{}`", short(name));
         self.bounds.words.push(words);
+        self
+    }
+
+    /// Lets a Byzantine node sign each statement in `count` different ways, and not only in one.
+    /// The owner of an Ed25519 key can do that, and the results are unequal values of `Signed<T>`.
+    /// So this finds the bug of a protocol that takes the size of a set for its number of signers.
+    #[must_use]
+    pub fn signatures_per_statement(mut self, count: u8) -> Self {
+        self.bounds.further_signatures = count.saturating_sub(1);
         self
     }
 
@@ -128,6 +138,8 @@ pub(super) struct Bounds {
     pub(super) listed: BTreeMap<TypeName, Listed>,
     pub(super) lengths: BTreeMap<TypeName, RangeInclusive<usize>>,
     pub(super) one_per_signer: BTreeSet<TypeName>,
+    /// The number of a node's signatures of one statement, beyond the first.
+    pub(super) further_signatures: u8,
     pub(super) filters: Vec<(TypeName, Arc<dyn Fn(&Content) -> bool + Send + Sync>)>,
     /// The bounds as the verdict names them.
     pub(super) words: Vec<String>,
@@ -152,6 +164,7 @@ impl Bounds {
         let mut words: Vec<String> = self.listed.values().map(|it| it.words.clone()).collect();
         self.list_defaults(all);
         let shape = Shape::of::<M>(&self.samples()?)?;
+        words.extend(self.defaults_in_use(&shape, &named)?);
         let parts = shape.all_parts();
         let find = |name: TypeName| {
             let found = parts.iter().find(|part| part.name == name);
@@ -191,6 +204,35 @@ impl Bounds {
         }
         self.words.splice(..0, words);
         Ok(shape)
+    }
+
+    /// Describes the default bounds that restrict a message of this shape. `named` are the types
+    /// that the user has bounded.
+    fn defaults_in_use(&self, shape: &Shape, named: &[TypeName]) -> Result<Vec<String>, String> {
+        let plain = shape.plain_parts();
+        let occurs = |name| plain.iter().any(|part| part.name == name);
+        if occurs(type_name::<Signature>()) {
+            return Err(
+                "a message has a `Signature` outside a `Signed`, which nothing verifies: \
+                 send the whole `Signed`"
+                    .to_owned(),
+            );
+        }
+        let defaults = [
+            (type_name::<NodeId>(), "a `NodeId` is that of a member"),
+            (type_name::<NodeSet>(), "a `NodeSet` has only members"),
+        ];
+        let used = defaults
+            .iter()
+            .filter(|(name, _)| occurs(name) && !named.contains(name));
+        let mut words: Vec<String> = used.map(|(_, words)| (*words).to_owned()).collect();
+        if shape.is_signed_anywhere() {
+            words.push(match self.further_signatures {
+                0 => "they sign a statement in one way".to_owned(),
+                more => format!("they sign a statement in {} ways", more + 1),
+            });
+        }
+        Ok(words)
     }
 
     fn list_defaults(&mut self, all: NodeSet) {

@@ -112,6 +112,25 @@ impl Shape {
         [self].into_iter().chain(inner).collect()
     }
 
+    /// As [`Shape::all_parts`], without the author and the signature of each signed value.
+    pub(super) fn plain_parts(&self) -> Vec<&Self> {
+        let inner = if self.form == Form::Signed {
+            &self.parts[1..2]
+        } else {
+            &self.parts[..]
+        };
+        [self]
+            .into_iter()
+            .chain(inner.iter().flat_map(Self::plain_parts))
+            .collect()
+    }
+
+    pub(super) fn is_signed_anywhere(&self) -> bool {
+        self.all_parts()
+            .iter()
+            .any(|part| part.form == Form::Signed)
+    }
+
     /// The name by which an error message refers to this shape.
     pub(super) fn title(&self) -> String {
         if let Form::Variant { of, name, .. } = self.form {

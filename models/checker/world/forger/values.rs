@@ -12,7 +12,7 @@ use serde_content::{Data, Enum, Struct};
 use super::domains::Bounds;
 use super::shape::{Form, Layout, SIGNED_FIELDS, Shape, TypeName};
 use crate::reductions::permutation::{Content, content, node_id};
-use crate::world::symbolic::Symbolic;
+use crate::world::symbolic::{Symbolic, in_form};
 
 /// The most values that are built of one type or variant, before its conditions are applied.
 const VALUES_MAX: usize = 50_000;
@@ -207,8 +207,11 @@ impl<'a> Builder<'a> {
         for by in self.byzantine {
             for statement in statements {
                 let signature = sign(&Symbolic(by), statement);
-                let fields = vec![content(&by), statement.clone(), content(&signature)];
-                signed.push(assemble(Form::Signed, fields));
+                for form in 0..=self.bounds.further_signatures {
+                    let signature = content(&in_form(signature.clone(), form));
+                    let fields = vec![content(&by), statement.clone(), signature];
+                    signed.push(assemble(Form::Signed, fields));
+                }
             }
         }
         signed

@@ -92,8 +92,8 @@ pub type TimedNodeOf<M> =
 fn boot_member<M: Machine>(
     machine: &M,
     mut durable: M::Durable,
+    mut out: Outbox<M>,
 ) -> (TimedNodeOf<M>, Vec<Output<M>>) {
-    let mut out = Outbox::default();
     let volatile = machine.boot(&mut durable, &mut out);
     let mut member = TimedNode {
         durable,
@@ -109,12 +109,12 @@ fn step_member<M: Machine>(
     machine: &M,
     member: &mut TimedNodeOf<M>,
     input: Input<M>,
+    mut out: Outbox<M>,
 ) -> Vec<Output<M>> {
     if let Input::Timer(timer) = &input {
         member.timers.stop(timer);
     }
     let mut state = machine_state(member);
-    let mut out = Outbox::default();
     handle(machine, &mut state, input, &mut out);
     member.durable = state.durable;
     member.volatile = state.volatile;
@@ -180,7 +180,7 @@ impl<S: SystemModel> ClusterStep<'_, S> {
     pub fn restart(&mut self, node: NodeId) {
         if let Some(member) = S::member_mut(self.state, node) {
             let machine = &self.cluster.machines[&node];
-            let (booted, outputs) = boot_member(machine, member.durable.clone());
+            let (booted, outputs) = boot_member(machine, member.durable.clone(), self.out.nested());
             *member = booted;
             self.route(node, outputs);
         }
@@ -193,7 +193,12 @@ impl<S: SystemModel> ClusterStep<'_, S> {
 
     fn step(&mut self, node: NodeId, input: Input<S::Machine>) -> Vec<Output<S::Machine>> {
         match S::member_mut(self.state, node) {
-            Some(member) => step_member(&self.cluster.machines[&node], member, input),
+            Some(member) => step_member(
+                &self.cluster.machines[&node],
+                member,
+                input,
+                self.out.nested(),
+            ),
             None => Vec::new(),
         }
     }
@@ -234,7 +239,7 @@ impl<S: SystemModel> Machine for TimedCluster<S> {
         let mut members = BTreeMap::new();
         let mut boot_outputs = Vec::new();
         for (node, machine) in &self.machines {
-            let (member, outputs) = boot_member(machine, Default::default());
+            let (member, outputs) = boot_member(machine, Default::default(), out.nested());
             members.insert(*node, member);
             boot_outputs.push((*node, outputs));
         }
