@@ -24,6 +24,7 @@ pub use quorate_clients_models::{backoff, batch, cache, service};
 pub use quorate_commit_models::{paxos_commit, two_phase_commit};
 pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
+pub use quorate_papers_models::epidemics_paper;
 use quorate_proofs::cli::BuiltIn;
 pub use quorate_storage_models::{
     cap, causal, database, gossip, matrix, rebalance, register, replace, store, sync,
@@ -75,6 +76,7 @@ pub fn registry() -> Vec<Suite> {
         store::protocol(),
         clock::protocol(),
         causal::protocol(),
+        epidemics_paper::protocol(),
         gossip::protocol(),
         replace::protocol(),
         merkle::protocol(),

@@ -8,3 +8,5 @@
 #![no_std]
 
 extern crate alloc;
+
+pub mod epidemics;

@@ -9,6 +9,7 @@ use std::{process, thread};
 
 use quorate_machine::protocol::{Answer, Member, Node, Numbered, Protocol};
 use quorate_machine::{CallId, NodeId, NodeSet, state};
+use quorate_papers::epidemics::{self, Epidemics};
 use quorate_protocols::consensus::raft::{Message, Replicated, StateMachine, Timeouts};
 use quorate_runtime::journal::BATCHES_IN_FLIGHT_MAX;
 use quorate_runtime::{
@@ -145,6 +146,38 @@ fn raft_takes_other_timeouts_at_a_restart() {
     assert_eq!(raft.timeouts.election_ms, 400);
     let node = start_protocol("log", patient, cluster.options(0)).unwrap();
     assert_eq!(append(&[node], "b").1, 2);
+}
+
+/// Partners and the loss of interest are random, so this also shows that embedded nodes have coins.
+#[test]
+fn epidemics_spread_an_update_and_do_not_resurrect_it() {
+    type Site = Handle<Member<Epidemics>>;
+    let cluster = Cluster::new(3);
+    let start = |options| start_protocol("epidemics", Epidemics, options).unwrap();
+    let update = |site: &Site, value: Option<&str>| {
+        let call = epidemics::Call::Update("x".into(), value.map(String::from));
+        site.call(call).unwrap();
+    };
+    let read = |site: &Site| site.call(epidemics::Call::Read("x".into())).unwrap();
+    let await_value = |site: &Site, value: Option<&str>| {
+        eventually(|| (read(site).as_deref() == value).then_some(()));
+    };
+    let [n0, n1, n2] = [0, 1, 2].map(|id| start(cluster.options(id).bootstrap()));
+    update(&n0, Some("a"));
+    await_value(&n1, Some("a"));
+    await_value(&n2, Some("a"));
+
+    n2.shutdown().unwrap();
+    update(&n1, None);
+    await_value(&n0, None);
+    // A restart ends all rumors, so only anti-entropy can tell n2 of the deletion.
+    n0.shutdown().unwrap();
+    n1.shutdown().unwrap();
+    let n2 = start(cluster.options(2));
+    assert_eq!(read(&n2).as_deref(), Some("a"));
+    let [n0, n1] = [0, 1].map(|id| start(cluster.options(id)));
+    await_value(&n2, None);
+    assert_eq!([read(&n0), read(&n1)], [None, None]);
 }
 
 #[test]

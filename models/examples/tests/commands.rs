@@ -8,6 +8,7 @@ use std::net::TcpStream;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::thread;
 use std::time::Duration;
 
 use quorate::machine::protocol::{Member, Node, Protocol};
@@ -25,6 +26,7 @@ const BEN_OR: &str = env!("CARGO_BIN_EXE_ben_or");
 const BRACHA: &str = env!("CARGO_BIN_EXE_bracha");
 const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
 const ELECTION: &str = env!("CARGO_BIN_EXE_election");
+const EPIDEMICS: &str = env!("CARGO_BIN_EXE_epidemics");
 const LOCK: &str = env!("CARGO_BIN_EXE_lock");
 const ZYZZYVA: &str = env!("CARGO_BIN_EXE_zyzzyva");
 
@@ -424,6 +426,22 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
     attacker.call(messages).unwrap();
     let _victim = zyzzyva.serve(1, "--bootstrap");
     zyzzyva.call_patiently("a", "\"y\"");
+}
+
+#[test]
+fn the_epidemics_of_the_paper_carry_an_update_to_another_member() {
+    let epidemics = Shell::new(EPIDEMICS);
+    epidemics.expect("check", 0, "EXHAUSTED");
+    epidemics.init(3);
+    let _members = [0, 1, 2].map(|id| epidemics.serve(id, "--bootstrap"));
+    let update = r#"call {"Update":["x","a"]} --at 0 --timeout 30 --config try/n0.toml"#;
+    epidemics.expect(update, 0, r#""a""#);
+    let mut read = epidemics.command("call Read x --at 2 --config try/n0.toml");
+    let has_arrived = |_| {
+        thread::sleep(Duration::from_millis(100));
+        read.output().unwrap().stdout.starts_with(br#""a""#)
+    };
+    assert!((0..300).any(has_arrived));
 }
 
 #[test]

@@ -1,3 +1,5 @@
 //! The worlds, properties and seeded bugs of the algorithms in `quorate-papers`.
 //!
 //! Those of Raft are in `quorate-tour`, so that `cargo tour` need not compile the others.
+
+pub mod epidemics_paper;

@@ -1,0 +1,222 @@
+//! The worlds and seeded bugs of the epidemic algorithms, as Demers and others state them.
+
+mod bugs;
+mod properties;
+
+use quorate_checker::action::Cut;
+use quorate_checker::calls::WorldOf;
+use quorate_checker::check::{Check, Suite};
+use quorate_checker::prefix::{N0, N1, N2};
+use quorate_checker::world::{World, kind};
+use quorate_machine::NodeId;
+use quorate_papers::epidemics::{Call, Epidemics, Timer};
+
+use bugs::Bug;
+use properties::{
+    CONVERGE, CONVERGE_WHILE_CUT, DIE_OUT, NEVER_RETURNS, STAYS, informed, nobody_is_infective,
+    promises, under_cuts,
+};
+
+type Sites = WorldOf<Epidemics>;
+
+const EVERY_SITE: &str = "the update reaches every site";
+
+fn update(key: &str, value: &str) -> Call {
+    Call::Update(key.into(), Some(value.into()))
+}
+
+fn delete(key: &str) -> Call {
+    Call::Update(key.into(), None)
+}
+
+fn read(key: &str) -> Call {
+    Call::Read(key.into())
+}
+
+/// A world of `count` sites, with at most one client at each.
+fn world(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
+    let mut world = World::of(name, count, Epidemics);
+    let mut sites = Vec::new();
+    for (site, calls) in clients {
+        world = world.client_at(*site, calls.to_vec());
+        sites.extend(calls.iter().map(|_| *site));
+    }
+    promises(world, sites)
+}
+
+fn one_update(name: &str, count: usize) -> Sites {
+    world(name, count, &[(N0, &[update("x", "a")])])
+        .sometimes(EVERY_SITE, move |world| informed(world) == count)
+}
+
+fn rumors() -> Sites {
+    one_update("rumors", 3)
+        .describe("three sites spread one update by rumors alone, which may leave a residue")
+        // Anti-entropy begins only in the recovery, and must then repair the residue.
+        .timers_fire_if(|_, timer| *timer == Timer::Rumors)
+        .never(kind!(fire Timer::AntiEntropy))
+        .sometimes("the rumor dies out before one site hears it", |world| {
+            informed(world) == 2 && nobody_is_infective(world)
+        })
+}
+
+fn push() -> Sites {
+    one_update("push", 3)
+        .describe("no rumors, and only the sites that have the update begin anti-entropy")
+        .timers_fire_if(|state, timer| *timer == Timer::AntiEntropy && !state.durable.is_empty())
+        .never(kind!(fire Timer::Rumors))
+}
+
+fn pull() -> Sites {
+    one_update("pull", 3)
+        .describe("no rumors, and only the sites that lack the update begin anti-entropy")
+        .timers_fire_if(|state, timer| *timer == Timer::AntiEntropy && state.durable.is_empty())
+        .never(kind!(fire Timer::Rumors))
+}
+
+fn crash() -> Sites {
+    one_update("crash", 2)
+        .describe("two sites, one update, a crash and a partition")
+        .crashes(0..2, 1)
+        .cuts(Cut::all(2), 1)
+}
+
+fn deletion() -> Sites {
+    world("deletion", 2, &[(N0, &[update("x", "a"), delete("x")])])
+        .describe("a key is written and deleted, while old copies of it are on their way")
+        .crashes(0..2, 2)
+}
+
+fn conflict() -> Sites {
+    let first = [update("x", "a")];
+    let second = [update("x", "b")];
+    world("conflict", 2, &[(N0, &first), (N1, &second)])
+        .describe("two sites update one key, concurrently or in turn")
+        .crashes(0..2, 1)
+}
+
+fn overwrite() -> Sites {
+    let first = [read("x"), update("x", "b"), read("x")];
+    let second = [update("x", "a")];
+    world("overwrite", 2, &[(N0, &first), (N1, &second)])
+        .describe("a client reads the update of another site, and replaces it")
+        .crashes(0..2, 1)
+}
+
+fn two_keys() -> Sites {
+    let first = [update("x", "a")];
+    let second = [update("y", "b")];
+    world("two-keys", 2, &[(N0, &first), (N1, &second)])
+        .describe("each site is ahead of the other in one key")
+}
+
+fn three_sites() -> Sites {
+    let first = [update("x", "a")];
+    let second = [read("x"), delete("x")];
+    world("three-sites", 3, &[(N0, &first), (N2, &second)])
+        .describe("a deletion follows an update, or races with it, among three sites")
+        .crashes(0..3, 1)
+        .cuts(Cut::all(3), 1)
+}
+
+fn cuts() -> Sites {
+    under_cuts(one_update("cuts", 3))
+        .describe("three sites and one update, with a partition that heals and a cut that lasts")
+        .cuts(Cut::all(3), 1)
+}
+
+/// The worlds and seeded bugs of the epidemic algorithms.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "epidemics_paper",
+        summary: "Epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
+            death certificates",
+        worlds: vec![
+            Check::holds(rumors),
+            Check::holds(push),
+            Check::holds(pull),
+            Check::holds(crash),
+            Check::holds_by_subsumption(deletion),
+            Check::holds_by_subsumption(conflict),
+            Check::holds_by_subsumption(overwrite),
+            Check::holds_by_subsumption(two_keys),
+            Check::holds_by_subsumption(cuts),
+            Check::holds_by_subsumption(three_sites),
+        ],
+        bugs: seeded_bugs(),
+        obligations: Vec::new(),
+    }
+}
+
+fn seeded_bugs() -> Vec<Check> {
+    let violates = |property, name, bug: Bug, world: fn() -> Sites, summary| {
+        Check::violates(property, move || {
+            world().named(name).describe(summary).with_bug(bug)
+        })
+    };
+    vec![
+        violates(
+            CONVERGE,
+            "rumors-alone",
+            Bug::NoAntiEntropy,
+            rumors,
+            "without anti-entropy, a rumor that dies out leaves a residue (§1.4)",
+        ),
+        violates(
+            NEVER_RETURNS,
+            "no-death-certificate",
+            Bug::NoDeathCertificate,
+            deletion,
+            "a deletion only removes the key, so an old copy resurrects it (§2)",
+        ),
+        violates(
+            NEVER_RETURNS,
+            "certificate-discarded",
+            Bug::CertificateDiscarded,
+            deletion,
+            "a death certificate is discarded as soon as it is no longer a hot rumor (§2)",
+        ),
+        violates(
+            NEVER_RETURNS,
+            "last-arrival-wins",
+            Bug::LastArrivalWins,
+            deletion,
+            "a rumor replaces a site's entry whatever their timestamps",
+        ),
+        violates(
+            NEVER_RETURNS,
+            "slow-clock",
+            Bug::SlowClock,
+            overwrite,
+            "an update gets an earlier timestamp than the entry that it replaces (§1.1)",
+        ),
+        violates(
+            CONVERGE,
+            "equal-timestamps",
+            Bug::EqualTimestamps,
+            conflict,
+            "timestamps are not globally unique (§1.1)",
+        ),
+        violates(
+            CONVERGE_WHILE_CUT,
+            "fixed-partner",
+            Bug::FixedPartner,
+            cuts,
+            "a site always contacts the first of the others, instead of a random one",
+        ),
+        violates(
+            DIE_OUT,
+            "no-feedback",
+            Bug::NoFeedback,
+            crash,
+            "a site never loses interest in a rumor",
+        ),
+        violates(
+            STAYS,
+            "database-in-memory",
+            Bug::DatabaseInMemory,
+            crash,
+            "a site restarts with an empty database, and relies on the others to fill it",
+        ),
+    ]
+}

@@ -1,0 +1,143 @@
+//! The promises of the epidemic algorithms.
+
+use std::time::Duration;
+
+use quorate_checker::action::Cut;
+use quorate_checker::calls::{Calls, MachineOf, WorldOf};
+use quorate_checker::state::Snapshot;
+use quorate_machine::{NodeId, NodeSet};
+use quorate_papers::epidemics::{Call, Epidemics, Key, ValueOf};
+
+pub(super) const STAYS: &str = "an update stays until another replaces it";
+pub(super) const NEVER_RETURNS: &str = "a replaced value never returns";
+pub(super) const CONVERGE: &str = "all sites converge";
+pub(super) const CONVERGE_WHILE_CUT: &str = "connected sites converge while a cut lasts";
+pub(super) const DIE_OUT: &str = "rumors die out";
+
+/// About twenty cycles of anti-entropy. With random partners no time is certain to suffice, so this
+/// is a bound for the one sequence of outcomes that a recovery follows.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+pub(super) type View<'a> = Snapshot<'a, MachineOf<Epidemics>, Calls<Epidemics>>;
+
+/// The value of a key as a client sees it. `None` stands for a key that is absent or deleted.
+type Value<'a> = Option<&'a str>;
+
+/// A call that has returned, with the site that answered it.
+struct Answered<'a> {
+    site: NodeId,
+    key: &'a Key,
+    value: Value<'a>,
+    is_update: bool,
+}
+
+/// The calls so far, in order. `sites` has the site of each scripted call, in the order of the ids.
+fn answered<'a>(world: &View<'a>, sites: &[NodeId]) -> Vec<Answered<'a>> {
+    let mut operations = world.ghost.operations();
+    operations.sort_by_key(|operation| operation.called_at);
+    let answered = operations.into_iter().filter_map(|operation| {
+        let (key, value) = match operation.call {
+            Call::Update(key, value) => (key, value),
+            Call::Read(key) => (key, operation.reply?),
+        };
+        Some(Answered {
+            site: sites[operation.id.0 as usize],
+            key,
+            value: value.as_deref(),
+            is_update: matches!(operation.call, Call::Update(..)),
+        })
+    });
+    answered.collect()
+}
+
+fn value_of<'a>(database: &'a ValueOf, key: &Key) -> Value<'a> {
+    database.get(key)?.v.as_deref()
+}
+
+/// A site has the value of its client's last update of a key, or one that another site's client has
+/// written to that key.
+fn updates_stay(world: &View<'_>, sites: &[NodeId]) -> bool {
+    let mut updates = answered(world, sites);
+    updates.retain(|call| call.is_update);
+    world.durable_states().all(|(site, database)| {
+        updates.iter().all(|update| {
+            let held = value_of(database, update.key);
+            let of_key = updates.iter().filter(|it| it.key == update.key);
+            let (own, others): (Vec<_>, Vec<_>) = of_key.partition(|it| it.site == site);
+            own.last()
+                .is_none_or(|last| last.value == held || others.iter().any(|it| it.value == held))
+        })
+    })
+}
+
+/// Once a site's client has seen a value and then something else, the site never has that value
+/// again. No two updates of a world write the same value, but several may delete a key.
+fn no_value_returns(world: &View<'_>, sites: &[NodeId]) -> bool {
+    let calls = answered(world, sites);
+    world.durable_states().all(|(site, database)| {
+        let own = || calls.iter().filter(move |call| call.site == site);
+        own().all(|call| {
+            let of_key = own().filter(|it| it.key == call.key);
+            let mut seen: Vec<Value<'_>> = of_key.map(|it| it.value).collect();
+            seen.push(value_of(database, call.key));
+            seen.dedup();
+            let periods = seen.iter().filter(|value| **value == call.value);
+            call.value.is_none() || periods.count() == 1
+        })
+    })
+}
+
+/// The paper's goal, `s.ValueOf = s'.ValueOf`, for the pairs of running sites that `must_agree`.
+fn agree(world: &View<'_>, must_agree: impl Fn(NodeId, NodeId) -> bool) -> bool {
+    world.running().all(|(one, first)| {
+        let mut others = world.running().filter(|(other, _)| must_agree(one, *other));
+        others.all(|(_, second)| first.durable == second.durable)
+    })
+}
+
+pub(super) fn nobody_is_infective(world: &View<'_>) -> bool {
+    world.running().all(|(_, it)| it.volatile.hot.is_empty())
+}
+
+/// The number of sites that have an entry for some key.
+pub(super) fn informed(world: &View<'_>) -> usize {
+    let databases = world.durable_states();
+    databases.filter(|(_, it)| !it.is_empty()).count()
+}
+
+/// Adds the promises to a world. `sites` has the site of each scripted call.
+pub(super) fn promises(world: WorldOf<Epidemics>, sites: Vec<NodeId>) -> WorldOf<Epidemics> {
+    let all = NodeSet::first(world.len());
+    // The last of two sites has nobody to agree with, or to tell it that its rumor is old.
+    let failures = all.len().saturating_sub(2);
+    let same_sites = sites.clone();
+    let world = world
+        .always(STAYS, move |world| updates_stay(world, &sites))
+        .always(NEVER_RETURNS, move |world| {
+            no_value_returns(world, &same_sites)
+        });
+    let converge: fn(&View<'_>) -> bool = |world| agree(world, |_, _| true);
+    let goals = [(CONVERGE, converge), (DIE_OUT, nobody_is_infective)];
+    goals.into_iter().fold(world, |world, (name, goal)| {
+        world.recovers_with(name, PATIENCE, goal, |recovery| {
+            let recovery = recovery.without_calls().without_history();
+            if failures == 0 {
+                recovery
+            } else {
+                recovery.despite(failures, all)
+            }
+        })
+    })
+}
+
+/// Requires that two sites agree if the link between them works, whichever partial cut lasts.
+pub(super) fn under_cuts(world: WorldOf<Epidemics>) -> WorldOf<Epidemics> {
+    let cuts = Cut::partial(NodeSet::first(world.len()));
+    world.tolerates_cuts(
+        CONVERGE_WHILE_CUT,
+        PATIENCE,
+        cuts,
+        |world, cut| agree(world, |one, other| cut.connects(one, other)),
+        |recovery, _| recovery.without_calls().without_history(),
+    )
+}
