@@ -10,6 +10,7 @@ use std::{process, thread};
 use quorate_machine::protocol::{Answer, Member, Node, Numbered, Protocol};
 use quorate_machine::{CallId, NodeId, NodeSet, state};
 use quorate_papers::epidemics::{self, Epidemics};
+use quorate_papers::raft::{Command, Raft};
 use quorate_protocols::consensus::raft::{Message, Replicated, StateMachine, Timeouts};
 use quorate_runtime::journal::BATCHES_IN_FLIGHT_MAX;
 use quorate_runtime::{
@@ -124,6 +125,30 @@ fn append(nodes: &[Handle<Member<Replicated<Log>>>], command: &str) -> (usize, u
         let (leader, reply) = replies.find(|(_, it)| *it != Err(CallError::Refused))?;
         Some((leader, reply.unwrap()))
     })
+}
+
+#[test]
+fn the_raft_of_the_paper_keeps_a_write_when_its_leader_stops_and_when_all_restart() {
+    let cluster = Cluster::new(3);
+    let server = |options| start_protocol("raft_paper", Raft, options).unwrap();
+    // A call whose outcome is unknown is made again, which these commands allow.
+    let call = |servers: &[Handle<Member<Raft>>], command| {
+        eventually(|| {
+            let mut servers = servers.iter().enumerate();
+            servers.find_map(|(at, server)| Some((at, server.call(command).ok()?)))
+        })
+    };
+    let first_start = |id| server(cluster.options(id).bootstrap());
+    let mut servers: Vec<_> = (0..3).map(first_start).collect();
+    let (leader, _) = call(&servers, Command::Set('x', 1));
+
+    drop(servers.remove(leader));
+    assert_eq!(call(&servers, Command::Get('x')).1, Some(1));
+    call(&servers, Command::Set('x', 2));
+
+    drop(servers);
+    let servers = [0, 1, 2].map(|id| server(cluster.options(id)));
+    assert_eq!(call(&servers, Command::Get('x')).1, Some(2));
 }
 
 #[test]

@@ -24,6 +24,7 @@ mod paxos_commit;
 mod pbft;
 mod pbft_transfer;
 mod raft;
+mod raft_paper;
 mod raft_timing;
 mod rebalance;
 mod register;
