@@ -29,6 +29,7 @@ use quorate_proofs::cli::BuiltIn;
 pub use quorate_storage_models::{
     cap, causal, database, gossip, matrix, rebalance, register, replace, store, sync,
 };
+pub use quorate_tour::raft_paper;
 pub use quorate_values_models::{clock, merkle};
 
 use crate::counts::Table;
@@ -64,6 +65,7 @@ pub fn export(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
 pub fn registry() -> Vec<Suite> {
     let protocols = [
         register::protocol(),
+        raft_paper::protocol(),
         raft::protocol(),
         vsr::protocol(),
         pbft::protocol(),
@@ -107,7 +109,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&two_phase_commit::SPECIFICATION, &["commit"]),
         of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
         of(&database::SPECIFICATION, &["database", "rebalance"]),
-        of(&raft::abstraction::FIXED_VOTERS, &["raft"]),
+        of(&raft::abstraction::FIXED_VOTERS, &["raft_paper", "raft"]),
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),
         of(&store::SPECIFICATION, &["store", "cap", "cap-cp"]),

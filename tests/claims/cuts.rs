@@ -10,6 +10,11 @@ use quorate_machine::NodeSet;
 /// The protocols without a default world that is asked under every partial cut, with the reasons.
 const EXCEPTIONS: &[(&str, &str)] = &[
     (
+        "raft_paper",
+        "Figure 2 has no pre-votes. So a server that hears nothing begins one election after \
+         another, and stops the cluster (`raft_paper/deaf-server`).",
+    ),
+    (
         "commit",
         "Two-phase commit blocks if its coordinator is deaf, mute or cut off, as if it were down.",
     ),

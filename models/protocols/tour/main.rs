@@ -1,0 +1,173 @@
+//! `cargo tour`, the first command of the README: a proof, a check and a counterexample, all about
+//! Raft and on one screen. Each verdict, number and step that it prints is computed in that run.
+
+mod figure;
+
+use std::error::Error;
+use std::process::ExitCode;
+
+use quorate_checker::action::Action;
+use quorate_checker::check::{Check, Report, Suite};
+use quorate_checker::cli::thousands;
+use quorate_checker::engine::{self, Options, example, ignore_progress, search};
+use quorate_checker::refinement::REFINES;
+use quorate_checker::state::FailureKind;
+use quorate_checker::trace::replay;
+use quorate_checker::world::AnyWorld;
+use quorate_proofs::Verdict;
+use quorate_tour::raft_paper::properties::STATE_MACHINE_SAFETY;
+use quorate_tour::raft_paper::{self, FIGURE_8, SPECIFICATION};
+
+type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+
+/// The worlds that both stateright and quorate's engine search. stateright needs them small.
+const SMALL_WORLDS: [&str; 2] = ["two-terms", "crash"];
+/// The world in which a rule is then removed, and the seeded bug that removes it.
+const LARGE_WORLD: &str = "figure-8";
+const BUG: &str = "figure-8-counted";
+
+fn main() -> ExitCode {
+    match tour() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("\nerror: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn tour() -> Outcome {
+    let suite = raft_paper::protocol();
+    println!("In Raft, servers elect a leader for each *term*, and copy its log of commands.");
+    prove()?;
+    check(&suite)?;
+    remove_a_rule(&suite)?;
+    println!();
+    println!("Try next:");
+    for (command, purpose) in [
+        (
+            format!("cargo model explore {} --bug {BUG}", suite.name),
+            "in a browser",
+        ),
+        (
+            format!("cargo model check {}", suite.name),
+            "more faults and bugs",
+        ),
+        ("cargo model list".to_owned(), "the other protocols"),
+    ] {
+        println!("   {command:<55}# {purpose}");
+    }
+    Ok(())
+}
+
+fn heading(title: &str, source: &str) {
+    println!("\n{title:<39}{source:>41}");
+}
+
+fn prove() -> Outcome {
+    heading(
+        "1. Prove the specification",
+        "models/protocols/consensus/raft/raft.spec",
+    );
+    println!("   Claim: no two servers ever apply different commands at the same log position.");
+    let report = SPECIFICATION.prove()?;
+    if report.verdict() != Verdict::Proved {
+        return Err(report.to_string().into());
+    }
+    println!(
+        "   {} for any number of servers, elections and commands, in {} parts.",
+        report.verdict(),
+        report.obligations
+    );
+    Ok(())
+}
+
+fn check(suite: &Suite) -> Outcome {
+    heading("2. Check the code", "src/papers/raft.rs");
+    println!("   Try every order of events in small clusters, with lost and repeated messages.");
+    println!("   The claim must hold, and the specification must allow each step of the code.\n");
+    print_row("", "states", "stateright", "our checker");
+    for name in SMALL_WORLDS {
+        // This runs both searches, and has a mismatch unless they find the same number of states.
+        let check = find(suite, name)?;
+        let states = states(check.verify_safety_by_stateright(suite.name)?)?;
+        print_row(&check.summary(), &states, "HOLDS", "HOLDS");
+    }
+    let world = find(suite, LARGE_WORLD)?.world().without_progress();
+    let outcome = search(&world, Options::default(), &mut ignore_progress);
+    if outcome.verdict != engine::Verdict::Exhausted {
+        return Err(format!("the world {LARGE_WORLD} is {}", outcome.verdict).into());
+    }
+    let states = thousands(outcome.unique);
+    print_row(world.summary(), &states, "not run", "HOLDS");
+    Ok(())
+}
+
+/// The number of states of a world in which every property holds. Any other report is an error.
+fn states(report: Report) -> Outcome<String> {
+    match report.mismatch {
+        None => Ok(thousands(report.unique)),
+        Some(mismatch) => Err(format!("{mismatch}\n{}", report.trace.unwrap_or_default()).into()),
+    }
+}
+
+fn print_row(cluster: &str, states: &str, stateright: &str, engine: &str) {
+    println!("   {cluster:<44}{states:>7}   {stateright:<12}{engine}");
+}
+
+fn remove_a_rule(suite: &Suite) -> Outcome {
+    heading("3. Remove one rule", "Figure 8 of the Raft paper");
+    println!("   The rule: a leader counts the copies only of entries from its own term.");
+    let bug = find(suite, BUG)?;
+    let world = bug.world();
+    let path = example(&world, STATE_MACHINE_SAFETY).ok_or("the bug does no harm")?;
+    let path = with_last_step_early(&world, path);
+    let given = FIGURE_8.beginning.len();
+    println!(
+        "   Without it, the last cluster fails after the {given} given steps and {} found ones:\n",
+        path.len()
+    );
+    figure::print(FIGURE_8, &world, &path)?;
+    let (step, reason) = first_refused(bug, &path).ok_or("the specification allows the bug")?;
+    println!(
+        "   The specification forbids step {}: {reason}",
+        given + step
+    );
+    Ok(())
+}
+
+/// Takes the last step as early as it leads to the same end. Of all orders of independent steps,
+/// the search returns any one, and a message that arrives at once is easier to follow.
+fn with_last_step_early(world: &AnyWorld, path: Vec<Action>) -> Vec<Action> {
+    let end_of = |path: &[Action]| {
+        path.iter().try_fold(world.initial(), |state, action| {
+            let is_possible = world.actions(&state).contains(action);
+            is_possible.then(|| world.apply(&state, action))?
+        })
+    };
+    let end = end_of(&path);
+    let mut orders = (0..path.len()).map(|at| {
+        let mut order = path.clone();
+        order[at..].rotate_right(1);
+        order
+    });
+    orders.find(|order| end_of(order) == end).unwrap_or(path)
+}
+
+/// The number of the first step of `path` that does not refine the specification, and the reason.
+fn first_refused(bug: &Check, path: &[Action]) -> Option<(usize, String)> {
+    let states = replay(&bug.world_with_only(REFINES)?, path);
+    states.iter().enumerate().find_map(|(step, (state, _))| {
+        let FailureKind::Refinement(words) = &state.environment.failure.as_ref()?.kind else {
+            return None;
+        };
+        // The explanation ends with the condition that keeps the nearest action from being taken.
+        let (_, reason) = words.rsplit_once("its guard ")?;
+        Some((step, reason.trim().to_owned()))
+    })
+}
+
+fn find<'a>(suite: &'a Suite, name: &str) -> Outcome<&'a Check> {
+    let missing = || format!("{} has no check {name}", suite.name);
+    Ok(suite.check(name).ok_or_else(missing)?)
+}

@@ -1,0 +1,1 @@
+../../consensus/raft/raft.spec
