@@ -167,7 +167,7 @@ impl Protocol for Epidemics {
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         match timer {
             Timer::Rumors => Duration::from_millis(100)..Duration::from_millis(120),
-            Timer::AntiEntropy => Duration::from_millis(1000)..Duration::from_millis(1200),
+            Timer::AntiEntropy => Duration::from_secs(1)..Duration::from_millis(1200),
         }
     }
 }
