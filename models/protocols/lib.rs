@@ -24,7 +24,7 @@ pub use quorate_clients_models::{backoff, batch, cache, service};
 pub use quorate_commit_models::{paxos_commit, two_phase_commit};
 pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
-pub use quorate_papers_models::epidemics_paper;
+pub use quorate_papers_models::{epidemics_paper, pbft_paper};
 use quorate_proofs::cli::BuiltIn;
 pub use quorate_storage_models::{
     cap, causal, database, gossip, matrix, rebalance, register, replace, store, sync,
@@ -68,6 +68,7 @@ pub fn registry() -> Vec<Suite> {
         raft_paper::protocol(),
         raft::protocol(),
         vsr::protocol(),
+        pbft_paper::protocol(),
         pbft::protocol(),
         keyspace::protocol(),
         two_phase_commit::protocol(),
@@ -113,7 +114,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),
         of(&store::SPECIFICATION, &["store", "cap", "cap-cp"]),
-        of(&pbft::SPECIFICATION, &["pbft"]),
+        of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
     ]
 }
 

@@ -10,4 +10,5 @@
 extern crate alloc;
 
 pub mod epidemics;
+pub mod pbft;
 pub mod raft;

@@ -5,6 +5,7 @@
 mod delivery;
 mod embedded;
 mod network;
+mod pbft_paper;
 mod recovery;
 mod security;
 mod signatures;

@@ -28,6 +28,7 @@ const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
 const ELECTION: &str = env!("CARGO_BIN_EXE_election");
 const EPIDEMICS: &str = env!("CARGO_BIN_EXE_epidemics");
 const LOCK: &str = env!("CARGO_BIN_EXE_lock");
+const PBFT: &str = env!("CARGO_BIN_EXE_pbft");
 const RAFT: &str = env!("CARGO_BIN_EXE_raft");
 const ZYZZYVA: &str = env!("CARGO_BIN_EXE_zyzzyva");
 
@@ -443,6 +444,11 @@ fn the_epidemics_of_the_paper_carry_an_update_to_another_member() {
         read.output().unwrap().stdout.starts_with(br#""a""#)
     };
     assert!((0..300).any(has_arrived));
+}
+
+#[test]
+fn the_pbft_of_the_paper_is_exhausted() {
+    Shell::new(PBFT).expect("", 0, "220 states");
 }
 
 #[test]

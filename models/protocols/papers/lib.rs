@@ -3,3 +3,4 @@
 //! Those of Raft are in `quorate-tour`, so that `cargo tour` need not compile the others.
 
 pub mod epidemics_paper;
+pub mod pbft_paper;

@@ -1,0 +1,14 @@
+//! PBFT as in the paper, checked and served. Its worlds with lies and view changes are in
+//! `cargo model check pbft_paper`.
+
+use quorate::papers::pbft::{Operation, Pbft};
+use quorate::prelude::*;
+
+fn main() -> ExitCode {
+    World::of("pbft", 4, Pbft)
+        .byzantine_any_of(NodeId(3), []) // n3 stays silent.
+        .client_at(NodeId(1), [Operation::Add(1)])
+        .timers_fire_if(|_, _| false) // Timers fire only in the runs that check progress.
+        .linearizable(|counter, operation| operation.execute(counter))
+        .main()
+}

@@ -1,0 +1,163 @@
+//! Seeded bugs. The protocol has no switch for them: each changes a replica's state or input just
+//! before or after the correct handler runs.
+
+use quorate_checker::variant::Modification;
+use quorate_machine::protocol::Member;
+use quorate_machine::{Input, NodeId, Outbox, Output, Signature, Signed, State};
+use quorate_papers::pbft::{
+    Assignment, Commit, Durable, Message, Pbft, Prepare, Timer, Volatile, primary,
+};
+
+type Replica = Member<Pbft>;
+
+/// A deliberate mistake in every correct replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    /// A prepare or a commit counts for the accepted request, whatever its digest is.
+    VotesWithoutDigest,
+    /// A backup accepts a second pre-prepare for the same view and sequence number.
+    SecondPrePrepare,
+    /// A quorum has 2f replicas, because a replica counts its own vote twice.
+    SmallQuorum,
+    /// A replica executes a request as soon as the request has prepared.
+    NoCommitPhase,
+    /// A new view begins with an empty log, whatever has prepared before.
+    NewViewIgnoresPrepared,
+    /// A backup does not verify the pre-prepares of a new view.
+    NewViewUnchecked,
+    /// The log is kept only in memory.
+    LogForgotten,
+    /// A replica does not compare the timestamp of a request with that of its last reply.
+    TimestampsIgnored,
+    /// A client takes the first reply.
+    OneReplySuffices,
+    /// A replica does not join f + 1 others that ask for a later view.
+    NeverJoins,
+}
+
+/// The voters whose votes are made up, to lower a threshold. They are not members.
+const PHANTOMS: [NodeId; 2] = [NodeId(8), NodeId(9)];
+
+impl Modification<Replica> for Bug {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Replica>,
+    ) -> Volatile {
+        if *self == Self::LogForgotten {
+            durable.log.clear();
+        }
+        correct(durable, out)
+    }
+
+    fn modify_input(
+        &self,
+        correct: &Replica,
+        state: &mut State<Replica>,
+        input: Input<Replica>,
+        out: &mut Outbox<Replica>,
+    ) -> Option<Input<Replica>> {
+        let Input::Message { message, .. } = &input else {
+            return Some(input);
+        };
+        let durable = &mut state.durable;
+        match (self, message) {
+            (Self::VotesWithoutDigest, Message::Prepare(vote)) => {
+                if let Some(accepted) = accepted_instead(durable, &vote.value.0) {
+                    log_prepare(durable, vote.by, &accepted);
+                }
+            }
+            (Self::VotesWithoutDigest, Message::Commit(vote)) => {
+                if let Some(accepted) = accepted_instead(durable, &vote.value.0) {
+                    log_commit(durable, vote.by, &accepted);
+                }
+            }
+            (Self::SecondPrePrepare, Message::PrePrepare(second)) => {
+                if accepted_instead(durable, &second.value.0).is_some() {
+                    durable.log.remove(&second.value.0.sequence);
+                }
+            }
+            (Self::SmallQuorum, Message::PrePrepare(first)) if is_new(durable, &first.value.0) => {
+                log_prepare(durable, PHANTOMS[0], &first.value.0);
+                log_commit(durable, PHANTOMS[0], &first.value.0);
+            }
+            (Self::NoCommitPhase, Message::Prepare(vote)) => {
+                log_commit(durable, PHANTOMS[0], &vote.value.0);
+                log_commit(durable, PHANTOMS[1], &vote.value.0);
+            }
+            (Self::NewViewUnchecked, Message::NewView(new_view))
+                if new_view.by == primary(correct.members, new_view.value.view)
+                    && new_view.value.view == durable.view
+                    && new_view.value.view_changes.len() == 3
+                    && new_view.value.pre_prepares.is_empty() =>
+            {
+                durable.new_view.get_or_insert_with(|| new_view.clone());
+                out.cancel_timer(Timer::RepeatViewChange);
+            }
+            (Self::TimestampsIgnored, Message::Commit(_)) => durable.last_replies.clear(),
+            (Self::OneReplySuffices, Message::Reply(reply)) => {
+                if let Some(call) = &mut state.volatile.call {
+                    call.results.insert(PHANTOMS[0], reply.value.result);
+                }
+            }
+            (Self::NeverJoins, Message::ViewChange(it)) if it.value.view > durable.view => {
+                return None;
+            }
+            _ => {}
+        }
+        Some(input)
+    }
+
+    fn modify_output(
+        &self,
+        _: &Replica,
+        before: &State<Replica>,
+        state: &mut State<Replica>,
+        mut outputs: Vec<Output<Replica>>,
+    ) -> Vec<Output<Replica>> {
+        let begins_view =
+            state.durable.is_active() && !before.durable.has_begun(state.durable.view);
+        if *self == Self::NewViewIgnoresPrepared && begins_view {
+            state.durable.log.clear();
+            outputs.retain(|output| !is_prepare(output));
+        }
+        outputs
+    }
+}
+
+fn is_prepare(output: &Output<Replica>) -> bool {
+    matches!(output, Output::Send { message, .. } if matches!(message, Message::Prepare(_)))
+}
+
+fn is_new(durable: &Durable, assignment: &Assignment) -> bool {
+    assignment.view == durable.view && durable.accepted(assignment.sequence).is_none()
+}
+
+/// The accepted assignment with the view and the sequence number of `other`, if its digest differs.
+fn accepted_instead(durable: &Durable, other: &Assignment) -> Option<Assignment> {
+    let accepted = durable.accepted(other.sequence)?;
+    (accepted.view == other.view && accepted.digest != other.digest).then(|| accepted.clone())
+}
+
+/// Puts a prepare that `by` has not signed into the log.
+fn log_prepare(durable: &mut Durable, by: NodeId, assignment: &Assignment) {
+    let entry = durable.log.entry(assignment.sequence).or_default();
+    let prepare = unsigned(by, Prepare(assignment.clone()));
+    entry.prepares.insert(by, prepare);
+}
+
+/// Puts a commit that `by` has not signed into the log.
+fn log_commit(durable: &mut Durable, by: NodeId, assignment: &Assignment) {
+    let entry = durable.log.entry(assignment.sequence).or_default();
+    let commit = unsigned(by, Commit(assignment.clone()));
+    entry.commits.insert(by, commit);
+}
+
+fn unsigned<T>(by: NodeId, value: T) -> Signed<T> {
+    Signed {
+        by,
+        value,
+        signature: Signature::default(),
+    }
+}

@@ -1,0 +1,426 @@
+//! Worlds, properties and seeded bugs of [`quorate_papers::pbft`].
+//!
+//! Every world has four replicas, and each step of a correct one must refine `pbft.spec`, the
+//! specification of the served PBFT. The checker derives the messages of a Byzantine replica from
+//! the message type (`byzantine.rs`). `bounds.rs` limits views, sequence numbers and schedules.
+//! Most worlds with a view change begin after a fixed run that makes the view change matter.
+
+use std::convert::identity;
+
+use quorate_checker::check::Suite;
+use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, fire, pattern};
+use quorate_checker::prelude::*;
+use quorate_papers::pbft::Operation::{Add, Read};
+use quorate_papers::pbft::{
+    Assignment, Certificate, Digest, Message, PrePrepare, Prepare, Reply, Request, Timer,
+    ViewChange,
+};
+
+mod abstraction;
+mod bounds;
+mod bugs;
+mod byzantine;
+mod properties;
+
+use bounds::{Bounds, Timeouts, Votes};
+use bugs::Bug;
+use byzantine::{messages, with_complete_certificates};
+pub use properties::{AGREEMENT, SERVES};
+use properties::{
+    Model, answering, carrying_over, equivocating, filling_a_gap, replicas, serving, tolerating,
+};
+
+type Step = PrefixStep<Message, Timer>;
+
+const ONE_VIEW: Bounds = Bounds {
+    last_view: 0,
+    last_sequence: 1,
+    votes: Votes::WhenAwaited,
+    timeouts: Timeouts::AtWill,
+};
+const TWO_VIEWS: Bounds = Bounds {
+    last_view: 1,
+    ..ONE_VIEW
+};
+const EARLY_VOTES: Bounds = Bounds {
+    votes: Votes::AnyTime,
+    ..ONE_VIEW
+};
+
+// Some kinds of steps never happen in a world, because they are all in its prefix, or because the
+// client or the primary is Byzantine and so takes no steps.
+const CALLS: TransitionKind = kind!(call Add);
+const REQUESTS: TransitionKind = kind!(deliver Message::Request, Request);
+const PRE_PREPARES: TransitionKind = kind!(deliver Message::PrePrepare, PrePrepare, Assignment);
+const REPLIES: TransitionKind = kind!(deliver Message::Reply, Reply);
+
+/// PBFT as in the paper, with its worlds and seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "pbft_paper",
+        summary: "PBFT as in the paper of 1999: the normal case and the view change, in one file",
+        worlds: worlds(),
+        bugs: bugs(),
+        obligations: Vec::new(),
+    }
+}
+
+fn worlds() -> Vec<Check> {
+    vec![
+        Check::holds(byzantine_primary),
+        Check::holds(early_votes),
+        Check::holds(crash),
+        Check::holds(byzantine_backup),
+        Check::holds(ordered_twice),
+        Check::holds(example),
+        Check::holds(fused_first_primary).deep(),
+        Check::holds(|| second_primary(identity).crashes(2..4, 1)),
+        Check::holds(|| forged_certificates(identity).crashes(N1, 1)),
+        Check::holds(gap),
+        Check::holds(fused_three_views),
+        Check::holds(silent_primary),
+        Check::holds(lasting_faults),
+    ]
+}
+
+fn bugs() -> Vec<Check> {
+    vec![
+        Check::violates(AGREEMENT, || {
+            two_backups("votes-without-digest", EARLY_VOTES)
+                .with_bug(Bug::VotesWithoutDigest)
+                .describe("A prepare or a commit counts whatever its digest is")
+        }),
+        Check::violates(AGREEMENT, || {
+            two_backups("second-pre-prepare", ONE_VIEW)
+                .with_bug(Bug::SecondPrePrepare)
+                .describe("A backup accepts a second pre-prepare for one view and sequence number")
+        }),
+        Check::violates(AGREEMENT, || {
+            two_backups("small-quorum", ONE_VIEW)
+                .with_bug(Bug::SmallQuorum)
+                .describe("2f replicas are a quorum")
+        }),
+        Check::violates(AGREEMENT, || {
+            crash()
+                .named("log-forgotten")
+                .with_bug(Bug::LogForgotten)
+                .describe("A replica forgets its log in a crash")
+        }),
+        Check::violates(AGREEMENT, || {
+            example()
+                .named("no-commit-phase")
+                .with_bug(Bug::NoCommitPhase)
+                .describe("A replica executes a request as soon as it has prepared")
+        }),
+        Check::violates(AGREEMENT, || {
+            forged_certificates(claiming_nothing)
+                .named("new-view-ignores-prepared")
+                .with_bug(Bug::NewViewIgnoresPrepared)
+                .describe("A new view begins with an empty log, whatever has prepared before")
+        }),
+        Check::violates(AGREEMENT, || {
+            second_primary(claiming_nothing)
+                .named("new-view-unchecked")
+                .with_bug(Bug::NewViewUnchecked)
+                .describe("A backup trusts a new primary that says that nothing has prepared")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            ordered_twice()
+                .named("timestamps-ignored")
+                .with_bug(Bug::TimestampsIgnored)
+                .describe("A request with two sequence numbers is executed twice")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            byzantine_backup()
+                .named("one-reply-suffices")
+                .with_bug(Bug::OneReplySuffices)
+                .describe("A client takes the first reply")
+        }),
+        Check::violates(RETURNS, || {
+            byzantine_backup()
+                .named("never-joins")
+                .with_bug(Bug::NeverJoins)
+                .describe("A replica does not join f + 1 others that ask for a later view")
+        }),
+    ]
+}
+
+/// The messages of a Byzantine n0, which is also the client of two rival requests.
+fn rivals(bounds: Bounds) -> Domains<Message> {
+    with_complete_certificates(messages(N0, bounds, &[Add(1), Add(2)]))
+}
+
+fn byzantine_primary() -> Model {
+    serving(equivocating(replicas("byzantine-primary", ONE_VIEW)))
+        .byzantine_from(N0, rivals(ONE_VIEW))
+        .never(REQUESTS)
+        .never(REPLIES)
+        .describe("1 view; a Byzantine primary has 2 requests for 1 sequence number")
+}
+
+fn early_votes() -> Model {
+    equivocating(replicas("early-votes", EARLY_VOTES))
+        .byzantine_from(N0, rivals(EARLY_VOTES))
+        .never(REQUESTS)
+        .never(REPLIES)
+        .describe("1 view, 2 requests, Byzantine primary; votes arrive in any order")
+}
+
+/// A smaller world for seeded bugs, in which the Byzantine primary deceives only n1 and n2.
+fn two_backups(name: &str, bounds: Bounds) -> Model {
+    replicas(name, bounds).byzantine_from(N0, sparing_n3(rivals(bounds)))
+}
+
+fn sparing_n3(messages: Domains<Message>) -> Domains<Message> {
+    messages.sends_if("nothing is sent to n3", |to, _| to != N3)
+}
+
+fn crash() -> Model {
+    byzantine_primary()
+        .named("crash")
+        .crashes(1..4, 1)
+        .describe("1 view, 2 requests, Byzantine primary; a correct replica crashes too")
+}
+
+fn byzantine_backup() -> Model {
+    answering(replicas("byzantine-backup", ONE_VIEW))
+        .byzantine_from(N3, messages(N3, ONE_VIEW, &[Read]))
+        .client_at(N1, [Add(1)])
+        .describe("1 view, 1 call; a Byzantine backup sends any votes, and a false reply")
+}
+
+fn ordered_twice() -> Model {
+    let bounds = Bounds {
+        last_sequence: 2,
+        ..ONE_VIEW
+    };
+    let messages = messages(N0, bounds, &[Read]).only(
+        "n0 orders only the request of n1",
+        |it: &Signed<Request>| it.by == N1,
+    );
+    answering(replicas("ordered-twice", bounds))
+        .byzantine_from(N0, sparing_n3(messages))
+        .client_at(N1, [Add(1)])
+        .never(REQUESTS)
+        .describe("1 view, 1 call; a Byzantine primary may give it 2 sequence numbers")
+}
+
+/// The example in the protocol's documentation, in every order of its steps.
+fn example() -> Model {
+    let is_sent = |to, message: &Message| match message {
+        Message::PrePrepare(it) => match &it.value.0.digest {
+            Digest::Of(request) => (request.value.operation == Add(2)) == (to == N1),
+            Digest::Null => false,
+        },
+        Message::Request(it) => it.value.operation == Add(2),
+        Message::Commit(it) => to == N3 || it.value.0.view == 1,
+        Message::ViewChange(it) => it.value.prepared.is_empty(),
+        Message::Prepare(_) | Message::Reply(_) | Message::NewView(_) => true,
+    };
+    let messages = rivals(TWO_VIEWS).sends_if(
+        "n0 proposes Add(2) to n1 and Add(1) to the others, requests only Add(2), sends commits \
+         of view 0 only to n3, and shows no certificate",
+        is_sent,
+    );
+    carrying_over(equivocating(replicas("example", TWO_VIEWS)))
+        .byzantine_from(N0, messages)
+        .never(REPLIES)
+        .describe("2 views, 2 requests; the first primary equivocates as in the documentation")
+}
+
+/// Fused steps leave only refinement as a property, from which *Agreement* follows by the proof.
+fn fused_first_primary() -> Model {
+    let messages = claiming_nothing(rivals(TWO_VIEWS));
+    replicas("fused-byzantine-first-primary", TWO_VIEWS)
+        .byzantine_from(N0, messages)
+        .only_observed()
+        .fuse_invisible_steps()
+        .never(REPLIES)
+        .describe("2 views, 2 requests, Byzantine first primary; fused steps")
+}
+
+const fn pre_prepare(from: NodeId, to: NodeId) -> Step {
+    deliver(from, to, pattern!(Message::PrePrepare(_)))
+}
+
+const fn prepare(from: NodeId, to: NodeId) -> Step {
+    deliver(from, to, pattern!(Message::Prepare(_)))
+}
+
+const fn commit(from: NodeId, to: NodeId) -> Step {
+    deliver(from, to, pattern!(Message::Commit(_)))
+}
+
+const fn time_out(node: NodeId) -> Step {
+    fire(node, pattern!(Timer::Suspect(_)))
+}
+
+/// The call at n0 prepares at n0 and at the backups `one` and `other`, and only n0 executes it.
+fn executed_at_n0(one: NodeId, other: NodeId) -> Vec<Step> {
+    vec![
+        client_calls(0, N0),
+        pre_prepare(N0, one),
+        pre_prepare(N0, other),
+        prepare(one, other),
+        prepare(other, one),
+        prepare(one, N0),
+        prepare(other, N0),
+        commit(one, N0),
+        commit(other, N0),
+    ]
+}
+
+/// As [`executed_at_n0`], and then those three replicas time out.
+fn executed_and_suspected(one: NodeId, other: NodeId) -> Vec<Step> {
+    let mut steps = executed_at_n0(one, other);
+    steps.extend([N0, one, other].map(time_out));
+    steps
+}
+
+/// Narrows the messages to those that say that nothing has prepared.
+fn claiming_nothing(messages: Domains<Message>) -> Domains<Message> {
+    messages
+        .lengths::<BTreeSet<Certificate>>(0..=0)
+        .lengths::<Vec<Signed<PrePrepare>>>(0..=0)
+}
+
+fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
+    // A replica stores its new-view message, so each further one multiplies the states.
+    let is_sent = |to, message: &Message| {
+        let Message::NewView(new_view) = message else {
+            return true;
+        };
+        let mut view_changes = new_view.value.view_changes.iter();
+        to == N2 || view_changes.all(|it| it.by != N1)
+    };
+    let messages = with_complete_certificates(messages(N1, TWO_VIEWS, &[Read]))
+        .only("n1 shows no prepare of n3", |it: &Signed<Prepare>| {
+            it.by != N3
+        })
+        .sends_if(
+            "only n2 gets new views that contain a view-change message of n1",
+            is_sent,
+        );
+    carrying_over(answering(replicas("byzantine-second-primary", TWO_VIEWS)))
+        .byzantine_from(N1, narrow(messages))
+        .client_at(N0, [Add(1)])
+        .begins_after(&executed_and_suspected(N2, N3))
+        .never(CALLS)
+        .never(REQUESTS)
+        .never(PRE_PREPARES)
+        .never(kind!(deliver Message::ViewChange, ViewChange))
+        .describe("2 views, 1 crash; a request was executed, and the next primary is Byzantine")
+}
+
+fn forged_certificates(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
+    carrying_over(answering(replicas("forged-certificates", TWO_VIEWS)))
+        .byzantine_from(N3, narrow(messages(N3, TWO_VIEWS, &[Read])))
+        .client_at(N0, [Add(1)])
+        .begins_after(&executed_and_suspected(N1, N2))
+        .never(CALLS)
+        .never(REQUESTS)
+        .never(PRE_PREPARES)
+        .describe("2 views, 1 crash; a request was executed, and a backup forges certificates")
+}
+
+fn silent(world: Model, node: NodeId) -> Model {
+    world
+        .byzantine_any_of(node, [])
+        .never(TransitionKind::FORGE)
+        .rests_on(&format!("the Byzantine node {node} sends nothing"))
+}
+
+fn gap() -> Model {
+    let bounds = Bounds {
+        last_sequence: 2,
+        ..TWO_VIEWS
+    };
+    let second = |to| {
+        deliver(
+            N0,
+            to,
+            pattern!(Message::PrePrepare(it) if it.value.0.sequence == 2),
+        )
+    };
+    silent(filling_a_gap(answering(replicas("gap", bounds))), N3)
+        .client_at(N0, [Add(1)])
+        .client_at(N1, [Add(2)])
+        .except("Add(1) [call 1] gets a reply")
+        .begins_after(&[
+            client_calls(0, N0),
+            client_calls(1, N1),
+            deliver(N1, N0, pattern!(Message::Request(_))),
+            second(N1),
+            second(N2),
+            prepare(N1, N2),
+            time_out(N0),
+            time_out(N1),
+            time_out(N2),
+        ])
+        .never(CALLS)
+        .never(REQUESTS)
+        .never(PRE_PREPARES)
+        .describe("2 views, 2 calls; number 2 has prepared and number 1 has not")
+}
+
+fn fused_three_views() -> Model {
+    let bounds = Bounds {
+        last_view: 2,
+        ..ONE_VIEW
+    };
+    let view_change = |from| deliver(from, N1, pattern!(Message::ViewChange(_)));
+    let new_view = |to| deliver(N1, to, pattern!(Message::NewView(_)));
+    let mut steps = vec![
+        // In view 0, the first call prepares at n3 alone.
+        client_calls(0, N0),
+        pre_prepare(N0, N2),
+        pre_prepare(N0, N3),
+        prepare(N2, N3),
+        // View 1 begins without n3, and n0 executes the second call at the same number.
+        time_out(N0),
+        time_out(N1),
+        time_out(N2),
+        view_change(N0),
+        view_change(N2),
+        new_view(N0),
+        new_view(N2),
+        client_calls(1, N1),
+        pre_prepare(N1, N0),
+        pre_prepare(N1, N2),
+        prepare(N0, N1),
+        prepare(N2, N1),
+        prepare(N0, N2),
+        prepare(N2, N0),
+        commit(N1, N0),
+        commit(N2, N0),
+    ];
+    steps.extend([N0, N1, N2, N3, N3].map(time_out));
+    // The second call gets its reply only if view 2 carries it over.
+    answering(replicas("fused-three-views", bounds))
+        .client_at(N0, [Add(1)])
+        .client_at(N1, [Add(2)])
+        .except("Add(1) [call 1] gets a reply")
+        .begins_after(&steps)
+        .only_observed()
+        .fuse_invisible_steps()
+        .never(CALLS)
+        .describe("3 views, 2 calls; the third primary chooses between 2 certificates; fused steps")
+}
+
+fn silent_primary() -> Model {
+    let bounds = Bounds {
+        timeouts: Timeouts::OfProtocol,
+        ..TWO_VIEWS
+    };
+    silent(answering(replicas("silent-primary", bounds)), N0)
+        .client_at(N2, [Add(1)])
+        .describe("2 views, 1 call, the protocol's own timers; the first primary is silent")
+}
+
+fn lasting_faults() -> Model {
+    tolerating(answering(replicas("lasting-faults", ONE_VIEW)))
+        .client_at(N0, [Add(1)])
+        .begins_after(&executed_at_n0(N1, N2))
+        .never(CALLS)
+        .describe("4 correct replicas, 1 call; progress while a replica is down or a cut lasts")
+}

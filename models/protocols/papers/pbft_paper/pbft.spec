@@ -1,0 +1,1 @@
+../../consensus/pbft/pbft.spec

@@ -1,0 +1,117 @@
+//! The properties, and the two kinds of worlds that have them.
+
+use std::time::Duration;
+
+use quorate_checker::prelude::*;
+use quorate_checker::state::NodeState;
+use quorate_checker::world::calls::CallHistory;
+use quorate_machine::protocol::{Answer, Numbered};
+use quorate_papers::pbft::{Digest, Durable, Operation, Pbft, Phase, Timer};
+
+use super::abstraction::refinement;
+use super::bounds::{Bounds, Timeouts, members};
+
+/// No two correct replicas execute different requests at one sequence number.
+pub const AGREEMENT: &str = "Agreement";
+/// Once faults end, a new call gets a reply, although the Byzantine replica stays silent.
+pub const SERVES: &str = "a quorum serves";
+
+pub(super) type Model = WorldOf<Pbft>;
+type Nodes<'a> = [&'a NodeState<MachineOf<Pbft>>];
+
+/// Four replicas within `bounds`, which must agree and refine the specification.
+pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
+    let whole: Vec<_> = World::of(name, 4, Pbft).machines().cloned().collect();
+    let bounded = whole.iter().map(|it| it.clone().bounded(bounds)).collect();
+    World::new(name, bounded, CallHistory::default())
+        .recovery_machines(whole)
+        .rests_on(&bounds.premise())
+        .fires_only_in_recovery(move |timer| match timer {
+            Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
+            Timer::RepeatViewChange => true,
+            Timer::Suspect(_) => false,
+        })
+        .drop_obsolete(|_, _| true, move |sent, to| bounds.is_obsolete(sent, to))
+        .always(of_nodes(AGREEMENT), agree)
+        .refines(refinement())
+}
+
+/// Adds the promises to clients: each call returns, once, and the results are linearizable.
+pub(super) fn answering(world: Model) -> Model {
+    world
+        .expects_answers()
+        .linearizable(|counter, operation: Operation| operation.execute(counter))
+}
+
+/// Adds [`SERVES`] for a new call at n2, to a world whose only client is Byzantine.
+pub(super) fn serving(world: Model) -> Model {
+    let call = Numbered(1, Operation::Read);
+    let is_reply = |event: &Numbered<Answer<u64>>| matches!(event.1, Answer::Reply(_));
+    world.recovers_with(
+        SERVES,
+        Duration::from_secs(60),
+        |_| true,
+        |recovery| {
+            let recovery = recovery.without_history().without_messages();
+            recovery.then_serves(NodeId(2).into(), call, is_reply)
+        },
+    )
+}
+
+fn disks<'a>(nodes: &'a Nodes<'_>) -> impl Iterator<Item = &'a Durable> {
+    nodes.iter().filter_map(|node| node.durable())
+}
+
+fn for_some_pair(nodes: &Nodes<'_>, holds: impl Fn(&Durable, &Durable) -> bool) -> bool {
+    disks(nodes).any(|one| disks(nodes).any(|other| holds(one, other)))
+}
+
+fn agree(nodes: &Nodes<'_>) -> bool {
+    !for_some_pair(nodes, |one, other| {
+        let mut pairs = one.executed.iter().zip(&other.executed);
+        pairs.any(|(first, second)| first != second)
+    })
+}
+
+/// Requires a run in which a request is executed although the primary equivocates.
+pub(super) fn equivocating(world: Model) -> Model {
+    let name = "a replica executes a request, and another has accepted its rival";
+    world.sometimes(of_nodes(name), |nodes| {
+        for_some_pair(nodes, |one, other| {
+            let both = one.executed.first().zip(other.accepted(1));
+            both.is_some_and(|(executed, accepted)| *executed != accepted.digest)
+        })
+    })
+}
+
+/// Requires a run in which a view change carries over a request that has been executed.
+pub(super) fn carrying_over(world: Model) -> Model {
+    let name = "a request is executed in one view, and commits again in a later one";
+    world.sometimes(of_nodes(name), |nodes| {
+        for_some_pair(nodes, |one, other| {
+            let is_committed = |it: &Durable| {
+                let entry = it.log.get(&1);
+                entry.is_some_and(|entry| entry.phase == Phase::CommittedLocal)
+            };
+            let prepared_in = one.prepared.get(&1).map(|it| it.pre_prepare.value.0.view);
+            !one.executed.is_empty()
+                && is_committed(other)
+                && prepared_in.is_some_and(|view| view < other.view)
+        })
+    })
+}
+
+/// Requires a run in which a null request fills a gap, and the request after it is executed.
+pub(super) fn filling_a_gap(world: Model) -> Model {
+    world.sometimes(of_nodes("a null request fills a gap"), |nodes| {
+        disks(nodes).any(|it| matches!(it.executed[..], [Digest::Null, Digest::Of(_)]))
+    })
+}
+
+/// Requires calls to return while any one replica stays down, and under each partial cut.
+pub(super) fn tolerating(world: Model) -> Model {
+    let cuts = Cut::partial(members());
+    world
+        .tolerates(members(), 1)
+        .serves_despite(cuts, Duration::from_secs(5), Operation::Read)
+}
