@@ -35,6 +35,27 @@ fn assert_all_succeed(members: &Members, at: usize, connections: usize) {
     assert_eq!(sums, (1..=connections * INCREMENTS).collect::<Vec<_>>());
 }
 
+/// Takes 50 tokens for a new key from all members, and only then uses one after the other, at the
+/// members `at` in turn. Each increment must succeed, and its retry must get the same reply.
+fn assert_all_tokens_are_good(members: &Members, at: &[usize]) {
+    let key = format!("with-tokens-{}", at.len());
+    eventually("a write", || {
+        members.ask(at[0], &format!("SET {key} 0")) == "OK"
+    });
+    let tokens: Vec<String> = (0..50)
+        .map(|client| members.ask(client % 3, &format!("SESSION KEY {key}")))
+        .collect();
+    for attempt in 0..2 {
+        for (client, token) in tokens.iter().enumerate() {
+            let mut remote = members.connect_patiently(at[(client + attempt) % at.len()]);
+            assert_eq!(ask(&mut remote, &format!("SESSION {token}")), "OK");
+            let reply = ask(&mut remote, &format!("INCR {key}"));
+            assert_eq!(reply, (client + 1).to_string(), "attempt {attempt}");
+        }
+    }
+    assert_eq!(members.ask(at[0], &format!("GET {key}")), "50");
+}
+
 #[test]
 fn the_strong_store_executes_every_increment() {
     // The first leader must stay in office, even if a busy machine stalls its followers.
@@ -44,6 +65,8 @@ fn the_strong_store_executes_every_increment() {
     let leader = members.leader();
     assert_all_succeed(&members, leader, 50);
     assert_all_succeed(&members, (leader + 1) % 3, 200);
+    assert_all_tokens_are_good(&members, &[leader]);
+    assert_all_tokens_are_good(&members, &[0, 1, 2]);
 }
 
 #[test]
@@ -52,4 +75,5 @@ fn the_consistent_cap_store_executes_every_increment() {
     let members = Members::start("cap-cp", 3, &options);
     assert_all_succeed(&members, 0, 50);
     assert_all_succeed(&members, 1, 200);
+    assert_all_tokens_are_good(&members, &[1]);
 }
