@@ -22,6 +22,8 @@ use super::{Bug, Event, Phase, Simulation};
 const SCRIPT_PATIENCE: Duration = Duration::from_millis(800);
 /// The most attempts of one call.
 const ATTEMPTS_MAX: u32 = 3;
+/// The longest time for which a client of a steady load holds a token before it sends the command.
+const TOKEN_AGE_MAX: Duration = Duration::from_millis(100);
 /// The number of keys after which a client begins a new session. A session's token has room for
 /// only a few more, and promises nothing for the keys that it drops.
 const SESSION_KEYS_MAX: usize = 12;
@@ -190,6 +192,13 @@ impl Simulation {
             token,
             reply: None,
         });
+        let keeps_tokens_good = self.plan.protocol.promises().keeps_tokens_good;
+        if operation.form.has_id && keeps_tokens_good && self.loading.is_some() {
+            // Other clients write the key before this one uses its token, on a new connection.
+            self.run_batch(node);
+            let age = up_to(&mut self.rng(("token", operation.number)), TOKEN_AGE_MAX);
+            return self.schedule(age, Event::Retry { client, node });
+        }
         self.send_attempt(client);
     }
 

@@ -55,6 +55,8 @@ pub(crate) struct Promises {
     pub(super) concurrency: Concurrency,
     /// True if the protocol keeps items on purpose for longer than a steady load lasts.
     pub(super) keeps_items_long: bool,
+    /// True if a token stays good while other clients write its key, as long as one member leads.
+    pub(super) keeps_tokens_good: bool,
     /// Events of this protocol that some run must meet, by their names in the report.
     pub(super) rare_events: &'static [&'static str],
 }
@@ -77,6 +79,7 @@ impl Promises {
             long_value: 600,
             concurrency: Concurrency::Anywhere,
             keeps_items_long: false,
+            keeps_tokens_good: false,
             rare_events: &[],
         };
         let local = Self {
@@ -84,7 +87,11 @@ impl Promises {
             ..usual
         };
         match protocol {
-            None | Some(BuiltIn::Register | BuiltIn::Store) => usual,
+            None | Some(BuiltIn::Register) => usual,
+            Some(BuiltIn::Store) => Self {
+                keeps_tokens_good: true,
+                ..usual
+            },
             Some(BuiltIn::Raft) => Self {
                 rare_events: &["event Installed", "starts apart"],
                 ..usual
@@ -99,6 +106,7 @@ impl Promises {
             },
             Some(BuiltIn::CapCp) => Self {
                 concurrency: Concurrency::AtOneMember,
+                keeps_tokens_good: true,
                 ..usual
             },
             Some(BuiltIn::CapAp) => local,

@@ -469,10 +469,11 @@ impl Swarm<'_> {
         let rng = &mut self.rng;
         let (class, forms) = &repertoire.0[rng.usize(..repertoire.0.len())];
         let clients = pick(rng, &[2, 3, 5, 16, 50, 50]);
-        // At the other levels some clients are faster than others by right. And a token for a retry
-        // is good only while the key remembers the request ids that have followed it.
+        let keeps_tokens_good = self.protocol.promises().keeps_tokens_good;
+        // At the other levels some clients are faster than others by right. And in some stores a
+        // token is good only while the key remembers the request ids that have followed it.
         let is_usual = |form: &&Form| {
-            let has_good_id = form.has_id && clients <= REQUEST_IDS_MAX;
+            let has_good_id = form.has_id && (keeps_tokens_good || clients <= REQUEST_IDS_MAX);
             has_good_id || repertoire.form(*class, form.verb) == Some(**form)
         };
         let forms: Vec<Form> = forms.iter().filter(is_usual).copied().collect();
