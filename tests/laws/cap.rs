@@ -8,7 +8,7 @@ use quorate_protocols::storage::cap::{
     PENDING_MAX, Refusal, Setting, Tag, Timeouts, Timer, VALUE_BYTES_MAX, Version,
 };
 use quorate_protocols::values::clock::Stamp;
-use quorate_protocols::values::kv::Records;
+use quorate_protocols::values::kv::{Records, Reply};
 
 use super::kv::strategies::{self, records, request_id};
 use crate::prelude::*;
@@ -264,6 +264,13 @@ fn message() -> impl Strategy<Value = Message> {
         3 => Message::Stored { operation },
         1 => Message::Behind { operation, epoch },
         1 => Message::Spread { versions: vec((key(), version()), 0..3) },
+        2 => Message::Pass {
+            operation,
+            oldest: 0..6_u64,
+            request_id,
+            command: strategies::operation(key, || "[AB]"),
+        },
+        1 => Message::Return { operation, tag: Just(Tag::default()), reply: Just(Reply::Done) },
     }
 }
 

@@ -19,7 +19,9 @@
 //! can safely be a counter. A leader queries a key before each write, so that it finds out whether
 //! it has been deposed before it has stored anything. The leader remembers the records that
 //! [expire](crate::expired) in its epoch, so *a new command is not forgotten*, however many others
-//! write the key between the choice of its request id and its execution.
+//! write the key between the choice of its request id and its execution. A node that has joined
+//! another node's epoch passes such a command to that leader, and claims an epoch only if no reply
+//! comes in time. So clients with request ids may use all nodes at once.
 //!
 //! **AP** ([`Setting::AP`]). Every node answers at once from its own copy. Anti-entropy later sends
 //! the copy to the other nodes, a batch at a time. Of two versions of a key the later wins, by
@@ -62,10 +64,10 @@
 //!   (`cap/cp-in-a-minority`). AP is not linearizable (`cap/ap-is-not-linearizable`). A client that
 //!   moves between AP nodes has neither *read your writes* (`cap/ap-moving-writer`) nor *reads of a
 //!   client do not go back* (`cap/ap-moving-reader`). Neither setting is *linearizable and
-//!   available* during a cut. Also left out: a stable leader (so clients should all use the same
-//!   node); passing the expired completion records on to the next leader, which refuses a request
-//!   id that is older than any of them; leases; removing tombstones, and digests instead of whole
-//!   versions, for which see [`crate::gossip`].
+//!   available* during a cut. Also left out: passing reads, and writes without a request id, to
+//!   the leader (so their clients should all use the same node); handing the expired completion
+//!   records to the next leader, which refuses a request id that is older than any of them; leases;
+//!   removing tombstones, and digests instead of whole versions, for which see [`crate::gossip`].
 //! - **Limits of the check.** The worlds `cap/served-*` use [`Setting::CP`] and [`Setting::AP`]
 //!   unchanged, with up to three nodes and one crash, or five nodes and one put. Only in a cluster
 //!   of two do competing nodes use up all eight claims of a call. In CP, the worlds of lasting cuts
@@ -79,6 +81,7 @@
 //! | item | what frees or bounds it |
 //! |---|---|
 //! | pending operations | The answer, or a timeout: *pending operations are freed*, and *serves while a cut lasts*. At most [`PENDING_MAX`]. |
+//! | replies to passed commands, at a leader | The end of the epoch, or the follower's next command once it waits for no earlier one. |
 //! | positions of anti-entropy | The end of a round. At most one key for each peer. |
 //! | completion records | A newer client displaces the oldest. At most `clients_max` for each key. |
 //! | expired completion records, at a leader | The end of the epoch, or newer ones. At most twice [`EXPIRED_MIN`](crate::expired::EXPIRED_MIN). |
@@ -100,9 +103,11 @@ pub use quorate_values::operation_id::OperationId as Operation;
 use quorate_values::timeouts::spread;
 
 mod operation;
+mod passing;
 mod store;
 
 pub use operation::Role;
+pub use passing::{Origin, Taken};
 pub use store::{Change, Durable, Epoch, Tag, Version};
 
 /// The maximum estimated size of the versions in one anti-entropy message, in bytes. A message with
@@ -137,7 +142,8 @@ quorate_values::timeouts! {
         /// The time after which an operation that has not reached a majority is refused, plus up to
         /// 20% at random. A write in CP takes two round trips, each with up to two disk flushes; if
         /// they take longer than this, every write fails. A larger value keeps the clients of a
-        /// minority waiting for longer. AP does not use this timeout.
+        /// minority waiting for longer. A node also waits this long for a leader to which it has
+        /// passed a command, before it claims an epoch of its own. AP does not use this timeout.
         give_up_ms = 1_000,
         /// In AP, the interval between two batches of anti-entropy to one peer. Each interval is
         /// drawn at random between this value and four times this value. A shorter interval costs
@@ -168,6 +174,7 @@ pub enum Setting {
     Leader {
         /// The maximum number of epochs that one call may claim, at least 1. If competing leaders
         /// depose the node more often than that, the call is refused with [`Refusal::Deposed`].
+        /// Passing a command to the leader counts as one claim, so with 1 no command is passed.
         claims_max: u32,
         /// The maximum number of clients for which each key keeps a completion record. With 0,
         /// commands are refused and a leader puts without a query; if that leader has been deposed
@@ -289,6 +296,27 @@ pub enum Message {
         /// Versions by key.
         versions: Vec<(String, Version)>,
     },
+    /// Asks the leader to execute a command. A node that does not lead answers with
+    /// [`Message::Behind`].
+    Pass {
+        /// Identifies the operation at the sender.
+        operation: Operation,
+        /// The number of the oldest passed operation for which the sender still waits.
+        oldest: u64,
+        /// The request id of the command.
+        request_id: RequestId,
+        /// The command to execute.
+        command: kv::Operation,
+    },
+    /// Returns the result of a passed command.
+    Return {
+        /// The operation id, copied from the request.
+        operation: Operation,
+        /// Tag of the version that records the reply.
+        tag: Tag,
+        /// The result of the command.
+        reply: Reply,
+    },
 }
 
 /// Timers of a node.
@@ -296,7 +324,8 @@ pub enum Message {
 pub enum Timer {
     /// Resends the requests of a pending operation.
     Retry(u64),
-    /// Refuses the pending operation with this number, because it has taken too long.
+    /// Refuses the pending operation with this number, because it has taken too long. A command
+    /// that was passed to the leader begins at this node instead.
     GiveUp(u64),
     /// Sends the next batch of anti-entropy to a peer.
     Spread(NodeId),
@@ -374,6 +403,10 @@ pub struct Volatile {
     pub next: u64,
     /// Pending operations, by number.
     pub pending: Map<u64, Pending>,
+    /// The commands that this node has passed to the leader, by number. They count as pending.
+    pub passed: Map<u64, Pending>,
+    /// The commands that followers have passed to this node in the current epoch, by follower.
+    pub taken: Map<NodeId, Taken>,
     /// Progress of anti-entropy: the last key sent to each peer.
     pub spread: Map<NodeId, String>,
     /// The completion records that this node has expired as the leader of the current epoch.
@@ -384,7 +417,9 @@ pub struct Volatile {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Pending {
+    /// Unused for the command of a follower.
     pub call_id: CallId,
+    pub origin: Origin,
     pub key: String,
     /// Whether the operation is a get, a put or a command.
     pub goal: Goal,
@@ -479,7 +514,7 @@ impl Machine for Cap {
             return;
         }
         let claims_left = self.claims_max().saturating_sub(1);
-        self.begin(state, Pending::new(call_id, key, goal, claims_left), out);
+        self.pass_or_begin(state, Pending::new(call_id, key, goal, claims_left), out);
     }
 
     fn on_message(
@@ -519,11 +554,33 @@ impl Machine for Cap {
                 }
             }
             Message::Spread { versions } => self.on_spread(state, &versions),
+            Message::Pass {
+                operation,
+                oldest,
+                request_id,
+                command,
+            } => self.on_pass(state, (from, operation), oldest, (request_id, command), out),
+            Message::Return {
+                operation,
+                tag,
+                reply,
+            } => {
+                if operation.incarnation == state.durable.incarnation {
+                    Self::on_return(state, operation.number, tag, reply, out);
+                }
+            }
         }
     }
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
         match timer {
+            Timer::Retry(number) if state.volatile.passed.contains_key(&number) => {
+                out.set_timer(Timer::Retry(number));
+                self.pass(state, number, out);
+            }
+            Timer::GiveUp(number) if state.volatile.passed.contains_key(&number) => {
+                self.take_back(state, number, out);
+            }
             Timer::Retry(number) => {
                 if self.retry(state, number, out) {
                     out.set_timer(Timer::Retry(number));
@@ -568,7 +625,9 @@ impl Cap {
             role,
             next,
             pending,
+            passed,
             spread,
+            taken: _,
             expired: _,
         } = &state.volatile;
         let epoch = state.durable.epoch;
@@ -577,7 +636,7 @@ impl Cap {
             Setting::Leaderless { .. } => *role == Role::Follower && epoch == Epoch::default(),
         };
         led && looked_at.all(|version| state.durable.has_observed(version.tag))
-            && pending.len() <= PENDING_MAX
+            && pending.len() + passed.len() <= PENDING_MAX
             && spread
                 .keys()
                 .all(|peer| self.spreads() && self.peers().contains(*peer))
@@ -639,6 +698,6 @@ impl Cap {
         if is_too_long {
             return Some(Refusal::TooLong);
         }
-        (volatile.pending.len() >= PENDING_MAX).then_some(Refusal::Busy)
+        (volatile.pending.len() + volatile.passed.len() >= PENDING_MAX).then_some(Refusal::Busy)
     }
 }

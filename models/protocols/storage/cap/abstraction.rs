@@ -11,7 +11,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, Map};
 use quorate_proofs::{Refinement, Value, pair};
 use quorate_storage::cap::{
-    self, Call, Cap, Effect, Epoch, Event, Goal, Message, Pending, Setting,
+    self, Call, Cap, Effect, Epoch, Event, Goal, Message, Origin, Pending, Setting,
 };
 use quorate_values::kv::{Operation, Reply};
 
@@ -81,7 +81,7 @@ impl KeyPaxos for Cap {
                 None => pair(durable.incarnation, 0),
             },
             rounds: pending
-                .map(|(number, it)| round(id(*number), it))
+                .map(|(number, it)| round(id(*number), *number, it))
                 .collect::<Vec<_>>(),
         }
     }
@@ -116,7 +116,8 @@ impl KeyPaxos for Cap {
             Message::Stored { operation } => Some(Said::Accept {
                 round: round_id(*operation),
             }),
-            Message::Behind { .. } | Message::Spread { .. } => None,
+            Message::Return { .. } => Some(Said::Answer),
+            Message::Behind { .. } | Message::Spread { .. } | Message::Pass { .. } => None,
         }
     }
 
@@ -125,6 +126,9 @@ impl KeyPaxos for Cap {
     }
 
     fn answers(step: &Step<'_, Self>) -> Vec<Answer> {
+        if let Some((_, Message::Return { .. })) = step.received {
+            return Vec::new(); // The leader has given this answer.
+        }
         let request = step.call.map(called);
         let written = request.and_then(|it| step.after.durable.versions.get(it.operation.key()));
         let answers = step.events.iter().filter_map(|event| {
@@ -145,7 +149,7 @@ impl KeyPaxos for Cap {
                 written: written.map(version),
             })
         });
-        answers.collect()
+        answers.chain(returned(step)).collect()
     }
 
     fn new_request(step: &Step<'_, Self>, call_id: CallId) -> Option<Request> {
@@ -173,7 +177,32 @@ fn version(version: &cap::Version) -> Version {
     }
 }
 
-fn round(id: Value, pending: &Pending) -> Round {
+/// The call that an operation serves. The command of a follower gets an id that no call has.
+fn call_id(number: u64, pending: &Pending) -> CallId {
+    match pending.origin {
+        Origin::Call | Origin::Repetition => pending.call_id,
+        Origin::Follower { .. } => CallId::MAX - number,
+    }
+}
+
+/// The answer to a follower, if the step ends the operation of its command with a reply.
+fn returned(step: &Step<'_, Cap>) -> Option<Answer> {
+    let reply = step.sent.iter().find_map(|(_, message)| {
+        let Message::Return { reply, .. } = message else {
+            return None;
+        };
+        Some(reply.clone())
+    })?;
+    let before = &step.before.volatile?.pending;
+    let number = step.after.volatile?.pending.removed_since(before).next()?;
+    Some(Answer {
+        call_id: call_id(*number, before.get(number)?),
+        reply: Some(reply),
+        written: None,
+    })
+}
+
+fn round(id: Value, number: u64, pending: &Pending) -> Round {
     let version = version(&pending.version);
     let (answered, phase) = match pending.phase {
         cap::Phase::Query { answered, .. } => {
@@ -193,7 +222,7 @@ fn round(id: Value, pending: &Pending) -> Round {
         Goal::Once { operation, .. } | Goal::Apply(operation) => operation,
     };
     let command = vec![Request {
-        call_id: pending.call_id,
+        call_id: call_id(number, pending),
         operation,
         has_id: matches!(pending.goal, Goal::Once { .. }),
     }];

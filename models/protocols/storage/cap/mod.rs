@@ -136,7 +136,11 @@ fn world(
                 .iter()
                 .map(|(_, version)| tagged(version))
                 .collect(),
-            Message::Query { .. } | Message::Stored { .. } | Message::Behind { .. } => Vec::new(),
+            Message::Query { .. }
+            | Message::Stored { .. }
+            | Message::Behind { .. }
+            | Message::Pass { .. }
+            | Message::Return { .. } => Vec::new(),
         },
     )
 }
@@ -285,6 +289,8 @@ fn buggy_rewriting(scripts: Scripts) -> Model {
         | Message::Answer { .. }
         | Message::Store { .. }
         | Message::Stored { .. }
+        | Message::Pass { .. }
+        | Message::Return { .. }
         | Message::Spread { .. } => obsolete_at_receiver(sent, to),
     })
 }

@@ -16,6 +16,14 @@ pub(super) fn pending(
     (state.durable.incarnation == operation.incarnation).then_some((&state.durable, pending))
 }
 
+/// True if this node waits for the leader's reply to the operation.
+fn has_passed(node: &NodeState<Variant<Cap>>, operation: Operation) -> bool {
+    node.up().is_some_and(|state| {
+        state.durable.incarnation == operation.incarnation
+            && state.volatile.passed.contains_key(&operation.number)
+    })
+}
+
 /// True if an answer of this member counts: it has not answered yet, and the node has joined no
 /// later epoch.
 fn awaits_answer(node: &NodeState<Variant<Cap>>, operation: Operation, member: NodeId) -> bool {
@@ -35,7 +43,9 @@ pub(super) fn obsolete_at_sender(
         Message::Query { operation, .. } | Message::Store { operation, .. } => {
             pending(from, *operation).is_none()
         }
+        Message::Pass { operation, .. } => !has_passed(from, *operation),
         Message::Answer { .. }
+        | Message::Return { .. }
         | Message::Stored { .. }
         | Message::Behind { .. }
         | Message::Spread { .. } => true,
@@ -64,6 +74,10 @@ pub(super) fn obsolete_at_receiver(
         Message::Stored { operation } => !pending(to, *operation).is_some_and(|(_, pending)| {
             matches!(pending.phase, Phase::Store { stored } if !stored.contains(sent.from))
         }),
+        // The receiver forgets in each epoch which commands it has taken.
+        Message::Pass { .. } => false,
+        Message::Return { operation, .. } => !has_passed(to, *operation),
+        Message::Behind { operation, .. } if has_passed(to, *operation) => false,
         Message::Behind { operation, epoch } => {
             pending(to, *operation).is_none_or(|(durable, pending)| {
                 let is_storing =

@@ -1,8 +1,8 @@
 //! Commands with request ids, in the CP setting. Each command takes effect once, whichever node
 //! leads and whatever is written between its attempts.
 
-use quorate_checker::prefix::{N0, client_calls};
-use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Setting, Timer};
+use quorate_checker::prefix::{N0, N1, N2, client_calls, deliver, pattern};
+use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Origin, Setting, Timer};
 use quorate_storage::expired::Expired;
 use quorate_values::kv::{self, Reply, RequestId};
 
@@ -162,7 +162,102 @@ fn new_commands(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
     world.always(observed(STAYS_NEW), |seen| !seen.ghost.0.forgotten)
 }
 
+/// A world whose clients call fixed nodes. A key keeps the record of one client.
+fn at_nodes(
+    nodes: usize,
+    claims_max: u32,
+    clients: &[(NodeId, CommandScript)],
+    make: Make<'_, Cap>,
+) -> World<Variant<Cap>, History> {
+    let setting = Setting::Leader {
+        claims_max,
+        clients_max: 1,
+    };
+    let mut world = without_clients(machines(nodes, setting, make));
+    let mut call_ids = 0;
+    for (client, (node, ops)) in (0..).zip(clients) {
+        world = world.client_at(*node, script(client, ops, &mut call_ids));
+    }
+    world
+}
+
+/// Two nodes, of which n0 leads and has executed an increment. The other clients follow.
+fn led_by_n0(
+    others: &[(NodeId, CommandScript)],
+    make: Make<'_, Cap>,
+) -> World<Variant<Cap>, History> {
+    let first: &[(NodeId, CommandScript)] = &[(N0, &[Increment])];
+    at_nodes(2, 2, &[first, others].concat(), make).begins_after(super::FIRST_WRITE_DONE)
+}
+
+/// n0 has executed two increments, of which the second has expired the record of the first. No
+/// other node has stored them. n1 has then executed two others in their place, and n0 knows that.
+fn discarded_writes(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
+    let clients: &[(NodeId, CommandScript)] = &[
+        (N0, &[Increment, Retry]),
+        (N0, &[Increment]),
+        (N1, &[Increment]),
+        (N1, &[Increment]),
+    ];
+    let query = pattern!(Message::Query { .. });
+    let answer = pattern!(Message::Answer { .. });
+    let second_query = pattern!(Message::Query { operation, .. } if operation.number == 1);
+    let second_answer = pattern!(Message::Answer { operation, .. } if operation.number == 1);
+    let second_store = pattern!(Message::Store { operation, .. } if operation.number == 1);
+    let second_stored = pattern!(Message::Stored { operation } if operation.number == 1);
+    at_nodes(3, 1, clients, make).begins_after(&[
+        client_calls(0, N0),
+        deliver(N0, N1, query),
+        deliver(N1, N0, answer),
+        client_calls(1, N0),
+        deliver(N0, N1, second_query),
+        deliver(N1, N0, second_answer),
+        client_calls(2, N1),
+        deliver(N1, N2, query),
+        deliver(N2, N1, answer),
+        deliver(N1, N2, pattern!(Message::Store { .. })),
+        deliver(N2, N1, pattern!(Message::Stored { .. })),
+        client_calls(3, N1),
+        deliver(N1, N2, second_query),
+        deliver(N2, N1, second_answer),
+        deliver(N1, N0, second_store),
+        deliver(N0, N1, second_stored),
+    ])
+}
+
 pub(super) fn worlds() -> Vec<Check> {
+    let mut all = retry_worlds();
+    all.extend(leader_worlds());
+    all
+}
+
+/// The worlds in which commands follow the leader.
+fn leader_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            led_by_n0(&[(N1, &[Increment, Retry, Get])], &Variant::correct)
+                .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
+                .named("cp-passed-commands")
+                .describe("CP: n0 leads; a client of n1 increments, retries that, and gets")
+        }),
+        Check::holds(|| {
+            led_by_n0(&[(N0, &[Increment]), (N1, &[Add, Get])], &Variant::correct)
+                .sometimes("a deposed leader passes its command on", |state| {
+                    (state.running()).any(|(id, it)| id == N0 && !it.volatile.passed.is_empty())
+                })
+                .named("cp-deposed-command")
+                .describe("CP: n0 leads and gets an increment, while calls without ids depose it")
+        }),
+        Check::holds(|| {
+            discarded_writes(&Variant::correct)
+                .sometimes(observed(FORGOTTEN), |seen| seen.ghost.0.forgotten)
+                .named("cp-discarded-writes")
+                .describe("CP: n1 has discarded two increments of n0; one of them is retried at n0")
+        }),
+    ]
+}
+
+fn retry_worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
             new_commands(&Variant::correct)
@@ -220,6 +315,26 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 pub(super) fn bugs() -> Vec<Check> {
+    let mut all = retry_bugs();
+    all.extend([
+        Check::violates(LINEARIZABLE, || {
+            discarded_writes(&with(Bug::ExpiredOutliveEpoch))
+                .named("cp-expired-outlive-epoch")
+                .describe("a node that leads again trusts the expired records of its earlier epoch")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            led_by_n0(
+                &[(N1, &[Increment, Get])],
+                &with(Bug::RepetitionHasNoEffect),
+            )
+            .named("cp-passed-without-effect")
+            .describe("a command that was passed to the leader is refused as without effect")
+        }),
+    ]);
+    all
+}
+
+fn retry_bugs() -> Vec<Check> {
     let buggy =
         |bug: Bug, nodes, clients_max, scripts| world(nodes, clients_max, scripts, &with(bug));
     vec![
@@ -291,6 +406,8 @@ enum Bug {
     ExpiredSessionAccepted,
     IdsExpireInQueue,
     IdsExpireUnused,
+    ExpiredOutliveEpoch,
+    RepetitionHasNoEffect,
 }
 
 impl Modification<Cap> for Bug {
@@ -349,7 +466,7 @@ impl Modification<Cap> for Bug {
     fn modify_output(
         &self,
         _: &Cap,
-        _: &State<Cap>,
+        before: &State<Cap>,
         state: &mut State<Cap>,
         mut outputs: Vec<Output<Cap>>,
     ) -> Vec<Output<Cap>> {
@@ -358,6 +475,16 @@ impl Modification<Cap> for Bug {
             || (*self == Self::IdsExpireUnused && volatile.pending.is_empty())
         {
             volatile.expired = Expired::default();
+        }
+        if *self == Self::ExpiredOutliveEpoch && volatile.expired.is_empty() {
+            volatile.expired = before.volatile.expired.clone();
+        }
+        if *self == Self::RepetitionHasNoEffect
+            && let Some(last) = volatile.pending.last().map(|(number, _)| *number)
+            && let Some(pending) = volatile.pending.get_mut(&last)
+            && pending.origin == Origin::Repetition
+        {
+            pending.origin = Origin::Call;
         }
         let known = state.durable.version(KEY);
         if *self == Self::ExpiredSessionAccepted && known.sessions.forgotten() > 0 {

@@ -248,7 +248,11 @@ fn counts_only_awaited(node: &Trial<Cap>, number: u64, pending: &Pending) -> boo
 
 pub(super) fn has_its_timers(node: &Trial<Cap>) -> bool {
     let volatile = &node.state.volatile;
-    let numbers = volatile.pending.keys().copied();
+    let numbers = volatile
+        .pending
+        .keys()
+        .chain(volatile.passed.keys())
+        .copied();
     let of_operations = numbers.flat_map(|number| [Timer::Retry(number), Timer::GiveUp(number)]);
     let of_peers = peers(node).iter().filter(|_| is_ap(node));
     node.timers == of_operations.chain(of_peers.map(Timer::Spread)).collect()

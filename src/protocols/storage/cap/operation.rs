@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::too_long;
 use super::{
-    Cap, Effect, Epoch, Event, Goal, Level, Message, Operation, Pending, Phase, Refusal, Setting,
-    Timer, Version, Volatile,
+    Cap, Effect, Epoch, Event, Goal, Level, Message, Operation, Origin, Pending, Phase, Refusal,
+    Setting, Timer, Version, Volatile,
 };
 use crate::expired::{EXPIRED_MIN, Expired};
-use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{CallId, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::kv::{self, Record, Records, Reply, RequestId, Seen};
 
 /// Value and completion records of a key.
@@ -99,8 +99,9 @@ impl Cap {
         if state.durable.epoch < epoch {
             state.durable.epoch = epoch;
             state.volatile.role = Role::Follower;
-            // The new leader will expire records that this node does not see.
+            // The new leader may discard the versions whose records this node has kept.
             state.volatile.expired = Expired::default();
+            state.volatile.taken = Map::new();
         }
         state.durable.epoch == epoch
     }
@@ -347,12 +348,18 @@ impl Cap {
         }
         let call_id = pending.call_id;
         let tag = pending.version.tag;
+        let reply = pending.reply.clone().unwrap_or(Reply::Forgotten);
+        if let Origin::Follower { node, operation } = pending.origin {
+            Self::end_taken(state, (node, operation), tag, reply, out);
+            Self::end(state, number, out);
+            return true;
+        }
         out.emit(match &pending.goal {
             Goal::Put(_) => Event::Done { call_id, tag },
             Goal::Once { .. } | Goal::Apply(_) => Event::Replied {
                 call_id,
                 tag,
-                reply: pending.reply.clone().unwrap_or(Reply::Forgotten),
+                reply,
             },
             Goal::Get => Event::Got {
                 call_id,
@@ -372,15 +379,26 @@ impl Cap {
         epoch: Epoch,
         out: &mut Outbox<Self>,
     ) {
-        if self.claims_max() == 0 || !state.volatile.pending.contains_key(&number) {
-            return; // No leaders, or the operation has ended.
+        if let Some(asked) = state.volatile.passed.get(&number).map(|it| it.epoch) {
+            Self::join(state, epoch);
+            if asked != state.durable.epoch {
+                self.pass(state, number, out);
+            }
+        } else if let Some(has_stored) =
+            state.volatile.pending.get(&number).map(Pending::has_stored)
+            && self.claims_max() > 0
+        {
+            Self::join(state, epoch);
+            // The other members get until the next retry to acknowledge a write.
+            if !has_stored {
+                self.retry(state, number, out);
+            }
         }
-        Self::join(state, epoch);
-        self.retry(state, number, out);
     }
 
     /// Restarts or refuses an operation whose epoch has been superseded, unless the operation has
-    /// already sent a write. Returns true if the operation is still pending unchanged.
+    /// already sent a write that it cannot repeat. Returns true if the operation is still
+    /// pending unchanged.
     pub(super) fn retry(
         &self,
         state: &mut State<Self>,
@@ -390,18 +408,23 @@ impl Cap {
         let Some(pending) = state.volatile.pending.get(&number) else {
             return false;
         };
-        let has_effect = pending.effect() == Effect::Unknown;
-        if has_effect || pending.epoch == state.durable.epoch {
+        let must_wait = pending.has_stored() && !pending.is_repeatable();
+        if must_wait || pending.epoch == state.durable.epoch {
             // A version that was sent may still be stored and then overwritten. Sending it again
-            // under a later tag could make it take effect twice.
+            // under a later tag could make it take effect twice, unless it has a request id.
             return true;
         }
         let pending = pending.clone();
         Self::end(state, number, out);
+        if let Origin::Follower { node, operation } = pending.origin {
+            let epoch = state.durable.epoch;
+            out.send(node, Message::Behind { operation, epoch });
+            return false;
+        }
+        let effect = pending.effect();
         match pending.claims_left.checked_sub(1) {
             None => {
                 let call_id = pending.call_id;
-                let effect = Effect::None;
                 let refusal = Refusal::Deposed;
                 out.emit(Event::Refused {
                     call_id,
@@ -415,7 +438,11 @@ impl Cap {
                 let Pending {
                     call_id, key, goal, ..
                 } = pending;
-                self.begin(state, Pending::new(call_id, key, goal, claims_left), out);
+                let mut again = Pending::new(call_id, key, goal, claims_left);
+                if effect == Effect::Unknown {
+                    again.origin = Origin::Repetition;
+                }
+                self.pass_or_begin(state, again, out);
             }
         }
         false
@@ -426,16 +453,23 @@ impl Cap {
         let Some(pending) = state.volatile.pending.get(&number) else {
             return;
         };
-        out.emit(Event::Refused {
-            call_id: pending.call_id,
-            refusal: Refusal::Unavailable,
-            effect: pending.effect(),
-        });
+        // A follower has a timer of its own for the command that it has passed.
+        if !matches!(pending.origin, Origin::Follower { .. }) {
+            out.emit(Event::Refused {
+                call_id: pending.call_id,
+                refusal: Refusal::Unavailable,
+                effect: pending.effect(),
+            });
+        }
         Self::end(state, number, out);
     }
 
     fn end(state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
         state.volatile.pending.remove(&number);
+        Self::cancel_timers(number, out);
+    }
+
+    pub(super) fn cancel_timers(number: u64, out: &mut Outbox<Self>) {
         out.cancel_timer(Timer::Retry(number));
         out.cancel_timer(Timer::GiveUp(number));
     }
@@ -518,6 +552,7 @@ impl Pending {
     pub(super) fn new(call_id: CallId, key: String, goal: Goal, claims_left: u32) -> Self {
         Self {
             call_id,
+            origin: Origin::Call,
             key,
             goal,
             claims_left,
@@ -534,12 +569,21 @@ impl Pending {
     /// Returns the effect that the operation may have if it is refused now. A get has none, because
     /// it only stores values that were written before.
     pub fn effect(&self) -> Effect {
-        match (&self.goal, self.phase) {
-            (Goal::Put(_) | Goal::Once { .. } | Goal::Apply(_), Phase::Store { .. }) => {
-                Effect::Unknown
-            }
-            (Goal::Get, _) | (_, Phase::Query { .. }) => Effect::None,
+        if self.has_stored() || self.origin != Origin::Call {
+            Effect::Unknown
+        } else {
+            Effect::None
         }
+    }
+
+    /// True if the operation is a write in its store phase.
+    fn has_stored(&self) -> bool {
+        self.goal != Goal::Get && matches!(self.phase, Phase::Store { .. })
+    }
+
+    /// True if the operation may be attempted again although this attempt may take effect.
+    pub(super) fn is_repeatable(&self) -> bool {
+        matches!(self.goal, Goal::Once { .. }) && self.claims_left > 0
     }
 }
 

@@ -34,6 +34,7 @@ pub(super) const AVAILABLE: Profile = Profile {
 
 impl FromSettings for Cap {
     const VERSION: &'static str = "cap/2";
+    const REVISION: u32 = 1;
     type ClusterParameters = (NodeSet, Setting);
 
     fn cluster_parameters(cluster: &Cluster) -> (NodeSet, Setting) {
@@ -196,7 +197,10 @@ impl Health for Cap {
         let completions = versions().map(|version| version.sessions.len());
         let peers = self.peers().len();
         std::vec![
-            Stored::freed("pending_operations", volatile.pending.len()),
+            Stored::freed(
+                "pending_operations",
+                volatile.pending.len() + volatile.passed.len()
+            ),
             Stored::at_most("anti_entropy_positions", volatile.spread.len(), peers),
             Stored::at_most("expired_records", volatile.expired.len(), 2 * EXPIRED_MIN),
             Stored::per_key("completion_records", completions.sum()),
