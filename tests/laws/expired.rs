@@ -1,4 +1,4 @@
-//! The completion records that a leader keeps after their keys have expired them.
+//! The completion records that a node keeps after their keys have expired them.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,14 @@ proptest! {
     /// Each step names a request id by its key, client and serial number. The first such step only
     /// takes the id, and the later ones send its command. So ids grow old, and are used in any
     /// order. No command takes effect twice, and the memory is bounded. A command is forgotten only
-    /// if its client has sent a later one, or if a whole generation of records has expired since.
+    /// if its client has sent a later one, or if a whole generation of records has expired since,
+    /// or if the node has missed a write since.
     #[test]
-    fn a_leader_tells_new_commands_from_retries_in_bounded_memory(
+    fn a_node_tells_new_commands_from_retries_in_bounded_memory(
         clients_max in 0..3_usize,
         generation_max in 1..8_usize,
         steps in vec((0..2_usize, 0..5_u64, 0..3_u64), 0..200),
+        missed in vec(1..30_u64, 0..3),
     ) {
         let mut expired = Expired::default();
         let mut kept = KEYS.map(|_| Records::<u64>::default());
@@ -40,7 +42,9 @@ proptest! {
                     let before = kept[key].clone();
                     let record = Record { serial, digest: operation.digest(), reply, moment };
                     kept[key].record(client, record, clients_max);
-                    expired.note(KEYS[key], &before, &kept[key], generation_max);
+                    if !missed.contains(&moment) {
+                        expired.note(KEYS[key], &before, &kept[key], generation_max);
+                    }
                 }
                 Seen::Done(reply) => prop_assert_eq!(executed.get(&step), Some(reply)),
                 Seen::Conflict => prop_assert!(false, "each id has one command"),
@@ -48,7 +52,8 @@ proptest! {
                     let mut later = executed.range(step..=(key, client, u64::MAX));
                     let is_superseded = later.any(|(other, _)| *other != step);
                     let is_old = last - since > generation_max as u64;
-                    prop_assert!(is_superseded || is_old || clients_max == 0);
+                    let has_gap = missed.iter().any(|it| (since..=last).contains(it));
+                    prop_assert!(is_superseded || is_old || has_gap || clients_max == 0);
                 }
             }
             prop_assert!(expired.len() <= 2 * generation_max);

@@ -38,6 +38,7 @@ mod swim;
 mod sync;
 mod tidy;
 mod timeout_conflicts;
+mod tokens;
 mod transaction_commit;
 mod two_phase_commit;
 mod vsr;

@@ -1,21 +1,27 @@
-//! The completion records that keys have expired under one leader, which that leader still knows.
+//! The completion records that keys have expired, but that one node still knows.
 //!
-//! In the [strong store](crate::store) and the [CAP store](crate::cap), the completion records of a
-//! key travel in every message that writes the key, so a key keeps only a few. Once a record from
-//! after [`RequestId::since`] has expired, these records cannot tell a new command from a retry. On
-//! a busy key that takes milliseconds.
+//! In the [strong store](crate::store), the [CAP store](crate::cap) and the
+//! [database](crate::database), the completion records of a key travel in every message that writes
+//! the key, so a key keeps only a few. Once a record from after [`RequestId::since`] has expired,
+//! these records cannot tell a new command from a retry. On a busy key that takes milliseconds.
 //!
-//! But a leader makes every write of its term, so it sees each record expire. It keeps those
-//! records in its memory, where they cost neither messages nor disk space:
+//! But a leader makes every write of its term, and a replica of the database stores every chosen
+//! version, so they see each record expire. They keep those records in memory, where they cost
+//! neither messages nor disk space:
 //!
 //! ```text
 //! moment     1 2 3 | 4 5 6 7 | 8 9     A request id with `since` of 3 or more is either found, and
-//!            lost  | leader  | key     so is a retry, or is new. One with a smaller `since` may be
+//!            lost  | node    | key     so is a retry, or is new. One with a smaller `since` may be
 //!                                      among the lost records, and is refused.
 //! ```
 //!
-//! The records are valid only while the same node leads, because another leader expires records
-//! that this one never sees. A protocol must drop them when its term or epoch ends.
+//! Two rules ensure that a command still takes effect at most once.
+//!
+//! 1. **No gaps.** Records are kept with the interval of moments that they cover completely. A
+//!    command is new only if those intervals reach from its `since` to the key's own records.
+//! 2. **One history.** The records must come from versions on which the key's present version
+//!    builds. A replica notes only chosen versions, so its records stay valid. A leader notes its
+//!    writes before they are chosen, so it must drop the records when its term or epoch ends.
 
 use alloc::string::String;
 use core::fmt;
@@ -26,15 +32,14 @@ use serde::{Deserialize, Serialize};
 use quorate_machine::Map;
 use quorate_values::kv::{self, Operation, Records, RequestId, Seen};
 
-/// The number of expired records that a leader of a store keeps at least, for all keys together. It
-/// keeps at most twice as many.
+/// The number of expired records that a node keeps at least, for all keys together. It
+/// keeps at most twice as many, and at a replica of the database a few more.
 pub const EXPIRED_MIN: usize = kv::CLIENTS_MAX as usize;
 
 /// The most recently expired completion records, by key.
 ///
 /// The records are in two generations, and the older one is dropped as a whole when the younger one
-/// is full. For each key, a generation has the records from its own [`Records::forgotten`] up to
-/// that of the next younger generation, or of the key itself. So there are no gaps.
+/// is full.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Expired {
     young: Generation,
@@ -43,9 +48,16 @@ pub struct Expired {
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Generation {
-    by_key: Map<String, Records<u64>>,
+    by_key: Map<String, Interval>,
     /// The number of records in `by_key`.
     len: usize,
+}
+
+/// The expired records of one key, from after their [`Records::forgotten`] up to `end`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+struct Interval {
+    records: Records<u64>,
+    end: u64,
 }
 
 impl Expired {
@@ -69,19 +81,24 @@ impl Expired {
         now: u64,
     ) -> Seen<'a> {
         let expired = [&self.young, &self.old].map(|it| it.by_key.get(operation.key()));
-        for records in [kept].into_iter().chain(expired.into_iter().flatten()) {
+        let mut intervals = expired.into_iter().flatten();
+        let mut records = kept;
+        loop {
             let seen = records.look(&id.client, id, operation, now);
             if seen != Seen::Forgotten || has_later(records, id.client, id.serial) {
                 return seen;
             }
+            match intervals.next() {
+                Some(older) if older.end >= records.forgotten() => records = &older.records,
+                Some(_) | None => return Seen::Forgotten,
+            }
         }
-        Seen::Forgotten
     }
 
-    /// Keeps the records that one write of `key` expires. `before` and `after` are the key's
-    /// records around that write, which executes at most one command with a request id. The leader
-    /// must note every write that expires a record. A generation is full at `generation_max`
-    /// records, which is [`EXPIRED_MIN`] in the stores.
+    /// Keeps the records that `key` has expired between two of its versions, which have the records
+    /// `before` and `after`. No command that was executed between these versions may have expired
+    /// in `after`. A generation is full at `generation_max` records, which is [`EXPIRED_MIN`] in
+    /// the stores.
     pub fn note(
         &mut self,
         key: &str,
@@ -91,27 +108,33 @@ impl Expired {
     ) {
         // A key that keeps no records at all expires each within the write that makes it. Such a
         // record is not in `before`, so the key must have nothing here.
-        if after.is_empty() || after.forgotten() == before.forgotten() {
+        if after.is_empty() || after.forgotten() <= before.forgotten() {
             return;
         }
         if self.young.len >= generation_max {
             self.old = take(&mut self.young);
         }
+        let empty = || {
+            let mut records = Records::default();
+            let end = before.forgotten();
+            records.forget(end);
+            Interval { records, end }
+        };
+        let Generation { by_key, len } = &mut self.young;
+        let interval = by_key.entry_or_insert_with(key.into(), empty);
+        *len -= interval.records.len();
+        if interval.end < before.forgotten() {
+            *interval = empty(); // Some records have expired unseen.
+        }
+        interval.end = interval.end.max(after.forgotten());
         for (&client, record) in before.range(..) {
-            if record.moment > after.forgotten() {
-                continue;
-            }
-            let records = self.young.by_key.entry_or_insert_with(key.into(), || {
-                let mut records = Records::default();
-                records.forget(before.forgotten());
-                records
-            });
             // A record also stands for the client's earlier commands, so the latest one must stay.
-            if !has_later(records, client, record.serial) {
-                self.young.len += usize::from(records.get(&client).is_none());
-                records.insert(client, record.clone());
+            let is_superseded = has_later(&interval.records, client, record.serial);
+            if record.moment <= after.forgotten() && !is_superseded {
+                interval.records.insert(client, record.clone());
             }
         }
+        *len += interval.records.len();
     }
 }
 
@@ -124,8 +147,8 @@ fn has_later(records: &Records<u64>, client: u64, serial: u64) -> bool {
 impl fmt::Debug for Expired {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut list = f.debug_list();
-        for (key, records) in self.old.by_key.iter().chain(&self.young.by_key) {
-            for (client, record) in records.range(..) {
+        for (key, interval) in self.old.by_key.iter().chain(&self.young.by_key) {
+            for (client, record) in interval.records.range(..) {
                 list.entry(&format_args!("{key}: c{client}{record:?}"));
             }
         }

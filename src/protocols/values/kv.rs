@@ -84,7 +84,7 @@ pub enum Reply {
     /// Another command was executed under this request id. This one was not, and never will be.
     Conflict,
     /// Unknown outcome: the client has sent a later command since, or its record has expired. The
-    /// command may have been executed; it will not be executed from now on.
+    /// command may have been executed. This attempt is not executed.
     Forgotten,
     /// The verdicts of a batch.
     Batch(Arc<[Verdict]>),

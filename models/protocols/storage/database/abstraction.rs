@@ -419,11 +419,23 @@ impl OneKey {
             && ![Reply::Forgotten, Reply::Conflict].contains(reply)
         {
             let answer = record_answer(id.client, id.serial, operation.digest(), reply);
-            view.fact("told", (self.me, call, answer));
+            if !self.is_from_expired_record(id.since, answer) {
+                view.fact("told", (self.me, call, answer));
+            }
         }
         if is_denial(event) {
             view.fact("unapplied", (self.me, call));
         }
+    }
+
+    /// True if no version of the step has this answer, but one has expired a record that may have
+    /// had it. The specification knows only the records of versions, so such a repeated answer is
+    /// left to the worlds' property "a command has one result".
+    fn is_from_expired_record(&self, since: u64, answer: Value) -> bool {
+        let mut versions = self.versions.iter();
+        let mut records = versions.clone().filter_map(|it| it.completions.as_ref());
+        records.any(|it| it.forgotten() > since)
+            && !versions.any(|it| self.says(stamp(it.stamp), answer))
     }
 
     fn version(&self, name: Value) -> Option<&Version> {

@@ -26,8 +26,8 @@ use crate::prelude::*;
 mod bugs;
 
 use super::script::CommandOp::{
-    DeleteAsOtherClient, DeleteWithSameId, FreshIncrement, Get, Increment, Retry, SetClockBack,
-    Write, WriteAtFullCounter,
+    DeleteAsOtherClient, DeleteWithSameId, FreshIncrement, Get, Increment, IncrementAsOtherClient,
+    Retry, SetClockBack, Write, WriteAtFullCounter,
 };
 use super::script::CommandScript;
 use bugs::Bug;
@@ -177,6 +177,9 @@ fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
                 client,
                 kv::Operation::Increment { key, by },
             ),
+            IncrementAsOtherClient => {
+                command(call_id, client + 100, kv::Operation::Increment { key, by })
+            }
             DeleteWithSameId => command(call_id, client, kv::Operation::Delete { key }),
             DeleteAsOtherClient => command(call_id, client + 100, kv::Operation::Delete { key }),
             Get => command(call_id, client, kv::Operation::Get { key }),
@@ -303,6 +306,15 @@ const FORGETTING: Cluster = Cluster {
     ..TWO
 };
 
+/// Three replicas that remember one client, so that one of them can miss a command altogether.
+const MISSING: Cluster = Cluster {
+    clients_max: 1,
+    ..THREE
+};
+
+/// An increment, another one that expires its record, and a retry of the first.
+const LATE_RETRY: CommandScript = &[Increment, IncrementAsOtherClient, Retry];
+
 /// Two replicas, and two ballots for each command.
 const RETRYING: Cluster = Cluster {
     retries_max: TWO_BALLOTS.retries_max,
@@ -379,6 +391,23 @@ pub(super) fn worlds() -> Vec<Check> {
                 running.any(|(_, state)| state.volatile.pending.values().any(is_queued))
             })
             .describe("one client is remembered; three increment at one replica, by fresh ids")
+        }),
+        Check::holds(|| {
+            queued(
+                "old-ids",
+                &[&[Increment], &[Increment], &[Increment]],
+                &Variant::correct,
+            )
+            .never(kind!(fire Timer::Retry))
+            .describe("the same with request ids that were issued before the first increment")
+        }),
+        Check::holds(|| {
+            sees_retry(sees_forgotten(correct(
+                "late-retry",
+                MISSING,
+                &[LATE_RETRY],
+            )))
+            .describe("a retry comes after its record has expired, at one of three replicas")
         }),
         Check::holds(|| {
             full_counter("counter-full", &Variant::correct)
@@ -460,7 +489,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .describe("a client increments, and deletes by the same request id")
         }),
         Check::holds(|| {
-            sees_forgotten(correct(
+            sees_retry(correct(
                 "session-expiry",
                 FORGETTING,
                 &[&[Increment, Retry], &[Increment]],
@@ -508,7 +537,17 @@ fn coordination_bugs() -> Vec<Check> {
                 &[&[FreshIncrement], &[FreshIncrement], &[FreshIncrement]],
                 &with(Bug::FreshIdTakenForRetry),
             )
-            .describe("a fresh request id is taken for a possible retry")
+            .describe("a coordinator without expired records takes a fresh id for a possible retry")
+        }),
+        Check::violates(NEW, || {
+            let clients: &[CommandScript] = &[&[Increment], &[Increment], &[Increment]];
+            queued("expired-not-kept", clients, &with(Bug::ExpiredNotKept))
+                .describe("a replica knows only the records that the key's version has")
+        }),
+        Check::violates(ONCE, || {
+            buggy(MISSING, &[LATE_RETRY], Bug::MissedRecordsCountAsNone)
+                .only(&[ONCE])
+                .describe("a replica that has missed a version believes that it saw all records")
         }),
         Check::violates(LINEARIZABLE, || {
             fast_clock("old-ballot", &with(Bug::OldBallot))

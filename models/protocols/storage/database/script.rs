@@ -34,6 +34,8 @@ pub(crate) enum CommandOp {
     Retry,
     /// Deletes the value, under the request id of the previous command.
     DeleteWithSameId,
+    /// Increments the value, under the request id of another client.
+    IncrementAsOtherClient,
     /// Deletes the value, under the request id of another client.
     DeleteAsOtherClient,
     /// Gets the value.

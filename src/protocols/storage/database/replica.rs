@@ -73,6 +73,7 @@ impl Database {
 
     /// Merges a cell and advances the clock.
     pub(super) fn store(state: &mut State<Self>, key: &str, cell: &Cell) {
+        Self::keep_expired(state, key, cell.version());
         state.durable.table.merge(key, cell);
         if let Some(stamp) = cell.stamp() {
             state.durable.time = state.durable.time.max(stamp.time);

@@ -7,13 +7,34 @@
 //! issued earlier is refused as forgotten, since it may have been executed. The exception is a
 //! fresh request id ([`Attempt::First`]): no other call carries it, so its command is new as long
 //! as this coordinator has not proposed it.
+//!
+//! A version keeps only a few records, so each replica also remembers those that it has seen
+//! [expire](crate::expired). A coordinator that is a replica of the key thus tells a new command
+//! from a retry, however many other commands have written the key since the request id was issued.
 
 use alloc::boxed::Box;
 
 use super::table::forgotten_until;
 use super::transaction::Next;
-use super::{Attempt, Decision, Request, Stamp, Transaction, Version};
+use super::{Attempt, Cell, Database, Decision, Request, Stamp, Transaction, Version};
+use crate::expired::{EXPIRED_MIN, Expired};
+use quorate_machine::State;
 use quorate_values::kv::{self, Record, Records, Reply, RequestId, Seen};
+
+impl Database {
+    /// Keeps the completion records that this replica's version of a key has, and that the `chosen`
+    /// version has expired.
+    pub(super) fn keep_expired(state: &mut State<Self>, key: &str, chosen: Option<&Version>) {
+        if let Some(after) = chosen.and_then(|it| it.completions.as_deref())
+            && let Some(own) = state.durable.table.cells.get(key).and_then(Cell::version)
+            && let Some(before) = own.completions.as_deref()
+            // Otherwise a command that this replica has missed may be among the expired ones.
+            && after.forgotten() <= own.stamp.moment()
+        {
+            state.volatile.expired.note(key, before, after, EXPIRED_MIN);
+        }
+    }
+}
 
 impl Request {
     /// The request that executes a command. A get changes nothing, so it needs no request id.
@@ -42,8 +63,8 @@ impl Transaction {
     pub(super) fn execute_once(
         &self,
         clients_max: u32,
-        mut request_id: RequestId,
-        attempt: Attempt,
+        expired: &Expired,
+        (mut request_id, attempt): (RequestId, Attempt),
         operation: &kv::Operation,
         version: Option<&Version>,
         swept: Option<Stamp>,
@@ -55,7 +76,7 @@ impl Transaction {
             request_id.since = request_id.since.max(completions.forgotten());
         }
         let moment = self.ballot.moment();
-        let reply = match completions.look(&request_id.client, request_id, operation, moment) {
+        let reply = match expired.look(&completions, request_id, operation, moment) {
             Seen::Done(reply) => reply.clone(),
             Seen::Conflict => Reply::Conflict,
             // The command may have been chosen, and its record forgotten since.

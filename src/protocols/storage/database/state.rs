@@ -8,6 +8,7 @@ use super::{
     Cell, Collection, Fence, Hint, Key, Leftovers, Limits, OperationId, Pending, Promise, Stamp,
     Table, Ticket,
 };
+use crate::expired::Expired;
 use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_values::clock::HybridTime;
 use quorate_values::merkle::keyed::KeyedTree;
@@ -141,6 +142,8 @@ pub struct Volatile {
     pub queues: Map<Key, Vec<Ticket>>,
     /// The coordinators for which this replica does not wait, because their turns took too long.
     pub slow: NodeSet,
+    /// The completion records that this replica has seen its keys expire.
+    pub expired: Expired,
     /// For each other replica, the Merkle tree of the cells shared with it. Empty without
     /// anti-entropy.
     pub trees: Map<NodeId, KeyedTree<u64>>,

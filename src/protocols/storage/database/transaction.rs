@@ -48,6 +48,7 @@ use super::{
     Accepted, Attempt, CompareAndSet, Conflicts, Database, Event, Failure, KEY_BYTES_MAX, Key,
     Level, Message, OperationId, Refusal, Stamp, Task, VALUE_BYTES_MAX, Value, Version,
 };
+use crate::expired::Expired;
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 use quorate_values::kv::{self, Reply, RequestId};
 
@@ -259,7 +260,11 @@ impl Database {
             state.durable.time = state.durable.time.max(latest.time);
             return self.begin_ballot(state, operation, transaction, out);
         }
-        let next = transaction.next(self.clients_max, found.version.as_ref(), found.swept);
+        let current = found.version.as_ref();
+        // The other replicas may have a version that has not reached this one yet.
+        Self::keep_expired(state, &transaction.key, current);
+        let expired = &state.volatile.expired;
+        let next = transaction.next(self.clients_max, expired, current, found.swept);
         let (version, decision) = match next {
             Next::Propose(version, decision) => {
                 transaction.proposed.push(version.stamp);
@@ -337,7 +342,8 @@ impl Database {
         if transaction.is_too_early(version.stamp) {
             return self.begin_ballot(state, operation, transaction, out);
         }
-        match transaction.next(self.clients_max, Some(&version), None) {
+        let expired = &state.volatile.expired;
+        match transaction.next(self.clients_max, expired, Some(&version), None) {
             Next::Propose(..) => self.begin_ballot(state, operation, transaction, out),
             Next::Keep(decision) => Self::decide(state, operation, &transaction, decision, out),
             Next::Unknown => self.give_up(state, operation, &transaction, out),
@@ -532,7 +538,13 @@ impl Transaction {
     /// Evaluates the request against `version`, the newest version in a majority that has no
     /// unfinished proposal. `swept` is the latest stamp up to which any replica of that majority
     /// has collected tombstones.
-    fn next(&self, clients_max: u32, version: Option<&Version>, swept: Option<Stamp>) -> Next {
+    fn next(
+        &self,
+        clients_max: u32,
+        expired: &Expired,
+        version: Option<&Version>,
+        swept: Option<Stamp>,
+    ) -> Next {
         let is_own = version.is_some_and(|version| self.proposed.contains(&version.stamp));
         // The latest change of the key: the version, or else a tombstone that may have been there.
         let changed = stamp_of(version).or(swept);
@@ -561,8 +573,8 @@ impl Transaction {
                 operation,
             } => self.execute_once(
                 clients_max,
-                *request_id,
-                *attempt,
+                expired,
+                (*request_id, *attempt),
                 operation,
                 version,
                 swept,

@@ -39,6 +39,7 @@ use quorate_protocols::storage::database::{
     self, Attempt, CompareAndSet, Failure, KEY_BYTES_MAX, Level, Outcome, Stamp, Token, Tombstones,
     UnknownLevel, VALUE_BYTES_MAX, moment, physical,
 };
+use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::rebalance::{
     Call, Event, FACTOR, Proposal, Rebalance, Refusal, Stream, VIRTUAL_NODES,
 };
@@ -447,6 +448,8 @@ impl Health for Rebalance {
         // Fences serve to collect tombstones, so only a ring that never changes has them. There is
         // at most one for each replica set, and each token of the ring begins one replica set.
         let replica_sets = self.first.tokens().count();
+        // A generation of expired records may exceed its limit by the records of one version.
+        let expired_max = 2 * (EXPIRED_MIN + self.database.clients_max as usize);
         std::vec![
             collected("tombstones", tombstones),
             collected(
@@ -456,6 +459,7 @@ impl Health for Rebalance {
             Stored::per_key("promises_with_value", with_value),
             Stored::freed("open_proposals", open.count()),
             Stored::per_key("completions", records.map(kv::Records::len).sum()),
+            Stored::at_most("expired_records", memory.expired.len(), expired_max),
             Stored::freed("hints", durable.hints.len()),
             Stored::freed("operations", memory.pending.len()),
             Stored::freed("collections", memory.collections.len()),

@@ -11,6 +11,7 @@
 use quorate_storage::database::{
     Accepted, Attempt, Call, Cell, Database, Event, Failure, Message, Request, Task, Timer, Version,
 };
+use quorate_storage::expired::{EXPIRED_MIN, Expired};
 use quorate_values::clock::HybridTime;
 use quorate_values::kv::{Records, Reply};
 
@@ -43,8 +44,13 @@ pub(super) enum Bug {
     CollectedSessionAccepted,
     /// Queued transactions never begin.
     QueueNeverDrains,
-    /// A command that is declared a first attempt is treated as a possible retry.
+    /// A command that is declared a first attempt is treated as a possible retry. The coordinator
+    /// has no expired records, like one that is no replica of the key.
     FreshIdTakenForRetry,
+    /// A replica does not keep the records that it sees expire.
+    ExpiredNotKept,
+    /// A replica takes the records that it has seen expire for all that have expired.
+    MissedRecordsCountAsNone,
     /// A coordinator keeps a ballot that is older than the version it finds.
     OldBallot,
     /// A command that proposed a change and timed out is reported as without effect.
@@ -78,6 +84,13 @@ impl Modification<Database> for Bug {
         state: &mut State<Database>,
         mut outputs: Vec<Output<Database>>,
     ) -> Vec<Output<Database>> {
+        if matches!(self, Self::FreshIdTakenForRetry | Self::ExpiredNotKept) {
+            state.volatile.expired = Expired::default();
+        }
+        if *self == Self::MissedRecordsCountAsNone {
+            let [old, new] = [before, &*state].map(stored_records);
+            state.volatile.expired.note(KEY, &old, &new, EXPIRED_MIN);
+        }
         if *self == Self::QueueNeverDrains {
             let pending = before.volatile.pending.iter();
             for (number, queued) in pending.filter(|(_, pending)| is_queued(pending)) {
@@ -258,6 +271,13 @@ impl Bug {
             ..version.clone()
         })
     }
+}
+
+/// The completion records of the key at this replica.
+fn stored_records(state: &State<Database>) -> Records<u64> {
+    let cell = state.durable.table.cell(KEY);
+    let records = cell.version().and_then(|it| it.completions.as_deref());
+    records.cloned().unwrap_or_default()
 }
 
 /// True if the output is a `Prepare` of the transaction with this operation number.

@@ -1,0 +1,128 @@
+//! Without faults, a request id stays good while other clients write its key, at any member.
+//!
+//! No world can require this across members, because a timer may fire at any moment there. These
+//! tests have the deployed settings and realistic timers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_machine::{CallId, Machine, NodeId, NodeSet};
+use quorate_protocols::storage::cap::{self, Cap, Setting, Timeouts};
+use quorate_protocols::storage::database::{self, Attempt};
+use quorate_protocols::storage::rebalance::Rebalance;
+use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+
+use crate::simulation::{FAST, Simulation};
+
+const MEMBERS: usize = 3;
+const CLIENTS: u64 = 50;
+/// The number of commands of each client. It sends each of them twice.
+const COMMANDS: u64 = 3;
+
+/// Lets all clients increment one key at once. Every request id dates from before the first write.
+/// Each command is retried at the next member, and must get the same sum there.
+///
+/// `command` builds a call from its id, the time in milliseconds, and the request id. `replied`
+/// returns the id and the reply of the call that an event answers, and panics at a failure.
+fn assert_all_tokens_are_good<M: Machine>(
+    machine: impl Fn(NodeId, NodeSet) -> M,
+    seed: u64,
+    command: impl Fn(CallId, u64, RequestId) -> M::Call,
+    replied: impl Fn(M::Event) -> Option<(CallId, Reply)>,
+) {
+    let members = NodeSet::first(MEMBERS);
+    let machines = members.iter().map(|me| machine(me, members));
+    let mut simulation = Simulation::new(machines, FAST, seed);
+    // Call `n` is of client `n % CLIENTS`, whose calls come in pairs with one request id.
+    let request_id = |call_id| RequestId::new(call_id % CLIENTS, call_id / CLIENTS / 2 + 1);
+    let send = |simulation: &mut Simulation<M>, call_id: CallId| {
+        let member = NodeId((call_id % CLIENTS + call_id / CLIENTS) % MEMBERS as u64);
+        let now = u64::try_from(simulation.now.as_millis()).unwrap() + 1;
+        simulation.call(member, |_| command(call_id, now, request_id(call_id)));
+    };
+    (0..CLIENTS).for_each(|call_id| send(&mut simulation, call_id));
+    let calls = 2 * COMMANDS * CLIENTS;
+    let mut sums = BTreeMap::new();
+    let mut answered = 0;
+    let mut tick = 0;
+    while answered < calls {
+        tick += 1;
+        assert!(tick < 20_000, "seed {seed}: only {answered} answers");
+        // The delay of the links changes every millisecond, so messages overtake each other.
+        simulation.speed.round_trip = Duration::from_millis(1 + (tick * tick + seed * tick) % 11);
+        simulation.run_until(Duration::from_millis(tick), |simulation, _, event| {
+            let Some((call_id, reply)) = replied(event) else {
+                return;
+            };
+            let Reply::Value(Some(sum)) = reply else {
+                panic!("seed {seed}: call {call_id} got {reply:?}");
+            };
+            let sum: u64 = sum.parse().unwrap();
+            assert_eq!(*sums.entry(request_id(call_id)).or_insert(sum), sum);
+            answered += 1;
+            if call_id + CLIENTS < calls {
+                send(simulation, call_id + CLIENTS);
+            }
+        });
+    }
+    let mut sums: Vec<u64> = sums.into_values().collect();
+    sums.sort_unstable();
+    assert_eq!(sums, (1..=COMMANDS * CLIENTS).collect::<Vec<_>>());
+}
+
+fn increment() -> Operation {
+    Operation::Increment {
+        key: "n".into(),
+        by: 1,
+    }
+}
+
+#[test]
+fn the_consistent_cap_store_honours_old_tokens_at_all_members() {
+    let machine = |me, members| Cap {
+        me,
+        members,
+        setting: Setting::CP,
+        timeouts: Timeouts::DEFAULT,
+    };
+    let command = |call_id, _, request_id| cap::Call::Command {
+        call_id,
+        request_id,
+        operation: increment(),
+    };
+    let replied = |event| match event {
+        cap::Event::Replied { call_id, reply, .. } => Some((call_id, reply)),
+        cap::Event::Elected { .. } => None,
+        cap::Event::Done { .. } | cap::Event::Got { .. } | cap::Event::Refused { .. } => {
+            panic!("{event:?}")
+        }
+    };
+    for seed in 0..5 {
+        assert_all_tokens_are_good(machine, seed, command, replied);
+    }
+}
+
+#[test]
+fn the_database_honours_old_tokens_at_all_replicas() {
+    let machine = |me, members| {
+        Rebalance::new(me, members, NodeSet::EMPTY)
+            .unwrap()
+            .database
+    };
+    let command = |call_id, now, request_id| database::Call::Command {
+        call_id,
+        now,
+        request_id,
+        attempt: Attempt::Retry,
+        operation: increment(),
+    };
+    let replied = |event| {
+        let database::Event::Replied { call_id, reply } = event else {
+            panic!("{event:?}");
+        };
+        Some((call_id, reply))
+    };
+    for seed in 0..5 {
+        assert_all_tokens_are_good(machine, seed, command, replied);
+    }
+}
