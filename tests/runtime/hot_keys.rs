@@ -76,4 +76,11 @@ fn the_consistent_cap_store_executes_every_increment() {
     assert_all_succeed(&members, 0, 50);
     assert_all_succeed(&members, 1, 200);
     assert_all_tokens_are_good(&members, &[1]);
+    assert_all_tokens_are_good(&members, &[0, 1, 2]);
+}
+
+#[test]
+fn the_database_honours_old_tokens_at_every_replica() {
+    let members = Members::start("database", 3, LONG_DEADLINE);
+    assert_all_tokens_are_good(&members, &[0, 1, 2]);
 }

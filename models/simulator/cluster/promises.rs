@@ -65,7 +65,7 @@ pub(crate) struct Promises {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Concurrency {
     Anywhere,
-    /// Members that get calls at the same time depose each other.
+    /// Members that get calls at the same time depose each other, unless all calls have tokens.
     AtOneMember,
     /// A second call at the same time is refused as busy.
     OneClient,
