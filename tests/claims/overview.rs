@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use quorate_checker::check::{Depth, Expected, Suite};
+use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::property::Kind;
 use quorate_checker::world::AnyWorld;
 use quorate_models::specifications;
@@ -57,7 +57,7 @@ fn source(protocol: &str) -> Option<PathBuf> {
 fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
     let checks = protocol.worlds.iter();
     let checks = checks.filter(|check| check.depth == Depth::Default);
-    checks.map(|check| check.world()).collect()
+    checks.map(Check::world).collect()
 }
 
 /// The largest bounds among the worlds that `cargo test` exhausts. No one world need have them all.
