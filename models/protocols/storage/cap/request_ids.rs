@@ -253,6 +253,9 @@ fn leader_worlds() -> Vec<Check> {
                 .sometimes(observed(FORGOTTEN), |seen| seen.ghost.0.forgotten)
                 .named("cp-discarded-writes")
                 .describe("CP: n1 has discarded two increments of n0; one of them is retried at n0")
+                // n0 has learnt of the new epoch in the fixed beginning.
+                .never(kind!(deliver Message::Behind))
+                .never(kind!(fire Timer::Retry))
         }),
     ]
 }
