@@ -35,7 +35,11 @@ const PROVED: [(&str, &str, &str); 11] = [
     ),
     ("rebalance", "database", "the same, on a fixed ring"),
     ("store", "store", "writes to a key form one chain"),
-    ("cap", "store", "the same, in its consistent mode"),
+    (
+        "cap",
+        "store",
+        "consistent mode: writes to a key form one chain",
+    ),
 ];
 
 /// The file that implements a protocol, relative to the root of the repository.
@@ -60,36 +64,39 @@ fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
     checks.map(Check::world).collect()
 }
 
-/// The largest bounds among the worlds that `cargo test` exhausts. No one world need have them all.
+/// The bounds of the worlds that `cargo test` exhausts. The size is the median, because the largest
+/// worlds fix most of their steps. No one world need have all the faults.
 fn bounds(protocol: &Suite) -> String {
     let worlds = default_worlds(protocol);
-    let most = |count: fn(&AnyWorld) -> usize| worlds.iter().map(count).max().unwrap_or(0);
-    let bounds = [
-        (most(AnyWorld::len), "node", "nodes"),
-        (
-            most(|it| it.fault_budget().crashes as usize),
-            "crash",
-            "crashes",
-        ),
-        (most(|it| it.fault_budget().cuts as usize), "cut", "cuts"),
-        (
-            most(|it| it.fault_budget().byzantine),
-            "Byzantine",
-            "Byzantine",
-        ),
-    ];
-    let words = bounds.iter().filter_map(|(count, one, many)| match count {
-        0 => None,
-        1 => Some(format!("1 {one}")),
-        _ => Some(format!("{count} {many}")),
-    });
-    words.collect::<Vec<_>>().join(", ")
+    let mut sizes: Vec<usize> = worlds.iter().map(AnyWorld::len).collect();
+    sizes.sort_unstable();
+    let mut words = vec![match sizes[sizes.len() / 2] {
+        // One machine then stands for a whole cluster with its clock.
+        1 => format!("{} worlds of timed clusters", worlds.len()),
+        size => format!("{} worlds, typically of {size} nodes", worlds.len()),
+    }];
+    let budgets = || worlds.iter().map(AnyWorld::fault_budget);
+    match budgets().map(|it| it.crashes).max() {
+        None | Some(0) => {}
+        Some(1) => words.push("a crash".to_owned()),
+        Some(most) => words.push(format!("{most} crashes")),
+    }
+    words.extend(
+        budgets()
+            .any(|it| it.cuts > 0)
+            .then(|| "partitions".to_owned()),
+    );
+    words.extend(
+        budgets()
+            .any(|it| it.byzantine > 0)
+            .then(|| "lies".to_owned()),
+    );
+    words.join("; ")
 }
 
 /// The README's table: for each protocol its links, what is proved, and the bounds of its checks.
 pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
-    let mut text =
-        String::from("| protocol | | proved | checked with up to |\n|---|---|---|---|\n");
+    let mut text = String::from("| protocol | | proved | checked in |\n|---|---|---|---|\n");
     let specifications = specifications();
     for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
         let Suite { name, summary, .. } = protocol;
@@ -102,7 +109,7 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
             None if !is_specified => String::new(),
             Some(_) | None => return Err(format!("`PROVED` is wrong about {name}")),
         };
-        let title = summary.split(':').next().unwrap_or_default();
+        let title = summary.split([':', ',']).next().unwrap_or_default();
         let _ = writeln!(
             text,
             "| [`{name}`]({}) | [{title}](models/book/protocols/{name}.md) | {proved} | \

@@ -337,6 +337,20 @@ fn retired_words_stay_out() {
 }
 
 #[test]
+fn the_readme_quotes_real_code() {
+    let read = |path| fs::read_to_string(root().join(path)).expect("the file can be read");
+    let readme = read("README.md");
+    for (fence, source) in [
+        ("```rust\n", "src/papers/raft.rs"),
+        ("```text\n", "models/protocols/consensus/raft/raft.spec"),
+    ] {
+        let (_, rest) = readme.split_once(fence).expect("the README has the block");
+        let block = rest.split("```").next().unwrap_or_default();
+        assert!(read(source).contains(block), "{source} lacks {block}");
+    }
+}
+
+#[test]
 fn cited_worlds_and_bugs_exist() {
     let mut texts = all_sources();
     texts.extend(files("models/book", "md"));
