@@ -13,7 +13,8 @@
 //! - **The results of a step must not depend on the order in which its tasks run.** The search does
 //!   not vary that order, and tokio draws it at random in `select!` without `biased`, and among the
 //!   receivers of a `watch` channel. A step's messages therefore leave sorted by the age of the
-//!   task that sent them, oldest first, and those of one task stay in order.
+//!   task that sent them, oldest first, and those of one task stay in order. If two tasks send to
+//!   one peer in a fixed order, an ordered network may therefore miss the real run.
 //!
 //! The library may use no threads, no `spawn_blocking`, no sockets and no clock but tokio's.
 //! `tests/foreign/asynchronous.rs` in quorate's repository has a small example.

@@ -188,6 +188,10 @@ impl<L: Library<Call = Payload, View = View>> Cluster<L> {
             });
         }
         world
+            // Glue that never reports what it holds would keep `RELEASE` without trying.
+            .sometimes("a node holds something", |state| {
+                views(state).any(|(_, view)| view.held > 0)
+            })
             .sometimes(ALL_SENT, move |state| {
                 let received = views(state).map(|(_, view)| view.received.len());
                 received.sum::<usize>() == messages

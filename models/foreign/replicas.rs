@@ -271,7 +271,7 @@ impl<R: Replica> Replicas<R> {
         let (is_early, is_repeated) = match &message {
             Message::Operation(number, made, _) => (
                 !self.is_due(&core.edits, *number, made),
-                core.edits.contains_key(number),
+                core.applied.contains(number),
             ),
             Message::State(..) => (false, core.merged.contains(&message)),
         };
@@ -283,6 +283,7 @@ impl<R: Replica> Replicas<R> {
         match message.clone() {
             Message::Operation(number, made, operation) => {
                 core.edits.insert(number, made);
+                core.applied.push(number);
                 core.replica.apply(operation)
             }
             Message::State(edits, state) => {
@@ -376,6 +377,8 @@ pub struct Core<R: Replica> {
     replica: R,
     edits: Edits<R::Edit>,
     repeats: u8,
+    /// The numbers of the edits whose operations have arrived. `edits` also has those of merges.
+    applied: Vec<u64>,
     merged: Vec<MessageOf<R>>,
 }
 
@@ -404,6 +407,7 @@ impl<R: Replica> Library for Replicas<R> {
             replica: R::new(io.id())?,
             edits: Edits::new(),
             repeats: 0,
+            applied: Vec::new(),
             merged: Vec::new(),
         })
     }
