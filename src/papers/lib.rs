@@ -1,7 +1,9 @@
 //! The algorithms of three papers, each in one file, with the paper's own names.
 //!
-//! These are the middle one of three layers. Above them are the specifications, which are proved
-//! for any size. Below them are the served protocols of `quorate-protocols`, with every extension.
+//! These are the middle one of three layers. Above Raft and PBFT are their specifications, which
+//! are proved for any size; epidemics have none. Below all three are the served protocols of
+//! `quorate-protocols`, with every extension.
+//!
 //! A file here has no options and no extensions, but it is no sketch: it is checked like the served
 //! protocol, and it runs over UDP.
 

@@ -7,11 +7,11 @@
 //! Here each entry is written as the term in which a leader created it:
 //!
 //! ```text
-//! index      1 2 3 4
-//! leader     1 1 2 3    The leader of term 3 sends entry 4, to follow (index 3, term 2).
-//! follower   1 1 1      The follower has term 1 at index 3, so it refuses.
-//! follower   1 1 2 3    The leader steps back, and sends entries 3 and 4, to follow (index 2,
-//!                       term 1). That matches, so the follower replaces its entry 3.
+//! index              1 2 3 4
+//! leader             1 1 2 3    The leader sends entry 4, to follow (index 3, term 2).
+//! follower, before   1 1 1      The follower has term 1 at index 3, so it refuses.
+//! follower, after    1 1 2 3    The leader steps back, and sends entries 3 and 4, to follow
+//!                               (index 2, term 1). That matches, so entry 3 is replaced.
 //! ```
 //!
 //! Two of three servers now hold entry 4, which is of the leader's own term. So that entry is
@@ -240,7 +240,8 @@ impl Protocol for Raft {
         match message {
             // Step 1 of both RPCs: reply false if term < currentTerm (§5.1).
             Message::RequestVote { .. } if is_stale => answer_vote(server, from, false),
-            // The sender may lead our term by now. Index 0 keeps it from seeing a missing entry.
+            // The sender may since have become the leader of our term. It ignores index 0, so this
+            // refusal cannot lower its nextIndex.
             Message::AppendEntries { .. } if is_stale => answer_entries(server, from, false, 0),
             // A result from an earlier term says nothing about this one.
             _ if is_stale => {}

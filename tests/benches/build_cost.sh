@@ -12,16 +12,17 @@ tree=${BENCH_TREE:-$(dirname "$script")/../..}
 usage="Usage: build_cost.sh [ROW...]
 
 Rows, all by default:
+  tour           \`cargo tour\` in a fresh clone, compiling included; CPU time
   list           \`cargo model list\` in a fresh clone; wall time, with two jobs
   own-protocol   the example \`lock\`, from nothing to its first verdict; CPU time
   test           \`cargo test\` in a fresh clone, compiling included; CPU time
   rebuild        \`cargo model\` built again after a change to Raft's elections; CPU time"
 
 rows=("$@")
-(($# > 0)) || rows=(list own-protocol test rebuild)
+(($# > 0)) || rows=(tour list own-protocol test rebuild)
 for row in "${rows[@]}"; do
     case $row in
-    list | own-protocol | test | rebuild) ;;
+    tour | list | own-protocol | test | rebuild) ;;
     -h | --help) echo "$usage"; exit ;;
     *) printf 'build_cost.sh: unknown row %s\n%s\n' "$row" "$usage" >&2; exit 2 ;;
     esac
@@ -71,6 +72,12 @@ result=0
 measure --shared cargo fetch
 if has_row own-protocol; then
     measure --shared env -C models/examples cargo fetch
+fi
+
+if has_row tour; then
+    # A folder of its own keeps the other rows from reusing this build.
+    measure --shared env CARGO_TARGET_DIR="$folder/tour" cargo tour
+    figure "cargo tour from a fresh clone" "$cpu" "CPU s"
 fi
 
 # The rows `test` and `rebuild` continue from this build.

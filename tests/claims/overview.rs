@@ -14,6 +14,10 @@ use super::root;
 /// The protocols whose page in the book lists all properties, because their headers do not.
 pub(super) const WITH_LIST: [&str; 4] = ["raft", "pbft", "database", "gossip"];
 
+/// The protocols that tolerate Byzantine members. The worlds of others use such nodes only to send
+/// arbitrary input.
+const TOLERATE_LIES: [&str; 3] = ["pbft_paper", "pbft", "merkle"];
+
 /// For each protocol with a specification: the page of the book that shows the specification, and
 /// the promise that is proved.
 const PROVED: [(&str, &str, &str); 11] = [
@@ -70,12 +74,18 @@ fn bounds(protocol: &Suite) -> String {
     let worlds = default_worlds(protocol);
     let mut sizes: Vec<usize> = worlds.iter().map(AnyWorld::len).collect();
     sizes.sort_unstable();
-    let mut words = vec![match sizes[sizes.len() / 2] {
+    let median = sizes[sizes.len() / 2];
+    let mut words = vec![match median {
         // One machine then stands for a whole cluster with its clock.
         1 => format!("{} worlds of timed clusters", worlds.len()),
         size => format!("{} worlds, typically of {size} nodes", worlds.len()),
     }];
-    let budgets = || worlds.iter().map(AnyWorld::fault_budget);
+    let budgets = || {
+        worlds
+            .iter()
+            .filter(|it| it.len() >= median)
+            .map(AnyWorld::fault_budget)
+    };
     match budgets().map(|it| it.crashes).max() {
         None | Some(0) => {}
         Some(1) => words.push("a crash".to_owned()),
@@ -88,8 +98,8 @@ fn bounds(protocol: &Suite) -> String {
     );
     words.extend(
         budgets()
-            .any(|it| it.byzantine > 0)
-            .then(|| "lies".to_owned()),
+            .any(|it| it.byzantine > 0 && TOLERATE_LIES.contains(&protocol.name))
+            .then(|| "Byzantine nodes".to_owned()),
     );
     words.join("; ")
 }
