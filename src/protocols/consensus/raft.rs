@@ -57,6 +57,15 @@
 //! | `success` | true is [`Message::Appended`], and false is [`Message::Conflict`] |
 //! | a higher `term` in a result | [`Message::Stale`] |
 //!
+//! Two names in the handlers are not in the paper:
+//!
+//! - [`Leading`] is the state of a node that is known to lead. [`Raft::leading`] tests the role and
+//!   returns one, and the steps that only a leader takes are its methods. A commit can end the
+//!   leadership, if it removes the leader from the cluster, so a handler tests again after one.
+//! - `round` is a number that the leader puts into `AppendEntries` and that the follower repeats in
+//!   its reply. The leader raises it to tell new replies from replies to earlier messages, chiefly
+//!   to confirm for a read that it still leads (`reading.rs`). Ignore it on a first reading.
+//!
 //! # The rules of Figure 2
 //!
 //! | rule | function | file |

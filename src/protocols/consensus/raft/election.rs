@@ -23,6 +23,7 @@ impl<A: Application> Raft<A> {
         if let Role::Leader(_) = state.volatile.role {
             return; // A leader has no election timer.
         }
+        // This is Figure 2's "reset election timer" for the election that may begin below.
         self.restart_election_timer(state, out); // With back-off: see `backoff.rs`.
         Self::end_lease_promise(state);
         if !self.may_campaign(state) {
@@ -58,8 +59,12 @@ impl<A: Application> Raft<A> {
             return self.become_leader(state, out);
         }
 
-        // Reset the election timer. The timeout that began this attempt has done so already, and
-        // only a timeout that has grown is started again.
+        // Reset the election timer. That was done when this attempt began, by `on_election_timeout`
+        // or, in a transfer, by `on_timeout_now`. With pre-votes, the attempt began a round trip
+        // ago, and the candidate usually has only the rest of that timeout.
+        //
+        // Back-off is the exception. This call does nothing unless earlier elections have failed,
+        // and then it restarts the timer with a longer timeout: see `backoff.rs`.
         self.lengthen_election_timer(state, out);
 
         // Send RequestVote to all other servers.
@@ -96,7 +101,11 @@ impl<A: Application> Raft<A> {
         let is_up_to_date = last >= state.durable.log.last();
         if may_vote && is_up_to_date {
             state.durable.vote = Some(from);
-            Self::set_election_timer(state, self.doublings(term, last), out);
+            // Granting a vote restarts the election timer (§5.2). The timeout doubles for each
+            // election that failed before this one, usually none, so that the voter waits as long
+            // as the candidate does: see `backoff.rs`.
+            let doublings = self.doublings(term, last);
+            Self::set_election_timer(state, doublings, out);
             // The vote is sent only once it is durable: see `Sealed`.
             out.send(from, Message::Vote { term });
         }
@@ -151,6 +160,7 @@ impl<A: Application> Raft<A> {
         // The first message is an empty heartbeat (§5.2), or carries a no-op (§8).
         match self.first_entry {
             FirstEntry::Client => {
+                // The role was set above, so this cannot fail. It only borrows the leader's state.
                 if let Some(mut leading) = self.leading(state) {
                     leading.heartbeat(out);
                 }

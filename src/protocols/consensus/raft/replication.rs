@@ -48,7 +48,9 @@ impl<A: Application> Raft<A> {
 
     /// Sends the entry that the leader has just appended to all followers (§5.3).
     pub(super) fn replicate(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        // A single voter commits the entry at once.
+        // A single voter commits the entry at once. A commit changes more of the state than a
+        // `Leading` borrows, so the caller cannot pass its own on. It can also end the leadership,
+        // if it completes the leader's removal (§6), so the role is tested again afterwards.
         self.advance_commit(state, out);
         if let Some(mut leading) = self.leading(state) {
             for follower in leading.followers() {
@@ -65,13 +67,19 @@ impl<A: Application> Raft<A> {
         };
         let behind = leading.followers_behind();
         out.set_timer(Timer::Heartbeat);
-        leading.probe_snapshots();
-        leading.renew_lease(out);
+
+        // Snapshots and leases use the same timer. A lease may start a round for this heartbeat.
+        leading.probe_snapshots(); // §7
+        leading.renew_lease(out); // Thesis §6.4.1
+
+        // The paper's rule: send an empty `AppendEntries` to each follower (§5.2).
         leading.heartbeat(out);
+        // Retransmit to the followers that lack entries (§5.3).
         for follower in behind {
             leading.send_entries(follower, out);
         }
-        leading.continue_transfer(out);
+
+        leading.continue_transfer(out); // Thesis §3.10
     }
 }
 
