@@ -17,7 +17,8 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
         ("", &trace["steps"]),
         ("r", &trace["recovery"]["steps"]),
     ];
-    let steps: Vec<(String, &Value)> = (phases.into_iter())
+    let steps: Vec<(String, &Value)> = phases
+        .into_iter()
         .flat_map(|(phase, steps)| {
             (1..)
                 .map(move |number| format!("{phase}{number}"))

@@ -495,8 +495,9 @@ impl Check {
             Verdict::Refuted { property } => Some(property),
             Verdict::Exhausted | Verdict::Bounded { .. } => None,
         };
+        let findings = outcome.findings.iter();
         let (sometimes, mut others): (Vec<&Finding>, Vec<_>) =
-            (outcome.findings.iter()).partition(|finding| finding.kind == Kind::Sometimes);
+            findings.partition(|finding| finding.kind == Kind::Sometimes);
         others.retain(|finding| finding.steps.is_some());
         others.sort_by_key(|finding| (Some(finding.property) != refuted, finding.steps));
         let is_complete = outcome.waiting == 0 && outcome.cut_off == 0;

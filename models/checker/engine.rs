@@ -124,7 +124,10 @@ pub fn ignore_progress(_: &Progress) -> ControlFlow<()> {
 /// Returns a shortest path to a state that decides `property`: an example for a `sometimes`
 /// property, and a counterexample for any other kind.
 pub fn example(world: &AnyWorld, property: &str) -> Option<Vec<Action>> {
-    let at = (world.properties().iter()).position(|other| other.name == property)?;
+    let at = world
+        .properties()
+        .iter()
+        .position(|other| other.name == property)?;
     let path = if world.properties()[at].kind == Kind::Eventually {
         cycles::lasso(&mut Space::new(world), at)
     } else {

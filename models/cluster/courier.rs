@@ -182,7 +182,9 @@ impl<'a> Courier<'a> {
     fn send(&mut self, to: usize, content: Content) {
         let from = self.hosts.process();
         let mut input = self.input.activate();
-        (input.session(&self.capability)).give(Record { from, to, content });
+        input
+            .session(&self.capability)
+            .give(Record { from, to, content });
     }
 
     fn broadcast(&mut self, content: &Content) {
@@ -232,7 +234,8 @@ impl<'a> Courier<'a> {
         let known = self.failed.len();
         self.failed.extend(self.failures.try_iter());
         let is_quiet = known == self.failed.len();
-        (self.worker).step_or_park(Some(if is_quiet { HEARTBEAT } else { Duration::ZERO }));
+        self.worker
+            .step_or_park(Some(if is_quiet { HEARTBEAT } else { Duration::ZERO }));
         while let Ok(Record { from, content, .. }) = self.arrived.try_recv() {
             match content {
                 Content::Message(bytes) => (self.deliver)(Event::Message(bytes)),

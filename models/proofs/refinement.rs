@@ -320,7 +320,8 @@ impl Instance<'_> {
             return Ok(());
         }
         let key = FixedState::default().hash_one((self.identity, before.tables(), after.tables()));
-        let explained = || (self.referee.explained.lock()).unwrap_or_else(PoisonError::into_inner);
+        let shared = &self.referee.explained;
+        let explained = || shared.lock().unwrap_or_else(PoisonError::into_inner);
         if explained().contains(&key) {
             return Ok(());
         }

@@ -258,7 +258,9 @@ fn run(
         #[cfg(feature = "built-in")]
         Command::LastingCuts(arguments) => return run_lasting_cuts(arguments, protocols),
         Command::Replay { files, live: true } => {
-            (files.iter()).try_for_each(|trace| replay_trace(registry, trace))?;
+            files
+                .iter()
+                .try_for_each(|trace| replay_trace(registry, trace))?;
         }
         Command::Replay { files, live: false } => {
             for file in files {
@@ -357,7 +359,9 @@ const RUNS_FOR_RARE_EVENTS: u64 = 200;
 
 fn simulate(protocols: &[Subject], arguments: SimulateArguments) -> ExitCode {
     let default_seeds = arguments.cpu_seconds.map_or(1_000, |_| u64::MAX);
-    let end = (arguments.from).saturating_add(arguments.seeds.unwrap_or(default_seeds));
+    let end = arguments
+        .from
+        .saturating_add(arguments.seeds.unwrap_or(default_seeds));
     let seeds = arguments.from..end;
     if arguments.bugs {
         print!("{}", cluster::bug_table(protocols, &seeds));
@@ -510,7 +514,7 @@ fn run_nemesis(arguments: NemesisArguments, protocols: &Protocols) -> Result<Exi
     let program = members_program(&protocol, arguments.program)?;
     // The first Ctrl-C ends after the current round, the second one at once.
     let stopped = Arc::new(AtomicBool::new(false));
-    (flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&stopped)))
+    flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&stopped))
         .and_then(|_| flag::register(SIGINT, Arc::clone(&stopped)))
         .map_err(|error| format!("cannot handle Ctrl-C: {error}"))?;
     let started = Instant::now();

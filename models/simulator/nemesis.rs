@@ -153,7 +153,9 @@ impl fmt::Display for Tally {
              up within {:.1?}",
             self.kept, self.downtime, self.recovery, self.outage, self.cleanup
         )?;
-        (self.faults.iter()).try_for_each(|(fault, count)| write!(f, ", {count} {fault}"))
+        self.faults
+            .iter()
+            .try_for_each(|(fault, count)| write!(f, ", {count} {fault}"))
     }
 }
 

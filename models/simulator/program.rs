@@ -220,7 +220,9 @@ fn main(checks: &[check::Suite], served: &Registry, tested: &Protocols) -> ExitC
     }
     // The nemesis starts members with `serve`, and would only report that they have ended.
     if matches!(matches.subcommand_name(), Some("serve" | "nemesis"))
-        && let Err(refusal) = (checks.iter()).try_for_each(check::Suite::require_runtime_network)
+        && let Err(refusal) = checks
+            .iter()
+            .try_for_each(check::Suite::require_runtime_network)
     {
         return command::fail(command::INVALID, &refusal.to_string());
     }

@@ -91,7 +91,9 @@ struct NodeProcess {
 fn send(stream: &mut TcpStream, value: &impl Serialize) -> Result<(), String> {
     // COBS encoding has no zero byte but the last, which is how `receive` finds the end.
     let bytes = postcard::to_stdvec_cobs(value).map_err(|error| error.to_string())?;
-    (stream.write_all(&bytes)).map_err(|error| format!("the connection is closed: {error}"))
+    stream
+        .write_all(&bytes)
+        .map_err(|error| format!("the connection is closed: {error}"))
 }
 
 /// Receives a value. Returns `None` if the connection is closed.
@@ -100,7 +102,8 @@ fn receive<T: DeserializeOwned>(stream: &mut BufReader<TcpStream>) -> Result<Opt
     match stream.read_until(0, &mut bytes) {
         Ok(0) => Ok(None),
         Err(error) if error.kind() == ErrorKind::ConnectionReset => Ok(None),
-        Ok(_) => (postcard::from_bytes_cobs(&mut bytes).map(Some))
+        Ok(_) => postcard::from_bytes_cobs(&mut bytes)
+            .map(Some)
             .map_err(|error| format!("the message cannot be decoded: {error}")),
         Err(error) => Err(format!("no answer: {error}")),
     }
@@ -271,7 +274,8 @@ impl<'a> Controller<'a> {
             restored.map_err(|error| format!("the journal cannot be restored: {error}"))?;
         }
         self.save_journal(node, line)?;
-        let (stream, process) = (self.spawn(node))
+        let (stream, process) = self
+            .spawn(node)
             .map_err(|error| format!("the process cannot be started: {error}"))?;
         let mut process = NodeProcess {
             _child: process,
@@ -281,7 +285,8 @@ impl<'a> Controller<'a> {
         let Hello { address } = hello.ok_or("the process exited before it sent its address")?;
         self.processes.insert(node, process);
         self.addresses[node] = address;
-        let members = (self.update_transports())
+        let members = self
+            .update_transports()
             .and_then(|()| self.sockets.iter().map(UdpSocket::local_addr).collect())
             .map_err(|error| error.to_string())?;
         self.request(node, &Request::Boot { members }, line)

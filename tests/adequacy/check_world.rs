@@ -70,7 +70,8 @@ fn verdict(check: &Check) -> String {
         ..Workers::default()
     };
     let world = check.world();
-    let outcome = (world.validate())
+    let outcome = world
+        .validate()
         .and_then(|()| search_with(&world, options, &workers, &mut ignore_progress));
     match outcome.map(|outcome| outcome.verdict) {
         Ok(Verdict::Exhausted) => "holds".to_owned(),

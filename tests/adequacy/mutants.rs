@@ -280,7 +280,8 @@ fn print_score(subjects: &[Subject], results: &[(&Mutant, bool)]) -> bool {
              the reason in tests/adequacy/subjects."
         );
     }
-    let is_misjudged =
-        (results.iter()).any(|(it, is_caught)| *is_caught && it.explanation().is_some());
+    let is_misjudged = results
+        .iter()
+        .any(|(it, is_caught)| *is_caught && it.explanation().is_some());
     BAR <= score && all.unexplained == 0 && !is_misjudged
 }

@@ -27,7 +27,9 @@ struct Cost {
 
 /// Runs a command that has to succeed, and returns its standard error.
 fn run(command: &mut Command) -> Result<String, Box<dyn Error>> {
-    let output = (command.output()).map_err(|error| format!("{command:?}: {error}"))?;
+    let output = command
+        .output()
+        .map_err(|error| format!("{command:?}: {error}"))?;
     let errors = String::from_utf8(output.stderr)?;
     if output.status.success() {
         return Ok(errors);

@@ -422,7 +422,7 @@ fn assert_changes_are_those_of(newer: &(Map<u16, u8>, Model), older: &(Map<u16, 
         .iter()
         .filter(|(key, value)| older.1.get(key) != Some(value));
     assert!(newer.0.changed_since(&older.0).eq(changed));
-    let removed = (older.1.keys()).filter(|key| !newer.1.contains_key(key));
+    let removed = older.1.keys().filter(|key| !newer.1.contains_key(key));
     assert!(newer.0.removed_since(&older.0).eq(removed));
 }
 

@@ -308,7 +308,7 @@ impl Plan {
             drops_obsolete: false,
             ..self.clone()
         };
-        (plan.bare(true))
+        plan.bare(true)
             .always(observed("digest is not 2"), |seen| seen.ghost.0 != 2)
             .sometimes(observed("digest is 1"), |seen| seen.ghost.0 == 1)
     }

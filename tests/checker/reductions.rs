@@ -80,8 +80,9 @@ fn the_audit_refutes_what_brute_force_refutes() {
         let audit = check_dropped(&world(), usize::MAX);
         // The audit is stricter in one case: it objects to a lost forgery even if that has no
         // effect.
-        let is_strict =
-            (audit.as_ref()).is_err_and(|it| it.to_string().contains("cannot be forged"));
+        let is_strict = audit
+            .as_ref()
+            .is_err_and(|it| it.to_string().contains("cannot be forged"));
         assert!(
             is_strict || oracle.is_ok() == audit.is_ok(),
             "{plan:?}: {oracle:?}, {audit:?}"

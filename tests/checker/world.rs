@@ -218,7 +218,8 @@ fn a_panic_is_a_violation_with_a_trace() {
 /// Whether node 0 may have sent a count that its disk has lost.
 fn loses_writes(disk: DiskModel) -> bool {
     const STORED: &str = "counts that were sent are on disk";
-    let world = (correct_counters().crashes(NodeSet::first(1), 1))
+    let world = correct_counters()
+        .crashes(NodeSet::first(1), 1)
         .disk(disk)
         .always(STORED, |state| {
             let own = state.messages().filter(|sent| sent.from == NodeId(0));

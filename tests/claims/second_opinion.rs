@@ -58,7 +58,11 @@ pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
 pub(super) fn violates_safety(check: &Check) -> bool {
     // The world of a seeded bug has only the property that the bug violates.
     matches!(check.expected, Expected::Violates { .. })
-        && (check.world().properties().iter()).all(|property| property.kind == Kind::Always)
+        && check
+            .world()
+            .properties()
+            .iter()
+            .all(|property| property.kind == Kind::Always)
 }
 
 fn verify(protocol: &Suite, check: &Check) -> Result<(), Failed> {

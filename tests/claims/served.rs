@@ -40,7 +40,9 @@ fn pairs() -> Result<String, Failed> {
                 let has = |name| world.properties().iter().any(|it| it.name == name);
                 has(*property) && has(*other_property)
             };
-            let names: Vec<String> = (worlds.iter().filter(has_both))
+            let names: Vec<String> = worlds
+                .iter()
+                .filter(has_both)
                 .map(|world| format!("`{}`", world.name().trim_start_matches("served-")))
                 .collect();
             if names.is_empty() {

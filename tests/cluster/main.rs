@@ -156,7 +156,10 @@ const KEPT: &str = "small --world clients-apart --workers 1 --checkpoint kept";
 fn a_process_that_was_killed_before_its_commit_resumes_with_the_others() {
     let cluster = Cluster::of(2);
     cluster.run(&format!("{KEPT} --states 3000"));
-    let part = (cluster.folder.path()).join("kept/small.clients-apart/process-1");
+    let part = cluster
+        .folder
+        .path()
+        .join("kept/small.clients-apart/process-1");
     let older = fs::read(part.join("manifest")).unwrap();
     cluster.run(&format!("{KEPT} --states 15000"));
     assert_ne!(fs::read(part.join("manifest")).unwrap(), older);

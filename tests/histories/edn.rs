@@ -76,7 +76,10 @@ fn compare(text: &str) -> bool {
     // The last element keeps the list from being JSON, and the line break ends a comment.
     let list = format!("[{text}\n:end]");
     let ours = parse_value(&list);
-    let has_long_number = || (text.split(|it: char| !it.is_ascii_digit())).any(|it| it.len() > 18);
+    let has_long_number = || {
+        text.split(|it: char| !it.is_ascii_digit())
+            .any(|it| it.len() > 18)
+    };
     match (&ours, edn::read(&list)) {
         (Ok(ours), Ok((theirs, rest))) => assert_eq!((ours, ""), (&converted(&theirs), rest)),
         (Err(_), Err(_)) => {}

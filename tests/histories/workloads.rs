@@ -213,7 +213,9 @@ impl QueueOperation {
             (Call::Drain, all) if self.is_set => format!("drain :value #{{{all}}}"),
             (Call::Drain, all) => format!("drain :value [{all}]"),
         };
-        let end = (self.returned).map_or(":type :info".into(), |end| format!(":end {end}"));
+        let end = self
+            .returned
+            .map_or(":type :info".into(), |end| format!(":end {end}"));
         format!("{{:process 0 :start {} {end} :f :{fields}}}\n", self.called)
     }
 }
@@ -353,7 +355,9 @@ fn the_hints_of_a_drained_queue_change_no_answer() {
                 parts.push((one, DrainedCall { call, step }, reply));
             }
         }
-        let all: Vec<_> = (parts.iter().zip(0..))
+        let all: Vec<_> = parts
+            .iter()
+            .zip(0..)
             .map(|((one, call, reply), id)| {
                 Operation::new(
                     OperationId(id),

@@ -71,7 +71,8 @@ fn version(node: u64, counter: u64, past: &[(u64, u64)]) -> Version<u8> {
     let node = NodeId(node);
     Version {
         dot: Dot { node, counter },
-        past: (past.iter())
+        past: past
+            .iter()
             .map(|(node, count)| (NodeId(*node), *count))
             .collect(),
         value: 7,

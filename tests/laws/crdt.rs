@@ -122,7 +122,9 @@ impl Type for OrSet<i128> {
 
 /// The Lamport time of a write.
 fn time(all: &[Update], id: usize) -> u64 {
-    1 + (all[id].past.iter())
+    1 + all[id]
+        .past
+        .iter()
         .map(|past| time(all, *past))
         .max()
         .unwrap_or(0)

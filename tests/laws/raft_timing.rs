@@ -147,7 +147,9 @@ impl Cluster {
 
     fn draw(&mut self, node: usize, timer: Timer) -> Duration {
         // Knuth's linear congruential generator, of which only the high bits are used.
-        self.random = (self.random.wrapping_mul(6_364_136_223_846_793_005))
+        self.random = self
+            .random
+            .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
         let share = u32::try_from(self.random >> 48).expect("16 bits");
         let delay = self.servers[node].delay(&timer);
@@ -378,7 +380,10 @@ fn failover_is_fast_again_after_slow_elections_and_a_long_partition() {
         cluster.conditions = LOOPBACK;
         cluster.nodes.iter_mut().for_each(|it| it.is_cut_off = true);
         cluster.run(30 * SECOND);
-        (cluster.nodes.iter_mut()).for_each(|it| it.is_cut_off = false);
+        cluster
+            .nodes
+            .iter_mut()
+            .for_each(|it| it.is_cut_off = false);
         let healed = cluster.time_until(10 * SECOND, Cluster::has_committing_leader);
         cluster.run(SECOND);
         // One timeout of at most 300 ms, or two after a split vote.

@@ -24,7 +24,8 @@ use crate::prelude::*;
 fn every_rule_is_needed() {
     let effects: Vec<Effect> = effects(3).collect();
     assert_eq!(effects.len(), 64);
-    let harmless: Vec<Ablation> = (effects.iter())
+    let harmless: Vec<Ablation> = effects
+        .iter()
         .filter(|effect| effect.violated.is_none())
         .map(|effect| effect.without)
         .collect();
@@ -52,7 +53,9 @@ fn every_rule_is_needed() {
 /// nothing.
 #[test]
 fn two_replicas_need_no_rule() {
-    let violated: Vec<Effect> = (effects(2).filter(|effect| effect.violated.is_some())).collect();
+    let violated: Vec<Effect> = effects(2)
+        .filter(|effect| effect.violated.is_some())
+        .collect();
     assert_eq!(violated, []);
     let states = effect(2, Ablation::EVERYTHING).states;
     assert!(states > 1_000, "{states} states");

@@ -34,7 +34,7 @@ fn without_survivor(
     all: impl Fn(&[Rule<'_>]) -> Vec<Tally>,
 ) -> Vec<(&'static str, u64)> {
     let strategies = strategies();
-    let resolvers: Vec<_> = (strategies.iter()).map(|(_, rules)| by(rules)).collect();
+    let resolvers: Vec<_> = strategies.iter().map(|(_, rules)| by(rules)).collect();
     let rules: Vec<Rule<'_>> = resolvers.iter().map(|rule| rule as Rule<'_>).collect();
     let tallies = all(&rules);
     let names = strategies.iter().map(|(name, _)| *name);
@@ -150,7 +150,8 @@ fn a_wrong_resolver_keeps_two_sides() {
 fn without_the_settling_time_most_strategies_keep_two_sides_of_three() {
     let strategies = strategies();
     let from = |rules: &Rules| least(4, &by(rules), views::unsettled);
-    let found: Vec<_> = (strategies.iter())
+    let found: Vec<_> = strategies
+        .iter()
         .map(|(name, rules)| (*name, from(rules)))
         .collect();
     let expected = [
@@ -506,7 +507,7 @@ proptest! {
         strategy in some_rules(),
     ) {
         let bits = |bits: u64| (0..64).filter(|at| bits >> at & 1 == 1).map(NodeId).collect();
-        let reports: Map<NodeId, NodeSet> = (reports.into_iter())
+        let reports: Map<NodeId, NodeSet> = reports.into_iter()
             .map(|(node, reachable)| (NodeId(node), bits(reachable)))
             .collect();
         let roster = Roster {

@@ -80,7 +80,9 @@ impl Members {
     fn new(count: usize) -> Self {
         let members = NodeSet::first(count).iter();
         let machines: Vec<Store> = members.map(|me| machine(me.0, count)).collect();
-        let booted = (machines.iter()).map(|machine| boot(machine, Durable::default()).state);
+        let booted = machines
+            .iter()
+            .map(|machine| boot(machine, Durable::default()).state);
         Self {
             states: booted.collect(),
             machines,

@@ -214,9 +214,7 @@ fn an_update_is_sent_on_three_pings_and_no_more() {
         let [(to, Message::Ping { number, states, .. })] = &member.sent()[..] else {
             panic!("{:?}", member.sent());
         };
-        let updates: Vec<NodeId> = (states.keys().copied())
-            .filter(|node| 5 <= node.0)
-            .collect();
+        let updates: Vec<NodeId> = states.keys().copied().filter(|node| 5 <= node.0).collect();
         assert!(updates.len() <= 2);
         for node in updates {
             sent[usize::try_from(node.0).expect("few")] += 1;

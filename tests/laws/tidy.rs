@@ -322,6 +322,45 @@ fn doc_comments_begin_with_a_noun_or_a_verb() {
     });
 }
 
+/// If `text` begins with a path, its fields, calls and indices, and then a closing parenthesis,
+/// returns the text after that parenthesis.
+fn after_plain_expression(text: &str) -> Option<&str> {
+    let mut depth = 0;
+    for (at, letter) in text.char_indices() {
+        match letter {
+            _ if at == 0 && !letter.is_alphabetic() => return None,
+            '"' | '\'' => return None, // A literal may hold brackets.
+            ')' if depth == 0 => return Some(&text[at + 1..]),
+            '(' | '[' => depth += 1,
+            ')' | ']' => depth -= 1,
+            _ if depth > 0 => {}
+            '.' if text[at..].starts_with("..") => return None,
+            _ if letter.is_alphanumeric() || "_.:?".contains(letter) => {}
+            _ => return None,
+        }
+    }
+    None
+}
+
+/// Parentheses as in `(self.votes).get(..)` only keep rustfmt from breaking the chain. Receivers
+/// that span lines or hold a quoted literal are not found.
+#[test]
+fn no_receiver_is_in_needless_parentheses() {
+    assert_no_line("remove the parentheses, or use a `let`", |lines, at| {
+        let line = lines[at].split("//").next().unwrap_or_default();
+        let next_line = lines.get(at + 1).map_or("", |next| next.trim_start());
+        line.match_indices('(').any(|(open, _)| {
+            let before = line[..open].trim_end_matches('!');
+            let is_call = before.ends_with(|it: char| it.is_alphanumeric() || "_)]>?".contains(it));
+            let is_quoted = before.matches('"').count() % 2 == 1;
+            let after = after_plain_expression(&line[open + 1..]);
+            let after = after.map(|rest| if rest.is_empty() { next_line } else { rest });
+            let member = after.and_then(|rest| rest.strip_prefix('.'));
+            !is_call && !is_quoted && member.is_some_and(|it| it.starts_with(char::is_alphanumeric))
+        })
+    });
+}
+
 /// Words that once stood for terms of the field.
 const RETIRED: &str =
     "flawed sabotage story exhibit traitor liar treason slander heir reign theatre calm";
@@ -382,7 +421,8 @@ fn every_counter_names_tests_that_exist() {
     for last_column in list.lines().filter_map(|line| line.rsplit('|').nth(1)) {
         for name in last_column.split('`').skip(1).step_by(2) {
             let exists = match name.split_once("::") {
-                Some((protocol, world)) => (registry.iter())
+                Some((protocol, world)) => registry
+                    .iter()
                     .any(|it| it.name == protocol && it.checks().any(|it| it.name() == world)),
                 None => code.contains(&name.replace('-', "")),
             };

@@ -25,7 +25,9 @@ impl Cluster {
     }
 
     fn step(mut self, case: &Case, node: NodeId, stimulus: Stimulus) -> Option<Self> {
-        let reaction = (case.dice).react(node, case.nodes, self.disks[&node], stimulus);
+        let reaction = case
+            .dice
+            .react(node, case.nodes, self.disks[&node], stimulus);
         self.disks.insert(node, reaction.disk);
         self.timers.extend(reaction.sets_timer.then_some(node));
         let capacity = case.capacity.map_or(usize::MAX, usize::from);

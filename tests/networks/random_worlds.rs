@@ -185,8 +185,9 @@ fn is_suitable(world: &AnyWorld) -> bool {
         return false;
     }
     let stop_at_delivery = |_: &_, steps: &[(Action, _)]| {
-        let delivers =
-            (steps.iter()).any(|(action, _)| matches!(action.plain(), Action::Deliver(_)));
+        let delivers = steps
+            .iter()
+            .any(|(action, _)| matches!(action.plain(), Action::Deliver(_)));
         if delivers { Err(()) } else { Ok(()) }
     };
     brute_force::visit(world, stop_at_delivery).is_err()
@@ -336,7 +337,9 @@ fn recoveries_fail_where_their_definition_does() {
 fn lassos_are_runs_that_miss_their_goal() {
     let mut lassos = 0;
     for case in cases(&NETWORKS[1..], 20, Case::world) {
-        let world = (case.world()).eventually("silence", |it| it.messages().next().is_none());
+        let world = case
+            .world()
+            .eventually("silence", |it| it.messages().next().is_none());
         if let Some(path) = exhaust(&world).trace {
             let (end, _) = trace::replay(&world, &path).pop().unwrap();
             assert!(!end.network.is_empty());

@@ -94,7 +94,9 @@ fn violated(world: &AnyWorld) -> Vec<&'static str> {
 fn check(world: WorldOf<Stream>) -> Report {
     let world = AnyWorld::from(world);
     let check = Check::holds(move || world.clone());
-    (check.run("stream", &Settings::default(), &mut ignore_progress)).unwrap()
+    check
+        .run("stream", &Settings::default(), &mut ignore_progress)
+        .unwrap()
 }
 
 #[test]

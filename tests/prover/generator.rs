@@ -453,8 +453,9 @@ impl Generator {
         let readable = (0..self.readers.len()).filter(|it| self.readers[*it] <= place.reader);
         let index = self.pick(&readable.collect::<Vec<_>>())?;
         let parameters = self.tree.definitions[index].parameters.clone();
-        let arguments =
-            (parameters.iter()).map(|it| self.argument(place, Kind::Local, it.level, it.sort));
+        let arguments = parameters
+            .iter()
+            .map(|it| self.argument(place, Kind::Local, it.level, it.sort));
         let arguments = arguments.collect::<Option<_>>()?;
         Some(Formula::Defined(Application { index, arguments }))
     }

@@ -162,7 +162,7 @@ fn seeded_bugs_are_caught() {
         };
         let name = bug.name();
         let of = protocol.name();
-        let caught = (seeds.clone()).find(|seed| with(*seed, Some(*bug)).is_some());
+        let caught = seeds.clone().find(|seed| with(*seed, Some(*bug)).is_some());
         let seed = caught.unwrap_or_else(|| panic!("no seed in {seeds:?} of {of} catches {name}"));
         println!("seed {seed} of {of} catches {name}");
         // Without the bug the same seed finds nothing.
@@ -176,7 +176,8 @@ fn a_failing_seed_is_shrunk_to_a_few_steps_that_still_fail() {
         bug: Some(Bug::NoJournal),
         ..plan(BuiltIn::Log, seed)
     });
-    let (plan, shrunk) = (plans.into_iter())
+    let (plan, shrunk) = plans
+        .into_iter()
         .find_map(|plan| Some((plan.clone(), shrink(&plan)?)))
         .unwrap();
     assert!(plan.schedule().step_count() >= 50);

@@ -194,7 +194,9 @@ fn machine(world: &AnyWorld) -> Option<&dyn Debug> {
         of::<store::server::Server>(world),
         of::<Cap>(world),
         of::<Gossip>(world),
-        (world.first_machine::<causal::Member>()).map(|member| member.store.machine() as _),
+        world
+            .first_machine::<causal::Member>()
+            .map(|member| member.store.machine() as _),
         of::<Membership>(world),
         of::<quorate_protocols::membership::swim::Swim>(world),
         of::<Rebalance>(world),

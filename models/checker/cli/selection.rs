@@ -71,13 +71,13 @@ pub fn find<'a>(registry: &'a [Suite], name: &str) -> Result<&'a Suite, UnknownN
     // A user may type a hyphen for an underscore, or the reverse.
     let plain = |name: &str| name.replace('-', "_");
     let names = registry.iter().map(|protocol| protocol.name.to_owned());
-    (registry
+    registry
         .iter()
-        .find(|protocol| plain(protocol.name) == plain(name)))
-    .ok_or_else(|| UnknownName::Protocol {
-        name: name.to_owned(),
-        nearest: nearest(name, names),
-    })
+        .find(|protocol| plain(protocol.name) == plain(name))
+        .ok_or_else(|| UnknownName::Protocol {
+            name: name.to_owned(),
+            nearest: nearest(name, names),
+        })
 }
 
 /// The protocols with these names, or all protocols if there are no names.

@@ -400,7 +400,9 @@ impl Tally {
         elapsed: Duration,
         bytes: usize,
     ) -> Outcome {
-        let findings: Vec<Finding> = (properties.iter().zip(&self.decided))
+        let findings: Vec<Finding> = properties
+            .iter()
+            .zip(&self.decided)
             .map(|(property, steps)| Finding {
                 property: property.name,
                 kind: property.kind,

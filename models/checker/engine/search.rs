@@ -215,7 +215,8 @@ impl<'w> Search<'w> {
             let mut all = StateVectors::default();
             for (at, key) in self.successors.keys.iter().enumerate() {
                 all.push(&[], *key);
-                (self.successors).build(at, self.space.node_count, sources, &mut all.numbers);
+                self.successors
+                    .build(at, self.space.node_count, sources, &mut all.numbers);
             }
             self.distribute(&all);
         } else {
@@ -384,7 +385,10 @@ impl<'w> Search<'w> {
         self.level = std::mem::replace(&mut self.next, Level::new(self.room));
         if let Some(rank) = rank {
             self.rank = rank;
-            self.level = (self.backlog.take(rank)).unwrap_or_else(|| Level::new(self.room));
+            self.level = self
+                .backlog
+                .take(rank)
+                .unwrap_or_else(|| Level::new(self.room));
         }
         self.level.seal();
         if let Some(expanded) = &mut self.expanded {
@@ -427,9 +431,11 @@ impl<'w> Search<'w> {
 
     /// Bytes of the set of visited states.
     pub(crate) fn bytes(&self) -> usize {
-        let visited = (self.exact.as_ref()).map_or(self.table.bytes(), |(vectors, numbers)| {
+        let exact = self.exact.as_ref();
+        let visited = exact.map_or(self.table.bytes(), |(vectors, numbers)| {
             vectors.bytes() + numbers.capacity() * 5
         });
-        visited + (self.subsumer.as_ref()).map_or(0, |subsumer| subsumer.antichains.bytes())
+        let subsumer = self.subsumer.as_ref();
+        visited + subsumer.map_or(0, |subsumer| subsumer.antichains.bytes())
     }
 }

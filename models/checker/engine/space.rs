@@ -394,7 +394,8 @@ impl<'w> Space<'w> {
                 status: self.interner.status(node),
                 own_steps: NONE,
             };
-            (self.nodes).push(self.interner.fingerprint(NODE, node), entry, origin);
+            self.nodes
+                .push(self.interner.fingerprint(NODE, node), entry, origin);
             self.ranks.push(0);
         }
         for envelope in short(self.envelopes.len())..short(self.interner.count(ENVELOPE)) {
@@ -420,7 +421,9 @@ impl<'w> Space<'w> {
 
     fn environment_entry(&mut self, facts: EnvironmentFacts) -> EnvironmentEntry {
         let clients = &facts.clients;
-        let idle = (clients.iter().enumerate())
+        let idle = clients
+            .iter()
+            .enumerate()
             .filter(|(client, at)| at.waiting.is_none() && at.next < self.rules.scripts[*client]);
         let numbered = idle.filter_map(|(client, at)| {
             let call = self.call_number(client, *at);
@@ -501,7 +504,7 @@ impl<'w> Space<'w> {
         let envelopes = envelopes
             .iter()
             .map(|envelope| self.envelopes.fingerprint(*envelope));
-        (nodes.chain(envelopes)).fold(
+        nodes.chain(envelopes).fold(
             self.environments.fingerprint(environment),
             Fingerprint::wrapping_add,
         )
@@ -641,7 +644,9 @@ impl<'w> Space<'w> {
     /// True if the receiver of a message is a Byzantine node.
     #[inline]
     pub(crate) fn is_to_byzantine(&self, envelope: u32) -> bool {
-        (self.rules.byzantine).contains(NodeId(self.receiver(envelope) as u64))
+        self.rules
+            .byzantine
+            .contains(NodeId(self.receiver(envelope) as u64))
     }
 
     /// True if the world assumes that this environment is unreachable.
@@ -793,10 +798,10 @@ impl<'w> Space<'w> {
             self.observations.push(step);
         }
         let mut effects = vec![short(sent.len()), short(timers.len())];
-        let ended = (self.timers(before).iter().map(|timer| timer.number)).filter(|number| {
-            self.timers(after)
-                .iter()
-                .all(|timer| timer.number != *number)
+        let running = self.timers(before).iter().map(|timer| timer.number);
+        let ended = running.filter(|number| {
+            let mut remaining = self.timers(after).iter();
+            remaining.all(|timer| timer.number != *number)
         });
         effects.extend(sent.into_iter().chain(timers).chain(ended));
         let numbered = match input {
@@ -946,7 +951,8 @@ impl<'w> Space<'w> {
     /// allow the action.
     #[inline]
     pub(crate) fn after_action(&mut self, environment: u32, action: u32) -> u32 {
-        (self.after_action.get(environment, action))
+        self.after_action
+            .get(environment, action)
             .unwrap_or_else(|| self.act(environment, action))
     }
 

@@ -112,7 +112,8 @@ impl Stages<'_, '_> {
             ),
             (self.options.exact, Obstacle::Exact),
         ];
-        (obstacles.into_iter())
+        obstacles
+            .into_iter()
             .find_map(|(applies, obstacle)| applies.then_some(obstacle))
             .or_else(|| Obstacle::of_network(world))
     }

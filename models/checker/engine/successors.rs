@@ -147,7 +147,8 @@ impl Successors {
     #[inline]
     pub(crate) fn reserve(&mut self, more: usize) {
         if self.differences.len() < self.len + more {
-            (self.differences).resize(self.len + more, Difference::default());
+            self.differences
+                .resize(self.len + more, Difference::default());
         }
         let added = self.added_len + more * self.moves.sent_max;
         if self.added.len() < added {
@@ -166,7 +167,8 @@ impl Successors {
             self.find_orbits(orbits, space.node_count, sources);
         } else {
             let fresh = self.fresh.iter();
-            (self.keys).extend(fresh.map(|at| self.differences[*at as usize].fingerprint));
+            self.keys
+                .extend(fresh.map(|at| self.differences[*at as usize].fingerprint));
         }
         self.len
     }
@@ -179,7 +181,8 @@ impl Successors {
                 let after =
                     space.environment_after(before, &self.moves.list[difference.made as usize]);
                 difference.environment = after;
-                difference.fingerprint = (difference.fingerprint)
+                difference.fingerprint = difference
+                    .fingerprint
                     .wrapping_add(space.environments.fingerprint(after))
                     .wrapping_sub(space.environments.fingerprint(before));
             }

@@ -379,7 +379,7 @@ impl Worker<'_, '_> {
     /// otherwise the initial state.
     fn begin(&mut self) -> Result<Tally, SearchError> {
         let team = self.team;
-        let checkpoint = (team.checkpoint.as_ref()).filter(|_| self.me == team.first);
+        let checkpoint = team.checkpoint.as_ref().filter(|_| self.me == team.first);
         let kept = checkpoint.map(Checkpoint::kept).transpose()?;
         let last = checkpoint::last_level(&self.greet(kept.unwrap_or_default())?);
         let mut is_uncommitted = false;

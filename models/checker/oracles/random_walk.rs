@@ -62,7 +62,9 @@ pub fn walk(
     let mut found = Walked {
         walks: 0,
         steps: 0,
-        reached: (world.properties().iter())
+        reached: world
+            .properties()
+            .iter()
             .filter(|property| property.kind == Kind::Sometimes)
             .map(|property| (property.name, false))
             .collect(),

@@ -39,7 +39,10 @@ impl Permutation {
             clients: clients.collect(),
             ghost,
             adversary,
-            failure: (environment.failure.as_ref()).map(|failure| self.failure(failure)),
+            failure: environment
+                .failure
+                .as_ref()
+                .map(|failure| self.failure(failure)),
         }
     }
 
@@ -88,7 +91,10 @@ impl AnyWorld {
             sent: effect.sent.iter().map(envelope).collect(),
             timers: effect.timers.iter().map(timer).collect(),
             events: effect.events.iter().map(event).collect(),
-            failure: (effect.failure.as_ref()).map(|failure| permutation.failure(failure)),
+            failure: effect
+                .failure
+                .as_ref()
+                .map(|failure| permutation.failure(failure)),
             choices: effect.choices.clone(),
         }
     }

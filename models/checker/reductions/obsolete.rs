@@ -46,7 +46,9 @@ pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged
 fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     let mut done = Discharged::default();
     let seen = visit(world, |last, successors| {
-        let obsolete: Vec<_> = (last.network.iter())
+        let obsolete: Vec<_> = last
+            .network
+            .iter()
             .filter(|envelope| reduced.is_obsolete(last, envelope))
             .cloned()
             .collect();

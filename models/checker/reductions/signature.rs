@@ -168,7 +168,10 @@ impl Signature<'_> {
             let here: NodeSet = kind.iter().filter(|id| set.contains(*id)).collect();
             here.len()
         });
-        let others = (self.kinds.iter()).fold(set, |rest, kind| rest.difference(*kind));
+        let others = self
+            .kinds
+            .iter()
+            .fold(set, |rest, kind| rest.difference(*kind));
         let counts: Vec<usize> = counts.collect();
         fingerprint(&(set.contains(self.me), counts, bits(others)))
     }

@@ -155,8 +155,11 @@ pub fn compare(
     // The reference search ran without symmetry, so compare with all images of the states in `met`.
     let (found, _) = classes(&mut met.iter());
     let antichains = antichains(world, states);
-    let expected: HashSet<_> =
-        (antichains.keys().cloned().map(WorldState::without_messages)).collect();
+    let expected: HashSet<_> = antichains
+        .keys()
+        .cloned()
+        .map(WorldState::without_messages)
+        .collect();
     if let Some(core) = expected.symmetric_difference(&found).next() {
         return Err(CompareError::Core(format!("{core:?}")));
     }
@@ -179,7 +182,10 @@ type Antichains = HashMap<WorldState, Vec<WorldState>>;
 
 fn antichains(world: &AnyWorld, states: Vec<WorldState>) -> Antichains {
     let subsumes = |larger: &WorldState, smaller: &WorldState| {
-        (smaller.network.iter()).all(|sent| larger.network.contains(sent))
+        smaller
+            .network
+            .iter()
+            .all(|sent| larger.network.contains(sent))
     };
     let mut antichains = Antichains::new();
     for state in states {
@@ -252,7 +258,10 @@ fn search_and_list(
         } else {
             Parts::new(parts.nodes().iter().copied(), [], parts.environment).to_state()
         };
-        (shared.lock().unwrap_or_else(PoisonError::into_inner)).push(state);
+        shared
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(state);
         true
     };
     let mut world = world.clone();

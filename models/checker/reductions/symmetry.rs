@@ -108,7 +108,9 @@ pub(crate) fn check_on_walks(world: &AnyWorld, states: usize) -> Result<(), Stri
 
 fn begins_alike(world: &AnyWorld, images: &mut [Images<'_>]) -> Result<(), String> {
     let initial = world.initial();
-    let is_alike = (images.iter_mut()).all(|image| image.state(&initial) == initial);
+    let is_alike = images
+        .iter_mut()
+        .all(|image| image.state(&initial) == initial);
     is_alike
         .then_some(())
         .ok_or_else(|| "the initial state is not its own image".to_owned())
@@ -137,7 +139,8 @@ fn commutes(
         // Among forged messages with the same effect, a Byzantine node may send any one. For those
         // actions, compare only the resulting state.
         let is_forged = matches!(action.plain(), Action::Forge(_));
-        if !(found.iter())
+        if !found
+            .iter()
             .any(|it| it.1 == expected.1 && (is_forged || *it.0.plain() == expected.0))
         {
             return Err(format!(
@@ -188,8 +191,9 @@ pub(crate) fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) 
     let mut seen = HashSet::new();
     let mut waiting = vec![path.to_vec()];
     while let Some((recovery, path)) = recovery.zip(waiting.pop()) {
-        let end =
-            (path.iter()).try_fold(world.initial(), |state, action| world.apply(&state, action));
+        let end = path
+            .iter()
+            .try_fold(world.initial(), |state, action| world.apply(&state, action));
         if end.is_some_and(|end| !world.satisfies(recovery, &end)) {
             return as_offered(world, path);
         }

@@ -141,7 +141,11 @@ impl Counterexample {
             cycle: trace::cycle(&trace::replay(world, path))
                 .filter(|_| property.kind == Kind::Eventually),
             recovery: recovery::record(world, &state, property),
-            panic_location: (state.environment.failure.as_ref()).and_then(|it| it.location.clone()),
+            panic_location: state
+                .environment
+                .failure
+                .as_ref()
+                .and_then(|it| it.location.clone()),
         })
     }
 

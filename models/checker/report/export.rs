@@ -290,7 +290,8 @@ pub fn json(value: &impl Serialize) -> String {
 }
 
 fn write(file: &Path, text: &str) -> Result<(), ExportError> {
-    (file.parent().map_or(Ok(()), fs::create_dir_all))
+    file.parent()
+        .map_or(Ok(()), fs::create_dir_all)
         .and_then(|()| fs::write(file, text))
         .map_err(|error| ExportError::Write {
             file: file.to_owned(),

@@ -40,8 +40,11 @@ pub fn growing_fields(world: &AnyWorld) -> Vec<String> {
             .keys()
             .any(|other| other.starts_with(&format!("{path}.")))
     };
-    let (messages, fields): (Vec<_>, Vec<_>) =
-        (sizes.keys().filter(is_innermost).cloned()).partition(|path| path.starts_with("message"));
+    let (messages, fields): (Vec<_>, Vec<_>) = sizes
+        .keys()
+        .filter(is_innermost)
+        .cloned()
+        .partition(|path| path.starts_with("message"));
     if fields.is_empty() { messages } else { fields }
 }
 

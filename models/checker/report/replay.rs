@@ -186,7 +186,7 @@ fn expected(node: NodeId, count: usize, effect: &Effect) -> Option<(Outcome, Vec
     let failure = effect.failure.as_ref().map(|it| &it.kind);
     let goes_on = matches!(failure, None | Some(FailureKind::Refinement(_)));
     let [_, state] = effect.after.encode().filter(|_| goes_on)?;
-    let (own, sent): (Vec<_>, Vec<_>) = (effect.sent.iter()).partition(|sent| sent.to == node);
+    let (own, sent): (Vec<_>, Vec<_>) = effect.sent.iter().partition(|sent| sent.to == node);
     let outcome = Outcome {
         emitted: effect.events.iter().map(AnyValue::encode).collect(),
         own: own.iter().map(|sent| sent.message.encode()).collect(),

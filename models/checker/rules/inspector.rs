@@ -241,13 +241,15 @@ impl<'w> Inspector<'w> {
             effect.after = self.inspect_node(at, &effect.after);
         }
         for sent in &effect.sent {
-            (self.messages).inspect(at, "a message", &sent.message, is_thorough);
+            self.messages
+                .inspect(at, "a message", &sent.message, is_thorough);
         }
         for timer in &effect.timers {
             self.timers.inspect(at, "a timer", timer, is_thorough);
         }
         for event in &effect.events {
-            (self.events).inspect(at, "a reply or an event", event, is_thorough);
+            self.events
+                .inspect(at, "a reply or an event", event, is_thorough);
         }
         if is_sampled {
             self.repeat(at, &effect, REPEATS, detail);

@@ -151,7 +151,9 @@ impl AnyWorld {
     /// The length of the queue to which `envelope` belongs.
     fn queue_length(&self, messages: &[Shared<AnyEnvelope>], envelope: &AnyEnvelope) -> u32 {
         let network = self.faults.network;
-        let queue = (messages.iter()).filter(|other| network.is_one_queue(envelope, other));
+        let queue = messages
+            .iter()
+            .filter(|other| network.is_one_queue(envelope, other));
         queue.map(|other| other.position + 1).max().unwrap_or(0)
     }
 

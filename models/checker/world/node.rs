@@ -207,11 +207,15 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
     }
 
     fn round_trip_durable(&self) -> Result<(), String> {
-        (self.value.durable()).map_or(Ok(()), |durable| round_trip(durable).map(drop))
+        self.value
+            .durable()
+            .map_or(Ok(()), |durable| round_trip(durable).map(drop))
     }
 
     fn round_trip_volatile(&self) -> Result<(), String> {
-        (self.value.up()).map_or(Ok(()), |state| round_trip(&state.volatile).map(drop))
+        self.value
+            .up()
+            .map_or(Ok(()), |state| round_trip(&state.volatile).map(drop))
     }
 
     fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault> {
@@ -312,7 +316,7 @@ impl AnyNode {
             }
             None => writeln!(f, "{id} down")?,
         }
-        (node.unflushed).map_or(Ok(()), |earlier| {
+        node.unflushed.map_or(Ok(()), |earlier| {
             writeln!(f, "{id} may revert in a crash to {earlier}")
         })
     }
@@ -760,7 +764,9 @@ fn attempt<M: Machine>(
 pub(super) fn downcast_machines<M: Machine>(
     machines: &[Arc<dyn AnyMachine>],
 ) -> impl Iterator<Item = &M> {
-    (machines.iter()).filter_map(|machine| (&**machine as &dyn Any).downcast_ref())
+    machines
+        .iter()
+        .filter_map(|machine| (&**machine as &dyn Any).downcast_ref())
 }
 
 pub(super) fn erase_machines<M: Machine>(machines: Vec<M>) -> Vec<Arc<dyn AnyMachine>> {

@@ -104,7 +104,8 @@ fn failing_start<'a>(
     case: &'a Property,
 ) -> Option<Start<'a>> {
     let plan = &case.plan;
-    if (plan.when.as_ref()).is_some_and(|when| !when.holds(&state.parts())) {
+    let when = plan.when.as_ref();
+    if when.is_some_and(|when| !when.holds(&state.parts())) {
         return None;
     }
     let is_reliable = world.faults.network.is_ordered();
@@ -126,7 +127,10 @@ fn failing_start<'a>(
 /// begins. That is so if the plan's cut blocks it, if all nodes restart, or if its sender or
 /// receiver has `failed`.
 fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
-    let is_cut = (plan.cut.as_ref()).is_some_and(|cut| cut.blocks(sent.from, sent.to));
+    let is_cut = plan
+        .cut
+        .as_ref()
+        .is_some_and(|cut| cut.blocks(sent.from, sent.to));
     is_cut || plan.restarts || failed.contains(sent.from) || failed.contains(sent.to)
 }
 
@@ -150,7 +154,7 @@ pub(crate) fn arriving_in_order<'a>(
     let mut arriving: Vec<_> = in_flight.filter(arrives).cloned().collect();
     if world.has_notices() {
         for to in survivors {
-            let is_cut = |from| (plan.cut.as_ref()).is_some_and(|cut| !cut.connects(from, to));
+            let is_cut = |from| plan.cut.as_ref().is_some_and(|cut| !cut.connects(from, to));
             let lost = running
                 .iter()
                 .filter(|from| failed.contains(*from) || is_cut(*from));
@@ -243,7 +247,9 @@ pub(crate) fn record(
 
 /// The time after which a timer fires in a recovery.
 pub(crate) fn delay(world: &AnyWorld, id: NodeId, timer: &AnyValue) -> Duration {
-    let range = (world.machine(id)).map_or(Duration::ZERO..Duration::ZERO, |m| m.delay(timer));
+    let range = world
+        .machine(id)
+        .map_or(Duration::ZERO..Duration::ZERO, |m| m.delay(timer));
     let range = range.start.min(DELAY_MAX)..range.end.min(DELAY_MAX);
     let width = range.end.saturating_sub(range.start);
     let nodes = u32::try_from(world.len()).unwrap_or(u32::MAX);
@@ -436,8 +442,8 @@ impl<'a> Schedule<'a> {
             }
         }
         self.run(limit, None, |at| {
-            at.is_served
-                || (probe.until.as_ref()).is_some_and(|until| until.holds(&at.state.parts()))
+            let until = probe.until.as_ref();
+            at.is_served || until.is_some_and(|until| until.holds(&at.state.parts()))
         })
     }
 
@@ -590,7 +596,8 @@ impl<'a> Schedule<'a> {
             match self.probe {
                 Some(probe) => self.is_served |= (probe.serves)(event),
                 None if self.plan.has_history => {
-                    (self.world).observe(environment, id, std::slice::from_ref(event), None);
+                    self.world
+                        .observe(environment, id, std::slice::from_ref(event), None);
                 }
                 None => self.world.finish(&mut environment.clients, id, event),
             }

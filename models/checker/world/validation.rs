@@ -40,7 +40,10 @@ impl AnyWorld {
             }
             _ => {}
         }
-        (self.mistakes.first().cloned().map_or(Ok(()), Err))
+        self.mistakes
+            .first()
+            .cloned()
+            .map_or(Ok(()), Err)
             .and_then(|()| self.validate_clients())
             .and_then(|()| self.validate_faults())
             .and_then(|()| self.validate_properties())
@@ -51,7 +54,8 @@ impl AnyWorld {
             })?;
         }
         self.validate_reductions()?;
-        (self.validate_symmetry()).map_err(|mistake| self.invalid(&mistake))
+        self.validate_symmetry()
+            .map_err(|mistake| self.invalid(&mistake))
     }
 
     fn invalid(&self, mistake: &str) -> CheckError {
@@ -177,7 +181,8 @@ impl AnyWorld {
 
     /// Checks that no reduction skips states which a property or the boundary looks at.
     pub(crate) fn validate_reductions(&self) -> Result<(), CheckError> {
-        (self.validate_network()).map_err(|mistake| self.invalid(&mistake))?;
+        self.validate_network()
+            .map_err(|mistake| self.invalid(&mistake))?;
         if !self.is_fused() {
             return Ok(());
         }

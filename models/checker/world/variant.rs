@@ -289,12 +289,13 @@ impl<M: Machine> Machine for Variant<M> {
 
     fn holds(&self, state: &State<Self>) -> bool {
         let state = unwrapped(state);
-        (self.own_invariant(&state)).unwrap_or_else(|| self.correct.holds(&state))
+        self.own_invariant(&state)
+            .unwrap_or_else(|| self.correct.holds(&state))
     }
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
         let after = unwrapped(after);
-        (self.own_invariant(&after))
+        self.own_invariant(&after)
             .unwrap_or_else(|| self.correct.still_holds(&unwrapped(before), &after))
     }
 }

@@ -77,7 +77,10 @@ impl Events {
             }
         }
         if fields.process.name() == "nemesis" {
-            let detail = (fields.value.present()).map_or(String::new(), |it| format!(" {it}"));
+            let detail = fields
+                .value
+                .present()
+                .map_or(String::new(), |it| format!(" {it}"));
             let fault = format!("{}{detail}", fields.function.name());
             self.history.faults.push((time, fault));
             return Ok(());
@@ -181,8 +184,9 @@ impl Events {
         let process = fields.process;
         if process == Value::Nil {
             self.open_calls.get_or_insert_default().push(index);
-        } else if let Some(Process::Calling(open)) =
-            (self.processes).insert(process.clone(), Process::Calling(index))
+        } else if let Some(Process::Calling(open)) = self
+            .processes
+            .insert(process.clone(), Process::Calling(index))
         {
             return Err(LineError::CalledTwice {
                 process,
@@ -270,8 +274,9 @@ impl Events {
         let open_calls = self.open_calls.get_or_insert_default();
         let mut candidates = open_calls.clone();
         candidates.retain(|&index| {
+            let key = fields.key.present();
             records[index].function.name() == fields.function.name()
-                && (fields.key.present()).is_none_or(|key| *key == records[index].key)
+                && key.is_none_or(|key| *key == records[index].key)
         });
         let is_repeated = |index: &usize| repeats_argument(fields, &records[*index].argument);
         if candidates.iter().any(is_repeated) {

@@ -189,7 +189,10 @@ fn run() -> Result<u8, Box<dyn Error>> {
     let first = files
         .first()
         .ok_or("give the file of a history; see --help")?;
-    let page = (arguments.html.as_ref()).and_then(|page| page.canonicalize().ok());
+    let page = arguments
+        .html
+        .as_ref()
+        .and_then(|page| page.canonicalize().ok());
     if page.is_some() && files.iter().any(|file| file.canonicalize().ok() == page) {
         return Err("--html would overwrite the history: give another file".into());
     }

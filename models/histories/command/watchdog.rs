@@ -99,7 +99,8 @@ impl Watchdog {
     fn watch(&self) {
         // A search that has used up the time needs a moment to return and to report.
         let grace = |time: Duration| (time / 20).max(Duration::from_secs(1));
-        let time = (self.limits.time).map(|time| time.saturating_add(grace(time)));
+        let limit = self.limits.time;
+        let time = limit.map(|time| time.saturating_add(grace(time)));
         while !matches!(*self.stage(), Stage::Done) {
             let free = self.check_memory();
             if time.is_some_and(|time| self.started.elapsed() >= time) {

@@ -177,7 +177,10 @@ impl<'a> Context<'a> {
         let known_sort = |context: &Self, compared: &Compared| {
             compared.terms.iter().find_map(|it| context.sort_of(it))
         };
-        while let Some((place, sort)) = (self.compared.iter().enumerate())
+        while let Some((place, sort)) = self
+            .compared
+            .iter()
+            .enumerate()
             .find_map(|(place, compared)| Some((place, known_sort(self, compared)?)))
         {
             let compared = self.compared.swap_remove(place);

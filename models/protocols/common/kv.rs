@@ -196,18 +196,24 @@ impl ClientHistory {
     /// True if a get returned.
     pub fn has_read(&self) -> bool {
         let operations = self.history.operations();
-        (operations.iter()).any(|one| OneStore::only_reads(one.call) && one.reply.is_some())
+        operations
+            .iter()
+            .any(|one| OneStore::only_reads(one.call) && one.reply.is_some())
     }
 
     /// True if a client got [`Reply::Conflict`].
     pub fn has_conflict(&self) -> bool {
         let operations = self.history.operations();
-        (operations.iter()).any(|one| one.reply == Some(&Reply::Conflict))
+        operations
+            .iter()
+            .any(|one| one.reply == Some(&Reply::Conflict))
     }
 
     /// True if a retried operation returned.
     pub fn has_retried(&self) -> bool {
         let operations = self.history.operations();
-        (operations.iter()).any(|one| one.reply.is_some() && self.retried.contains(&one.id))
+        operations
+            .iter()
+            .any(|one| one.reply.is_some() && self.retried.contains(&one.id))
     }
 }

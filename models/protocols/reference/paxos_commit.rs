@@ -274,10 +274,16 @@ impl Byzantine<PaxosCommit> for Leader {
             .collect();
         let mut messages = self.proposals(&seen);
         let resources = self.0.resources;
-        if (resources.iter()).all(|instance| self.is_chosen(&seen, instance, Value::Prepared)) {
+        if resources
+            .iter()
+            .all(|instance| self.is_chosen(&seen, instance, Value::Prepared))
+        {
             messages.push(Message::Commit);
         }
-        if (resources.iter()).any(|instance| self.is_chosen(&seen, instance, Value::Aborted)) {
+        if resources
+            .iter()
+            .any(|instance| self.is_chosen(&seen, instance, Value::Aborted))
+        {
             messages.push(Message::Abort);
         }
         messages
@@ -348,7 +354,10 @@ fn allowed_values(promises: &[Option<(u64, Value)>], majority: usize) -> Vec<Val
     let mut values = Vec::new();
     for chosen in 0_u32..1 << promises.len() {
         if chosen.count_ones() as usize >= majority {
-            let among = (promises.iter().enumerate()).filter(|(place, _)| chosen >> place & 1 == 1);
+            let among = promises
+                .iter()
+                .enumerate()
+                .filter(|(place, _)| chosen >> place & 1 == 1);
             let last = among.filter_map(|(_, accepted)| *accepted).max();
             values.push(last.map_or(Value::Aborted, |(_, value)| value));
         }

@@ -218,7 +218,9 @@ fn is_growing(counts: &[usize]) -> bool {
     let third = counts.len() / 3;
     let early = counts[..third].iter().max();
     let late = counts[counts.len() - third..].iter().min();
-    (early.zip(late)).is_some_and(|(early, late)| *late > early + early / 4 + 50)
+    early
+        .zip(late)
+        .is_some_and(|(early, late)| *late > early + early / 4 + 50)
 }
 
 fn has_no_errors(calls: &[Record], load: &Load) -> Result<(), String> {

@@ -43,7 +43,7 @@ impl SimulatedSocket {
 
 impl Socket for SimulatedSocket {
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        let (datagram, from) = (self.inbox.pop_front()).ok_or(ErrorKind::WouldBlock)?;
+        let (datagram, from) = self.inbox.pop_front().ok_or(ErrorKind::WouldBlock)?;
         let length = datagram.len().min(buffer.len());
         buffer[..length].copy_from_slice(&datagram[..length]);
         Ok((length, from))

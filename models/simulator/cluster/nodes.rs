@@ -439,7 +439,10 @@ impl Simulation {
             }
             Action::DiskFailure { node } => self.nodes[node].disk.fail_next_write(),
             Action::BitFlip { node } => {
-                let is_first = !(self.nodes.iter()).any(|host| host.bit_flipped || host.excluded);
+                let is_first = !self
+                    .nodes
+                    .iter()
+                    .any(|host| host.bit_flipped || host.excluded);
                 let mut rng = self.rng(("flip", node));
                 self.nodes[node].bit_flipped |=
                     is_first && self.nodes[node].disk.flip_bit(&mut rng);

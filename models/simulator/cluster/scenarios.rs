@@ -348,7 +348,8 @@ impl Simulation {
 
     /// Sends all the commands to a node at once, and waits for their answers.
     fn ask_all(&mut self, node: usize, commands: &[Command]) -> Result<Vec<Answer>, Violation> {
-        let replies: Vec<_> = (commands.iter())
+        let replies: Vec<_> = commands
+            .iter()
             .map(|command| self.submit(node, command.clone()))
             .collect();
         self.run_batch(node);

@@ -265,7 +265,9 @@ fn serve(mut event_loop: ReplayLoop, stream: &mut BufReader<TcpStream>) -> Resul
             }
             if !is_done {
                 let transport = &mut event_loop.io_mut().transport;
-                (transport.wait(Duration::from_millis(100))).map_err(|error| error.to_string())?;
+                transport
+                    .wait(Duration::from_millis(100))
+                    .map_err(|error| error.to_string())?;
             }
         }
         outcome.state.clone_from(&event_loop.state().volatile);

@@ -26,7 +26,8 @@ impl AnyElement {
     }
 
     pub(super) fn get<T: Element>(&self) -> &T {
-        (self.0.downcast_ref()).expect("the elements of a collection have one type")
+        let value = self.0.downcast_ref();
+        value.expect("the elements of a collection have one type")
     }
 
     /// Returns the value for mutation. If other versions of the collection share the value, it is

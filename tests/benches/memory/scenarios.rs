@@ -136,7 +136,8 @@ pub(crate) fn small_keys(server: &mut Server, options: &[&[u8]]) -> Outcome<f64>
             [format!("key:{number:012}"), format!("value:{number:010}")]
         };
         let pairs: Vec<_> = (first..first + PIPELINE).map(pair).collect();
-        let commands: Vec<Vec<&[u8]>> = (pairs.iter())
+        let commands: Vec<Vec<&[u8]>> = pairs
+            .iter()
             .map(|[key, value]| [&[b"SET", key.as_bytes(), value.as_bytes()], options].concat())
             .collect();
         server.ask_all(&commands.iter().map(Vec::as_slice).collect::<Vec<_>>())?;

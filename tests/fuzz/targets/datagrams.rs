@@ -58,7 +58,8 @@ impl Visitor for Cases {
         let secret = local(0).secret(&cluster).unwrap();
         let frames = Case {
             name: format!("{name}-frames"),
-            seeds: (payloads.iter())
+            seeds: payloads
+                .iter()
                 .map(|(form, payload)| wire.frame(*form, RECEIVER, payload))
                 .collect(),
             is_sealed: true,

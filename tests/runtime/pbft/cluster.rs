@@ -134,7 +134,9 @@ fn run(
     let socket = UdpSocket::bind(cluster.members[&node]).unwrap();
     let identity = Machine::identity(cluster, node);
     let transport = Transport::new(socket, &identity, cluster.members.clone());
-    let transport = (transport.unwrap()).with_keys(secret.clone(), cluster.public_keys.clone());
+    let transport = transport
+        .unwrap()
+        .with_keys(secret.clone(), cluster.public_keys.clone());
     let machine = Pbft {
         // A small state has many of these pages.
         page_bytes_max: 32 << 10,

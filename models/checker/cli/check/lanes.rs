@@ -71,8 +71,9 @@ fn run_one(
     is_shown: &(dyn Fn() -> bool + Sync),
 ) -> Result<Report, CheckError> {
     let mut display = progress::Display::new(bar, check.name(), check.expected);
+    let processes = settings.workers.processes.as_ref();
     // The first process shows the progress of all.
-    let is_first = (settings.workers.processes.as_ref()).is_none_or(|it| it.hosts().process() == 0);
+    let is_first = processes.is_none_or(|it| it.hosts().process() == 0);
     let mut watch = |progress: &Progress| {
         if is_first && is_shown() {
             display.update(progress);

@@ -142,7 +142,7 @@ impl Space<'_> {
     fn dropped_before(&mut self, initial: &StateVector) -> Messages {
         let (_, prefix) = self.interner.world.begin();
         let whole = self.interner.world.clone().with_obsolete();
-        let state = (prefix.iter()).fold(whole.booted(), |state, action| {
+        let state = prefix.iter().fold(whole.booted(), |state, action| {
             whole.apply(&state, action).unwrap_or(state)
         });
         let mut dropped = Messages::default();

@@ -72,7 +72,10 @@ impl<'a, 'w> Start<'a, 'w> {
         sorting: u32,
     ) -> Self {
         let permutation = match sorting {
-            NONE => (symmetry.canonical(searched, vector, searched.fingerprint(vector))).1,
+            NONE => {
+                let fingerprint = searched.fingerprint(vector);
+                symmetry.canonical(searched, vector, fingerprint).1
+            }
             sorting => sorting,
         };
         Self {
@@ -168,7 +171,10 @@ impl<'w> Recovering<'w> {
                     if stepped.observation != NONE {
                         hash = mix(hash, pair(1, stepped.observation));
                     }
-                    hash = (space.sent(step).iter()).fold(hash, |hash, it| mix(hash, (*it).into()));
+                    hash = space
+                        .sent(step)
+                        .iter()
+                        .fold(hash, |hash, it| mix(hash, (*it).into()));
                     steps.push(step);
                 }
             }
@@ -709,7 +715,8 @@ impl Schedule<'_> {
     }
 
     fn reaches(&mut self, space: &Space<'_>, goal: &Condition) -> bool {
-        let until = (self.plan.probe.as_ref()).and_then(|probe| probe.until.as_ref());
+        let probe = self.plan.probe.as_ref();
+        let until = probe.and_then(|probe| probe.until.as_ref());
         let goal = match (self.history, until) {
             (History::Clients(_) | History::Environment(_), _) => goal,
             (WAITING, Some(until)) => until,
@@ -788,8 +795,8 @@ impl Schedule<'_> {
                 }
                 History::Probe { is_served } => {
                     let mut events = space.interner.events(observation).iter();
-                    *is_served |=
-                        (self.plan.probe.as_ref()).is_some_and(|probe| events.any(&*probe.serves));
+                    let probe = self.plan.probe.as_ref();
+                    *is_served |= probe.is_some_and(|probe| events.any(&*probe.serves));
                 }
             }
         }
@@ -864,7 +871,10 @@ impl Schedule<'_> {
             History::Environment(environment) => space.clients_of(environment),
             History::Probe { .. } => return None,
         };
-        let mut idle = (space.clients(clients).iter().enumerate())
+        let mut idle = space
+            .clients(clients)
+            .iter()
+            .enumerate()
             .filter(|(client, at)| at.waiting.is_none() && at.next < space.rules.scripts[*client]);
         struct NextCall {
             client: usize,

@@ -158,7 +158,10 @@ impl Partition {
     /// Records the answer to the oldest unanswered query to `process`. `new` holds the indices of
     /// the new keys within that query. Returns `None` if the answer matches no query.
     pub(crate) fn note_answer(&mut self, process: usize, new: &[usize]) -> Option<()> {
-        let candidates = (self.asked.iter_mut()).find(|it| it.open[process].is_some())?;
+        let candidates = self
+            .asked
+            .iter_mut()
+            .find(|it| it.open[process].is_some())?;
         let indices = candidates.open[process].take()?;
         for at in new {
             candidates.is_new[*indices.get(*at)?] = true;

@@ -145,7 +145,8 @@ impl Search<'_> {
     /// True if `vector` decides `property`. The evaluator must have been restricted to that
     /// property with `ask`.
     fn decides(&mut self, property: usize, vector: &StateVector) -> bool {
-        let decides = (self.evaluator).decide(&self.space, &mut self.symmetry, &[vector]) != 0;
+        let evaluator = &mut self.evaluator;
+        let decides = evaluator.decide(&self.space, &mut self.symmetry, &[vector]) != 0;
         if decides {
             // The evaluator stops evaluating a property once it is decided.
             self.evaluator.ask(1 << property);

@@ -72,7 +72,8 @@ impl Subsumer {
         let standings = self.comparer.offer(&self.antichains, &keys, &mut batch);
         for (vector, standing) in vectors.iter().zip(&standings) {
             if *standing == (Standing::Added { replaces: true }) {
-                (self.antichains).note_shrunk(symmetry.class_of_core(space, vector));
+                self.antichains
+                    .note_shrunk(symmetry.class_of_core(space, vector));
             }
         }
         standings
@@ -87,7 +88,8 @@ impl Subsumer {
         vectors: &mut Vec<&StateVector>,
     ) {
         let is_in_doubt = |vector: &mut &StateVector| {
-            (self.antichains).may_have_shrunk(symmetry.class_of_core(space, vector))
+            self.antichains
+                .may_have_shrunk(symmetry.class_of_core(space, vector))
         };
         let in_doubt: Vec<_> = vectors.extract_if(.., is_in_doubt).collect();
         // These states were added when they were queued, so offering them again is only a lookup:
@@ -124,7 +126,9 @@ impl<'a> Batch<'a, '_> {
             messages = &[];
         }
         let start = self.permutations.len();
-        let fingerprint = (self.symmetry).all_canonical(space, core, &mut self.permutations);
+        let fingerprint = self
+            .symmetry
+            .all_canonical(space, core, &mut self.permutations);
         if bug == Some(SubsumptionBug::TriesOnePermutation) {
             self.permutations.truncate(start + 1);
         }
@@ -142,7 +146,8 @@ impl Images for Batch<'_, '_> {
     #[inline]
     fn hash(&mut self, state: usize) -> u64 {
         let permutation = self.permutations[self.starts[state]];
-        (self.symmetry).hash_of_image(self.space, permutation, ENVELOPE, self.messages[state])
+        self.symmetry
+            .hash_of_image(self.space, permutation, ENVELOPE, self.messages[state])
     }
 
     #[inline]
@@ -159,7 +164,8 @@ impl Images for Batch<'_, '_> {
                 let number = &mut numbers[envelope as usize];
                 if *number == NONE {
                     let hash =
-                        (self.symmetry).image_of(self.space, permutation, ENVELOPE, &[envelope]);
+                        self.symmetry
+                            .image_of(self.space, permutation, ENVELOPE, &[envelope]);
                     *number = self.antichains.number(low(hash));
                 }
                 *number

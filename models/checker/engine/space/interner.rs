@@ -314,7 +314,9 @@ impl<'w> Interner<'w> {
             can_crash: faults.can_crash,
             crashes: faults.crashes,
             lying_disk: faults.disk == DiskModel::Lying,
-            cuts: (faults.cuts.iter())
+            cuts: faults
+                .cuts
+                .iter()
                 .map(|cut| Barrier::new(cut, node_count))
                 .collect(),
             cut_budget: faults.cut_budget,
@@ -450,14 +452,15 @@ impl<'w> Interner<'w> {
         let mut next = self.environment_content(environment).clone();
         let observation = self.observations.get(observation);
         let failure = observation.failure.as_ref();
-        (self.world).observe(&mut next, observation.node, &observation.events, failure);
+        self.world
+            .observe(&mut next, observation.node, &observation.events, failure);
         self.number_environment(next)
     }
 
     /// The environment after a client called a node.
     pub(crate) fn after_call(&mut self, environment: u32, client: usize, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
-        (self.world).on_call(&mut next, client, NodeId(place as u64));
+        self.world.on_call(&mut next, client, NodeId(place as u64));
         self.number_environment(next)
     }
 
@@ -641,7 +644,8 @@ impl<'w> Interner<'w> {
         match kind {
             NODE => {
                 let Placed { place, content } = self.nodes.get(part);
-                (self.world).node_signature(signature, NodeId(*place as u64), content)
+                self.world
+                    .node_signature(signature, NodeId(*place as u64), content)
             }
             ENVELOPE => {
                 let envelope = &self.envelopes.get(part).content;

@@ -80,13 +80,15 @@ impl Obsolescence {
             let width = (column + 1).next_power_of_two();
             for row in std::mem::take(&mut self.words).chunks(self.width.max(1)) {
                 self.words.extend(row);
-                (self.words).resize(self.words.len().next_multiple_of(width), 0);
+                self.words
+                    .resize(self.words.len().next_multiple_of(width), 0);
             }
             self.width = width;
         }
         let start = node as usize * self.width;
         let is_obsolete = ask();
-        (self.words).resize(self.words.len().max(start + self.width), 0);
+        self.words
+            .resize(self.words.len().max(start + self.width), 0);
         self.words[start + column] |= (2 + u64::from(is_obsolete)) << (envelope % 32 * 2);
         is_obsolete
     }

@@ -471,7 +471,7 @@ impl Symmetry {
             environment,
             envelopes,
         } = space.parts(vector);
-        (self.image_of(space, permutation, NODE, nodes))
+        self.image_of(space, permutation, NODE, nodes)
             .wrapping_add(self.image_of(space, permutation, ENVIRONMENT, &[environment]))
             .wrapping_add(self.image_of(space, permutation, ENVELOPE, envelopes))
     }
@@ -523,7 +523,9 @@ impl Symmetry {
         let image = match &space.orbits {
             _ if index == IDENTITY => space.interner.fingerprint(kind, part),
             Some(orbits) => orbits.image(kind, part, index as usize),
-            None => (space.interner).image_fingerprint(kind, part, &images.permutation),
+            None => space
+                .interner
+                .image_fingerprint(kind, part, &images.permutation),
         };
         images.fingerprints[kind].resize(space.count(kind), 0);
         images.fingerprints[kind][part as usize] = image;
@@ -540,7 +542,8 @@ impl Symmetry {
         let node_count = space.node_count;
         let mut image = vec![0; vector.len()];
         for (at, (kind, part)) in each_part(node_count, vector).enumerate() {
-            let number = (self.image_numbers)
+            let number = self
+                .image_numbers
                 .entry(PermutedPart {
                     permutation,
                     kind,

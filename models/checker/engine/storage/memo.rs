@@ -70,7 +70,8 @@ impl Memo {
     /// Adds a new pair, and returns the value.
     pub(crate) fn insert(&mut self, a: u32, b: u32, value: u32) -> u32 {
         assert!(self.get(a, b).is_none(), "the pair is new");
-        (self.0).resize_with(self.0.len().max(a as usize + 1), Box::default);
+        self.0
+            .resize_with(self.0.len().max(a as usize + 1), Box::default);
         Self::put(&mut self.0[a as usize], b, value);
         value
     }
@@ -159,7 +160,9 @@ impl<V: Copy + Default, const WAYS: usize> Cache<V, WAYS> {
         for Bucket(keys, values) in old.buckets {
             // `put` inserts at the front, so taking the oldest entry first preserves the order.
             let entries = keys.into_iter().zip(values).rev();
-            (entries.filter(|(key, _)| *key != 0)).for_each(|(key, value)| self.put(key, value));
+            entries
+                .filter(|(key, _)| *key != 0)
+                .for_each(|(key, value)| self.put(key, value));
         }
     }
 

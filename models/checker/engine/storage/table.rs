@@ -96,7 +96,10 @@ impl Table {
     pub fn insert(&self, fingerprints: &[Fingerprint]) -> Vec<usize> {
         let mut new = Vec::with_capacity(fingerprints.len());
         let mut lines = self.lines();
-        (fingerprints.iter().take(AHEAD)).for_each(|key| lines.prefetch(*key));
+        fingerprints
+            .iter()
+            .take(AHEAD)
+            .for_each(|key| lines.prefetch(*key));
         let mut at = 0;
         while let Some(key) = fingerprints.get(at) {
             if let Some(later) = fingerprints.get(at + AHEAD) {
@@ -198,7 +201,8 @@ impl Lines {
             let lines: Box<[Line]> = (0..BLOCK).map(|_| Line::default()).collect();
             lines.try_into().ok().expect("it has that length")
         };
-        (self.blocks).resize_with((PARTS * width).div_ceil(BLOCK), block);
+        self.blocks
+            .resize_with((PARTS * width).div_ceil(BLOCK), block);
         let old = std::mem::replace(&mut self.width, width);
         let mut words = Vec::with_capacity(old * SLOTS);
         for part in (0..PARTS).rev() {

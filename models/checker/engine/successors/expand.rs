@@ -49,7 +49,8 @@ impl Space<'_> {
         for (at, key) in sink.keys.iter().enumerate() {
             let start = vectors.push(&[], *key);
             sink.build(at, self.node_count, &[vector], &mut vectors.numbers);
-            (self.interner).sort(&mut vectors.numbers[start + self.node_count + 1..]);
+            self.interner
+                .sort(&mut vectors.numbers[start + self.node_count + 1..]);
         }
         vectors
     }
@@ -124,8 +125,10 @@ impl Space<'_> {
         let entries = &self.envelopes.values[..];
         for (keeper, &envelope) in source.keepers.iter_mut().zip(envelopes) {
             let entry = &entries[envelope as usize];
-            let mut is_obsolete =
-                |end| (self.obsolete).get(&self.interner, vector[usize::from(end)], envelope);
+            let mut is_obsolete = |end| {
+                self.obsolete
+                    .get(&self.interner, vector[usize::from(end)], envelope)
+            };
             // A message that is obsolete at both ends has been dropped, so at least one end keeps
             // this one. If both do, it has no keeper.
             let place = if is_obsolete(entry.from) || entry.from == entry.to {
@@ -219,7 +222,9 @@ impl Space<'_> {
                 // the receiver's state after the move too, because `may_be_added` leaves out marked
                 // messages from a node to itself.
                 let is_obsolete = marked != envelope
-                    && (self.obsolete).get(&self.interner, vector[usize::from(entry.to)], envelope);
+                    && self
+                        .obsolete
+                        .get(&self.interner, vector[usize::from(entry.to)], envelope);
                 let is_added = (entry.seen != now) & !is_obsolete;
                 fingerprint = fingerprint.wrapping_add(only_if(is_added, entry.fingerprint));
                 // Always write, and advance only if the message is added. This avoids a branch.
@@ -272,7 +277,8 @@ impl Space<'_> {
         let made = sink.moves.stay(vector[0]);
         let next = self.cuts(before);
         self.cuts_and_healings[usize::from(heals)] += next.len() as u64;
-        let rest = (sink.source.fingerprint).wrapping_sub(self.environments.fingerprint(before));
+        let whole = sink.source.fingerprint;
+        let rest = whole.wrapping_sub(self.environments.fingerprint(before));
         sink.reserve(next.len());
         for environment in next {
             sink.differences[sink.len] = Difference {

@@ -128,7 +128,10 @@ impl Space<'_> {
 
     /// True if two steps send the same messages and emit the same events.
     fn look_alike(&self, one: u32, other: u32) -> bool {
-        let covers = |one, other| (self.sent(other).iter()).all(|it| self.sent(one).contains(it));
+        let covers = |one, other| {
+            let mut sent = self.sent(other).iter();
+            sent.all(|it| self.sent(one).contains(it))
+        };
         self.stepped(one).observation == self.stepped(other).observation
             && covers(one, other)
             && covers(other, one)

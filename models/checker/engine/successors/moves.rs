@@ -282,7 +282,8 @@ impl Space<'_> {
             // and only if its state differs afterwards.
             if entry.after != node {
                 change = self.nodes.fingerprint(entry.after).wrapping_sub(before);
-                (self.obsolete).append(&self.interner, entry.after, kept, &mut moves.messages);
+                self.obsolete
+                    .append(&self.interner, entry.after, kept, &mut moves.messages);
                 for envelope in &moves.messages[end..] {
                     change = change.wrapping_sub(self.envelopes.get(*envelope).fingerprint);
                 }

@@ -321,7 +321,9 @@ impl Space<'_> {
         change: &Change,
         sink: &mut Successors,
     ) {
-        let mut fingerprint = (sink.source.fingerprint)
+        let mut fingerprint = sink
+            .source
+            .fingerprint
             .wrapping_add(self.nodes.fingerprint(made.after))
             .wrapping_sub(self.nodes.fingerprint(vector[usize::from(made.place)]));
         for envelope in &change.removed {

@@ -130,7 +130,9 @@ pub(crate) fn hash_of(world: &AnyWorld) -> u64 {
 pub(crate) fn last_level(all: &[Kept]) -> Option<Stamp> {
     let committed = all.iter().filter_map(|kept| kept.committed);
     // Level 0 is never resumed: a new search overwrites its files, so a kill may have damaged them.
-    (committed.filter(|stamp| stamp.depth > 0)).max_by_key(|stamp| stamp.depth)
+    committed
+        .filter(|stamp| stamp.depth > 0)
+        .max_by_key(|stamp| stamp.depth)
 }
 
 fn read_manifest(path: &Path) -> io::Result<Option<Manifest>> {
@@ -211,7 +213,10 @@ impl Checkpoint {
     pub(crate) fn kept(&self) -> Result<Kept, SearchError> {
         self.reading(|| {
             let committed = self.manifest(COMMITTED)?;
-            if (committed.as_ref()).is_some_and(|it| it.identity != self.identity) {
+            if committed
+                .as_ref()
+                .is_some_and(|it| it.identity != self.identity)
+            {
                 return Err(io::Error::other("it is of another world or another build"));
             }
             // A kill may have left this file half written. In that case no process has committed
@@ -324,7 +329,9 @@ impl Checkpoint {
             if let Some(subsumer) = &search.subsumer
                 && worker == 0
             {
-                (subsumer.antichains).save(|record| frame::write(&mut keys, record))?;
+                subsumer
+                    .antichains
+                    .save(|record| frame::write(&mut keys, record))?;
             }
             [keys, states]
                 .iter_mut()

@@ -259,7 +259,7 @@ impl AnyWorld {
     /// Keeps only the `always` and `sometimes` properties.
     #[must_use]
     pub fn without_progress(mut self) -> Self {
-        (self.properties)
+        self.properties
             .retain(|property| matches!(property.kind, Kind::Always | Kind::Sometimes));
         self
     }

@@ -146,14 +146,18 @@ fn early_values(report: &Report<'_>) -> Vec<Initial> {
     let mut first_updates: HashMap<&Value, usize> = HashMap::new();
     for record in records {
         let is_update = !record.function.names_read()
-            && (record.result()).is_some_and(|result| *result != Value::Bool(false));
+            && record
+                .result()
+                .is_some_and(|result| *result != Value::Bool(false));
         if is_update {
             let first = first_updates.entry(&record.key).or_insert(usize::MAX);
             *first = record.returned.min(*first);
         }
     }
     let is_early = |record: &Record| {
-        (first_updates.get(&record.key)).is_none_or(|&first| record.called <= first)
+        first_updates
+            .get(&record.key)
+            .is_none_or(|&first| record.called <= first)
     };
     // The last operation of a conflict is the first that no order explains.
     let unexplained = report
@@ -383,7 +387,8 @@ impl Retrial<'_> {
             Verdict::Unknown(_) => "may be",
         };
         let criterion = report.criterion;
-        (self.answers).push(format!("with {flags} the history {verdict} {criterion}"));
+        self.answers
+            .push(format!("with {flags} the history {verdict} {criterion}"));
         Some(report)
     }
 }

@@ -20,7 +20,8 @@ pub(super) fn add(findings: &mut [Finding], records: &[Record], model: Model) {
         return;
     }
     let mut writes: HashMap<[&Value; 2], Vec<&Record>> = HashMap::new();
-    let keys: BTreeSet<&Value> = (findings.iter())
+    let keys: BTreeSet<&Value> = findings
+        .iter()
         .filter(|finding| finding.operations.len() == 1)
         .map(|finding| &records[finding.operations[0]].key)
         .collect();

@@ -51,7 +51,9 @@ pub fn check(reads: &[Read]) -> Report {
         members.sort_by_cached_key(|&read| reads[read].values().filter(|saw| **saw).count());
         members.dedup_by_key(|read| &reads[*read]);
         let neighbours = members.windows(2);
-        (report.forks).extend(neighbours.filter_map(|pair| fork(reads, pair[0], pair[1])));
+        report
+            .forks
+            .extend(neighbours.filter_map(|pair| fork(reads, pair[0], pair[1])));
 
         let mut shared = keys.clone();
         shared.retain(|key| group_counts[key] > 1);

@@ -142,7 +142,8 @@ pub fn check(adds: &[Add], reads: &[Read]) -> Vec<Timeline> {
         let last_lacking = latest_first.get(facts.streak).copied();
         let last_missed =
             last_lacking.filter(|&read| facts.known.is_some_and(|known| known.time < called(read)));
-        let is_unexpected = (facts.known)
+        let is_unexpected = facts
+            .known
             .is_some_and(|known| facts.first_add.is_none_or(|added| known.time < added));
         let fate = match (facts.last_seen, last_missed) {
             _ if is_unexpected => Fate::Unexpected,

@@ -282,7 +282,9 @@ impl Graph {
             heights[node as usize] = above.max().unwrap_or(0) + step(node);
         }
         let span = depths.iter().copied().max().unwrap_or(0);
-        let mut times: Vec<i64> = (depths.iter().zip(&heights))
+        let mut times: Vec<i64> = depths
+            .iter()
+            .zip(&heights)
             .map(|(depth, height)| depth - height)
             .collect();
         // The sweeps never give a node an earlier time than its predecessors. So the stable sort by

@@ -139,7 +139,10 @@ impl Isolation {
     /// The weakest level whose rules are at least as strong as both `reads` and `order`.
     pub(super) fn weakest_with(reads: Reads, order: ClientOrder) -> Self {
         let suffices = |level: &Self| level.reads() >= reads && level.client_order() >= order;
-        (Self::ALL.into_iter().find(suffices)).unwrap_or(Self::StrictSerializable)
+        Self::ALL
+            .into_iter()
+            .find(suffices)
+            .unwrap_or(Self::StrictSerializable)
     }
 }
 

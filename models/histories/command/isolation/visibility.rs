@@ -211,7 +211,9 @@ impl<'a> Visibility<'a> {
                 let sought = (is_by_read, read, cycle[0].from);
                 rivals.unordered.binary_search_by_key(&sought, place)
             };
-            let at = (find(false).or_else(|_| find(true))).expect("a rival implied this edge");
+            let at = find(false)
+                .or_else(|_| find(true))
+                .expect("a rival implied this edge");
             let mut anomaly = self.anomaly(
                 rivals.unordered[at],
                 Evidence::SupposedAfter(cycle[0].to as usize),

@@ -116,7 +116,9 @@ impl Report<'_> {
         }
         data["omissions"] = omissions.into();
         data["operations"] = kept.iter().map(|&at| row(&records[at], first)).collect();
-        data["faults"] = (history.faults.iter())
+        data["faults"] = history
+            .faults
+            .iter()
             .map(|(time, text)| json!([time - first, shortened(text.clone(), 400)]))
             .collect();
         let times = kept

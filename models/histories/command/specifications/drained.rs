@@ -116,7 +116,8 @@ impl<V: Clone + Ord + Hash> Specification for DrainedQueue<V> {
         required: &[bool],
         before: &mut dyn FnMut(usize, usize),
     ) {
-        let plain: Vec<_> = (all.iter())
+        let plain: Vec<_> = all
+            .iter()
             .map(|one| one.with(&one.call.call, one.reply))
             .collect();
         Queue(PhantomData).precedences(&plain, required, before);
@@ -129,14 +130,17 @@ impl<V: Clone + Ord + Hash> Specification for DrainedQueue<V> {
                 _ => None,
             }
         };
-        let mut steps: Vec<_> = (all.iter().enumerate())
+        let mut steps: Vec<_> = all
+            .iter()
+            .enumerate()
             .filter(|(at, one)| required[*at] && one.call.call == QueueCall::Dequeue)
             .filter_map(|(at, one)| Some((one.call.step?, at)))
             .collect();
         steps.sort_unstable();
         // The times of a drain's steps are all equal, so they do not order concurrent enqueues. The
         // search would learn of a wrong choice only at the drain, long after making it.
-        let sources = (steps.iter())
+        let sources = steps
+            .iter()
             .filter_map(|&(step, at)| Some((step, only_enqueue_of(at)?)))
             .collect();
         for chain in [steps, sources] {

@@ -100,7 +100,7 @@ impl Wording<'_> {
         let first = read(0);
         let second = read(1);
         // The reader is listed before the writer, although it usually ran later.
-        let writer = (anomaly.transactions.get(1)).map_or(String::new(), |&at| {
+        let writer = anomaly.transactions.get(1).map_or(String::new(), |&at| {
             format!(" ({})", self.records[at].place())
         });
         let value = anomaly.value.map(|value| brief(&self.codec.value(value)));

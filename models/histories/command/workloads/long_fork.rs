@@ -141,7 +141,8 @@ fn fork_finding(
 
 /// Keeps the first finding of each name, and counts them all.
 fn tally(report: &mut Report<'_>, finding: Finding) {
-    match (report.findings.iter_mut()).find(|first| first.name == finding.name) {
+    let findings = &mut report.findings;
+    match findings.iter_mut().find(|first| first.name == finding.name) {
         Some(first) => first.count += 1,
         None => refute(
             report,

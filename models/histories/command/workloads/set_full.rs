@@ -103,7 +103,8 @@ impl<'a> Operations<'a> {
             Fault::Stale if Some(at) == missed => format!("the last read that lacks {element}"),
             Fault::Lost | Fault::Stale | Fault::Unexpected => format!("has {element}"),
         };
-        let mut values: Vec<Value> = (all.iter())
+        let mut values: Vec<Value> = all
+            .iter()
             .map(|one| self.elements.values[one.element].clone())
             .collect();
         values.sort_unstable();

@@ -227,7 +227,10 @@ fn join_any(correct: &Cache, state: &mut State<Cache>, call: &Call, out: &mut Ou
             key,
             need: Need::Current,
             ..
-        } => (state.volatile.fetches.get(key)).map(|fetch| (*call_id, fetch.number)),
+        } => {
+            let under_way = state.volatile.fetches.get(key);
+            under_way.map(|fetch| (*call_id, fetch.number))
+        }
         _ => None,
     };
     correct.on_call(state, call.clone(), out);

@@ -209,7 +209,9 @@ impl History {
 
     /// True if this call is a get in progress that accepts a cached value.
     pub(super) fn accepts_cached(&self, call_id: CallId) -> bool {
-        (self.gets.get(&call_id)).is_some_and(|get| get.need == Need::Cached)
+        self.gets
+            .get(&call_id)
+            .is_some_and(|get| get.need == Need::Cached)
     }
 
     /// True if a tick of some cache has been recorded. Without recorded ticks, no reported age is
@@ -231,7 +233,9 @@ impl History {
     }
 
     fn current(&self) -> Version {
-        (self.stored.last()).map_or_else(Version::default, |(version, _)| *version)
+        self.stored
+            .last()
+            .map_or_else(Version::default, |(version, _)| *version)
     }
 
     fn on_got(&mut self, node: NodeId, call_id: CallId, got: (Version, Option<&String>), age: Age) {

@@ -305,7 +305,10 @@ fn under_cuts(world: Model) -> Model {
 fn fills(world: Model) -> Model {
     world.recovers(FILLS, ROUNDS, |snapshot| {
         let mut nodes = snapshot.nodes();
-        nodes.all(|node| (node.up()).is_some_and(|state| state.volatile.budget.can_pay()))
+        nodes.all(|node| {
+            node.up()
+                .is_some_and(|state| state.volatile.budget.can_pay())
+        })
     })
 }
 
@@ -324,7 +327,8 @@ fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
 }
 
 fn is_pending(node: &NodeState<Variant<Service>>, call_id: CallId) -> bool {
-    (node.up()).is_some_and(|state| state.volatile.pending.contains_key(&call_id))
+    node.up()
+        .is_some_and(|state| state.volatile.pending.contains_key(&call_id))
 }
 
 /// True if the sender no longer waits for an answer to the message. A message is dropped from the
@@ -340,7 +344,7 @@ fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Variant<Ser
 /// answers it.
 fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Service>>) -> bool {
     match sent.message {
-        Message::Try { request, .. } => (to.durable()).is_some_and(|durable| {
+        Message::Try { request, .. } => to.durable().is_some_and(|durable| {
             durable.sessions.knows(request.request_id) && request.acknowledged == 0
         }),
         Message::Tried { call_id, .. } => !is_pending(to, *call_id),
@@ -427,7 +431,8 @@ fn worlds() -> Vec<Check> {
             correct("budget", BUDGET, THREE)
                 .describe("one caller; initial savings pay for one retry, and calls for another")
                 .sometimes(observed("a retry is paid for by calls"), |seen| {
-                    (seen.ghost.callers.values()).any(|caller| caller.retries == 2)
+                    let mut callers = seen.ghost.callers.values();
+                    callers.any(|caller| caller.retries == 2)
                 })
         })
         .cross_checked(),
@@ -436,7 +441,10 @@ fn worlds() -> Vec<Check> {
                 .describe("one caller; a client repeats its call twice; grants pay for retries")
                 .sometimes(
                     observed("a retry is paid for by what was granted"),
-                    |seen| (seen.ghost.callers.values()).any(|caller| caller.retries == 2),
+                    |seen| {
+                        let mut callers = seen.ghost.callers.values();
+                        callers.any(|caller| caller.retries == 2)
+                    },
                 );
             let unpaid = "a call is not tried again, for nothing could pay for it";
             reaches(world, unpaid, Reached::Unpaid)
@@ -450,7 +458,8 @@ fn worlds() -> Vec<Check> {
                 .describe("two callers with all limits; three clients, one crash of any node")
                 .crashes(NodeSet::first(3), 1)
                 .sometimes(observed("a breaker opens"), |seen| {
-                    (seen.ghost.callers.values()).any(|caller| caller.breaker != Breaker::Closed)
+                    let mut callers = seen.ghost.callers.values();
+                    callers.any(|caller| caller.breaker != Breaker::Closed)
                 });
             reaches(world, "a call is shed", Reached::Shed)
         }),

@@ -349,7 +349,8 @@ impl Bug {
         let (Timer::Retry(transaction) | Timer::Lead(transaction)) = *timer;
         let in_doubt = state.durable.branches.prepared(transaction);
         let leading = state.volatile.leading.get(&transaction);
-        let phase = (leading.filter(|leading| leading.ballot != Ballot::Zero))
+        let phase = leading
+            .filter(|leading| leading.ballot != Ballot::Zero)
             .map(|leading| &leading.phase);
         match (self, timer) {
             (Self::AbortInDoubt, Timer::Lead(_)) if in_doubt.is_some() => {

@@ -66,9 +66,11 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
 /// A world in which nodes that crash never restart. Messages to crashed nodes are obsolete.
 fn stopped(name: &str, cluster: Cluster, tolerated: usize) -> Model {
     let world = stopping(name, cluster, tolerated, &Variant::correct);
-    (reduced(world, cluster).never(RETRY)).drop_obsolete(obsolete_at_sender, |sent, to| {
-        !is_alive(to) || obsolete_at_receiver(sent, to)
-    })
+    reduced(world, cluster)
+        .never(RETRY)
+        .drop_obsolete(obsolete_at_sender, |sent, to| {
+            !is_alive(to) || obsolete_at_receiver(sent, to)
+        })
 }
 
 fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {

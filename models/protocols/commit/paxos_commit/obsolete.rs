@@ -51,7 +51,8 @@ fn branch(node: &Member, transaction: Transaction) -> Option<&Branch> {
 
 /// True if the node coordinates the transaction and does not know its outcome.
 fn is_pending(node: &Member, transaction: Transaction) -> bool {
-    (node.up()).is_some_and(|state| state.volatile.pending.contains_key(&transaction))
+    node.up()
+        .is_some_and(|state| state.volatile.pending.contains_key(&transaction))
 }
 
 /// True if a decision changes nothing at the node, now or later.

@@ -163,7 +163,8 @@ fn every_vote_is_kept(snapshot: &Snapshot<'_, Participant, History>) -> bool {
 
 /// True if the node runs and has never crashed.
 pub(super) fn is_alive(node: &Member) -> bool {
-    (node.up()).is_some_and(|state| state.durable.incarnation == ALIVE)
+    node.up()
+        .is_some_and(|state| state.durable.incarnation == ALIVE)
 }
 
 /// True if the node runs, is not in doubt, and waits for no outcome.

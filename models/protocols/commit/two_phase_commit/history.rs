@@ -172,7 +172,9 @@ impl History {
         let Some(record) = self.records.get(&transaction) else {
             return;
         };
-        let earlier: Vec<Transaction> = (self.records.iter())
+        let earlier: Vec<Transaction> = self
+            .records
+            .iter()
             .filter(|(id, other)| {
                 **id != transaction
                     && other.committed.contains(node)
@@ -182,7 +184,9 @@ impl History {
             .collect();
         for id in earlier {
             let pair = (id, transaction);
-            (self.order.entry_or_insert_with(pair, NodeSet::default)).insert(node);
+            self.order
+                .entry_or_insert_with(pair, NodeSet::default)
+                .insert(node);
         }
     }
 

@@ -211,7 +211,7 @@ fn world(
 
 /// The goal of the property *recovery*: no node counts votes, is in doubt or has a commit record.
 fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
-    (snapshot.nodes()).all(|node| {
+    snapshot.nodes().all(|node| {
         is_settled(node)
             && node
                 .durable()
@@ -223,7 +223,9 @@ fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> b
 fn survivors_are_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
     let mut nodes = snapshot.nodes();
     nodes.all(|node| {
-        let is_survivor = (node.up()).is_some_and(|state| state.durable.incarnation == ALIVE);
+        let is_survivor = node
+            .up()
+            .is_some_and(|state| state.durable.incarnation == ALIVE);
         !is_survivor || is_settled(node)
     })
 }

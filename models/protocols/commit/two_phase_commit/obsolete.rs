@@ -7,13 +7,16 @@ use crate::prelude::*;
 type Member = NodeState<Variant<Commit>>;
 
 fn is_voting(node: &Member, transaction: Transaction) -> bool {
-    (node.up()).is_some_and(|state| state.volatile.voting.contains_key(&transaction))
+    node.up()
+        .is_some_and(|state| state.volatile.voting.contains_key(&transaction))
 }
 
 /// True if the vote would change something at the coordinator. A no vote matters even after a yes
 /// vote of the same participant, which may have learned since that another participant voted no.
 fn awaits(node: &Member, transaction: Transaction, voter: NodeId, vote: Vote) -> bool {
-    let voting = (node.up()).and_then(|state| state.volatile.voting.get(&transaction));
+    let voting = node
+        .up()
+        .and_then(|state| state.volatile.voting.get(&transaction));
     voting.is_some_and(|voting| vote == Vote::No || !voting.yes.contains(voter))
 }
 
@@ -21,7 +24,8 @@ fn awaits(node: &Member, transaction: Transaction, voter: NodeId, vote: Vote) ->
 /// acknowledgements in a crash, so no acknowledgement is obsolete until the last one has arrived
 /// and the record is deleted.
 fn has_record(node: &Member, transaction: Transaction) -> bool {
-    (node.durable()).is_some_and(|durable| durable.commits.contains_key(&transaction))
+    node.durable()
+        .is_some_and(|durable| durable.commits.contains_key(&transaction))
 }
 
 fn branch(node: &Member, transaction: Transaction) -> Option<&Branch> {

@@ -45,8 +45,9 @@ pub type Step = (usize, Stage);
 
 /// The steps that are allowed next.
 fn steps(stages: &[Stage]) -> Vec<Step> {
-    let may_commit =
-        (stages.iter()).all(|stage| matches!(stage, Stage::Prepared | Stage::Committed));
+    let may_commit = stages
+        .iter()
+        .all(|stage| matches!(stage, Stage::Prepared | Stage::Committed));
     let nobody_committed = !stages.contains(&Stage::Committed);
     let mut steps = Vec::new();
     for (participant, stage) in stages.iter().enumerate() {

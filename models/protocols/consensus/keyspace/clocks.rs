@@ -47,7 +47,9 @@ struct Volatile {
 
 impl Member {
     fn judge(&self, memory: &mut Volatile) {
-        let verdict = (memory.comparison).check(memory.clock, memory.uptime, self.witnesses);
+        let verdict = memory
+            .comparison
+            .check(memory.clock, memory.uptime, self.witnesses);
         memory.serves = verdict.is_ok();
     }
 }
@@ -85,7 +87,9 @@ impl Machine for Member {
         out: &mut Outbox<Self>,
     ) {
         let memory = &mut state.volatile;
-        let answer = (memory.comparison).on_message(from, message, memory.clock, memory.uptime);
+        let answer = memory
+            .comparison
+            .on_message(from, message, memory.clock, memory.uptime);
         if let Some(answer) = answer {
             out.send(from, answer);
         }
@@ -124,7 +128,9 @@ impl Modification<Member> for Bug {
         let agrees = |other: NodeId| {
             let others = other.into();
             let witness = Witnesses { others, needed: 1 };
-            let verdict = (memory.comparison).check(memory.clock, memory.uptime, witness);
+            let verdict = memory
+                .comparison
+                .check(memory.clock, memory.uptime, witness);
             verdict.is_ok()
         };
         memory.serves = match self {

@@ -316,7 +316,11 @@ fn patterns() -> Model {
         "[a-c][a-b]*",
         "[ac-b^]b",
     ];
-    let all = (patterns.iter().cloned().chain(classes)).chain(longer.map(Vec::from));
+    let all = patterns
+        .iter()
+        .cloned()
+        .chain(classes)
+        .chain(longer.map(Vec::from));
     let scans = all.map(|pattern| transaction(NOW, &[on("", scan(u64::MAX, pattern))]));
     let mut commands: Vec<Command> = scans.collect();
     for key in keys {

@@ -76,7 +76,9 @@ impl Member {
     /// Stamps and executes the batches whose wait is over.
     fn release(&self, memory: &mut Volatile, gives_up: bool) {
         for (first_round, mut batch) in std::mem::take(&mut memory.held) {
-            let verdict = (memory.comparison).confirm(first_round, memory.clock, 0, self.witnesses);
+            let verdict = memory
+                .comparison
+                .confirm(first_round, memory.clock, 0, self.witnesses);
             if verdict == Err(Doubt::Uncompared) && !gives_up {
                 memory.held.push((first_round, batch));
                 continue;
@@ -147,7 +149,8 @@ impl Machine for Member {
             memory.real_time = memory.real_time.max(note.sent_at);
             memory.clock = memory.real_time;
         }
-        if let Some(message) = (memory.comparison).on_message(from, note.message, memory.clock, 0) {
+        let comparison = &mut memory.comparison;
+        if let Some(message) = comparison.on_message(from, note.message, memory.clock, 0) {
             let sent_at = memory.real_time;
             out.send(from, Note { sent_at, message });
         }
@@ -197,7 +200,7 @@ impl Modification<Member> for Bug {
                 member.release(memory, false);
             }
             Self::RefusesEveryCommand => {
-                let verdict = (memory.comparison).check(memory.clock, 0, member.witnesses);
+                let verdict = memory.comparison.check(memory.clock, 0, member.witnesses);
                 if verdict.is_err() && memory.keyspace != before.volatile.keyspace {
                     memory.keyspace = before.volatile.keyspace.clone();
                     memory.refused.push("x".into());
@@ -229,11 +232,13 @@ fn frozen() -> World<Variant<Member>, NoGhost> {
             })
         })
         .always(ONLY_TIMED, |it| {
-            (it.running()).all(|(_, it)| !it.volatile.refused.contains(&"x".into()))
+            it.running()
+                .all(|(_, it)| !it.volatile.refused.contains(&"x".into()))
         })
         .sometimes("the lock is granted after the clock is set right", |it| {
             let deadline = Some(FAR_OFF + TIME_TO_LIVE);
-            (it.running()).any(|(_, it)| it.volatile.keyspace.deadline(&"lock".into()) == deadline)
+            it.running()
+                .any(|(_, it)| it.volatile.keyspace.deadline(&"lock".into()) == deadline)
         })
         .sometimes("the lock is refused, and the key is incremented", |it| {
             it.running().any(|(_, it)| {

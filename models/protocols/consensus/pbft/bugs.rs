@@ -333,7 +333,10 @@ impl Bug {
             }
             (Self::FutureIdStaysPending, Message::Request(request))
                 if durable.service.executed.0 <= request.value.request_id.since
-                    && (durable.batches.values()).any(|(_, batch)| batch.0.contains(request)) =>
+                    && durable
+                        .batches
+                        .values()
+                        .any(|(_, batch)| batch.0.contains(request)) =>
             {
                 let volatile = &mut state.volatile;
                 if volatile.pending.is_empty() {

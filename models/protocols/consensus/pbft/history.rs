@@ -102,7 +102,9 @@ impl History {
             sequence,
             digest,
         } = assignment;
-        let first = (self.prepared).entry_or_insert_with((view, sequence), || digest);
+        let first = self
+            .prepared
+            .entry_or_insert_with((view, sequence), || digest);
         let is_other = *first != digest;
         self.note(is_other, UNIQUE, node, || {
             format!("prepared {digest:?} at {sequence:?} in {view:?}")
@@ -116,7 +118,9 @@ impl History {
         batch: &Batch,
         effective: &[(Client, u64)],
     ) {
-        let first = (self.executed).entry_or_insert_with(sequence, || batch.clone());
+        let first = self
+            .executed
+            .entry_or_insert_with(sequence, || batch.clone());
         let is_other = first != batch;
         self.note(is_other, AGREEMENT, node, || {
             format!("executed {batch:?} at {sequence:?}")

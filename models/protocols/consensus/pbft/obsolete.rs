@@ -156,7 +156,8 @@ impl Obsolete {
             Message::PrePrepare { order, .. } => self.last_view <= order.value.0.view,
             Message::Prepare(prepare) => self.last_view <= prepare.value.0.view,
             Message::ViewChange(change) => {
-                !(self.byzantine).contains(self.sizes.primary(change.value.view))
+                let primary = self.sizes.primary(change.value.view);
+                !self.byzantine.contains(primary)
             }
             Message::Checkpoint(_) => !self.has_checkpoints,
             Message::Request(_)

@@ -150,7 +150,9 @@ impl Safety {
     /// such as *agreement*.
     pub(super) fn holds_fused(self) -> Check {
         Check::holds(move || {
-            (self.build().only_observed().fuse_invisible_steps())
+            self.build()
+                .only_observed()
+                .fuse_invisible_steps()
                 .named(&format!("fused-{}", self.name))
                 .describe(&format!("{}; fused steps", self.summary))
         })

@@ -227,7 +227,9 @@ pub(super) fn is_on_quorum<A: Application>(
 }
 
 fn leader_append_only<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    let mut leaders = (snapshot.running()).filter(|(_, state)| is_leader(M::raft(&state.volatile)));
+    let mut leaders = snapshot
+        .running()
+        .filter(|(_, state)| is_leader(M::raft(&state.volatile)));
     leaders.all(|(id, state)| {
         let log = M::unwritten(&state.volatile).unwrap_or(&state.durable.log);
         let own = |leader: &&TermLeader| (leader.node, leader.term) == (id, state.durable.term);

@@ -233,7 +233,9 @@ impl<A: Application> Leading<'_, A> {
         };
         let is_transferee = self.after.transfer.is_some_and(|it| it.to == follower);
         let is_due = is_new && is_transferee && after.matching == self.log.last().index;
-        let is_asked = (self.sent_to(follower)).any(|it| matches!(it, Message::TimeoutNow { .. }));
+        let is_asked = self
+            .sent_to(follower)
+            .any(|it| matches!(it, Message::TimeoutNow { .. }));
         let is_pipelined = self.settings.flow != Flow::StopAndWait;
         is_asked == is_due
             && !(is_new && is_pipelined && after.pace == Pace::Probing)

@@ -75,19 +75,20 @@ impl Modification<Lease> for Bug {
         input: Input<Lease>,
         out: &mut Outbox<Lease>,
     ) -> Option<Input<Lease>> {
+        let holding = state.volatile.holding.as_ref();
         match (self, input) {
             (_, Input::Message { from, message }) => {
                 let message = self.modify_message(state, from, message, out)?;
                 Some(Input::Message { from, message })
             }
             (Self::NeverStops, Input::Timer(Timer::Stop(number)))
-                if (state.volatile.holding.as_ref()).is_some_and(|one| one.number == number) =>
+                if holding.is_some_and(|one| one.number == number) =>
             {
                 out.set_timer(Timer::Stop(number)); // The clock must keep ticking.
                 None
             }
             (Self::WaitsForResource, Input::Timer(Timer::Stop(number)))
-                if (state.volatile.holding.as_ref()).is_some_and(|one| one.writing.is_some()) =>
+                if holding.is_some_and(|one| one.writing.is_some()) =>
             {
                 out.set_timer(Timer::Stop(number));
                 None

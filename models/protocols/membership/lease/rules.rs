@@ -340,7 +340,8 @@ fn serves_as_specified(step: &Step<'_>) -> bool {
     let mut durable = step.before.durable.clone();
     let mut events = Vec::new();
     let mut answer = None;
-    let message = (step.message()).filter(|(from, _)| step.machine.holders.contains(*from));
+    let holders = &step.machine.holders;
+    let message = step.message().filter(|(from, _)| holders.contains(*from));
     match (step.machine.me, message) {
         (AUTHORITY, Some((to, &Message::Request { request, renews }))) => {
             let authority = &mut durable.authority;
@@ -371,15 +372,13 @@ fn serves_as_specified(step: &Step<'_>) -> bool {
             RESOURCE,
             Some((
                 from,
-                Message::Write {
+                &Message::Write {
                     epoch,
                     number,
-                    value,
+                    ref value,
                 },
             )),
         ) if value.len() <= VALUE_BYTES_MAX => {
-            let epoch = *epoch;
-            let number = *number;
             let value = value.clone();
             answer = Some((from, Message::Written { epoch, number }));
             if epoch < durable.resource.epoch {
@@ -493,7 +492,8 @@ fn world(name: &str, make: Make<'_, Lease>) -> Model {
 
 /// A world in which one holder renews its lease while it writes.
 fn renewing(name: &str, make: Make<'_, Lease>) -> Model {
-    (world(name, make).client_at(NodeId(0), script(0, &[Acquire, Renew])))
+    world(name, make)
+        .client_at(NodeId(0), script(0, &[Acquire, Renew]))
         .client_at(NodeId(0), script(1, &[Write]))
 }
 

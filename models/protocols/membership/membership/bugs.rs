@@ -105,7 +105,10 @@ impl Modification<Membership> for Bug {
         let before = &before.volatile.singleton;
         let after = &mut state.volatile.singleton;
         let seen = |service: &singleton::Volatile| {
-            (service.view.as_ref()).map_or(0, |(_, reports)| reports.len())
+            service
+                .view
+                .as_ref()
+                .map_or(0, |(_, reports)| reports.len())
         };
         let is_withheld = match self {
             Self::ViewsNotForwarded => before.view != after.view,

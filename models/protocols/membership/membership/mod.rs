@@ -310,7 +310,10 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
 
 /// The workers that SWIM believes alive or only suspects, its own node included.
 fn live_workers(swim: &swim::Volatile) -> NodeSet {
-    let live = (swim.view.iter()).filter(|(_, state)| state.status <= Status::Suspect);
+    let live = swim
+        .view
+        .iter()
+        .filter(|(_, state)| state.status <= Status::Suspect);
     live.map(|(node, _)| *node).collect()
 }
 
@@ -347,7 +350,8 @@ fn first_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
         .and_then(NodeState::up)
         .map_or(NodeId(0), |node| node.volatile.singleton.links.front);
     let workers = NodeSet::first(count);
-    let mut line: Vec<_> = (snapshot.running())
+    let mut line: Vec<_> = snapshot
+        .running()
         .filter(|(id, _)| workers.contains(*id))
         .collect();
     line.sort_by_key(|(id, _)| *id < front);

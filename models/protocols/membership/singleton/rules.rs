@@ -209,8 +209,9 @@ fn asks_while_running(step: &Step<'_>) -> bool {
     let is_due = [Timer::Settle, Timer::Turn, Timer::KeepLease]
         .iter()
         .any(|it| step.fires(it));
-    let is_asking = before.lease.acquiring.is_some()
-        || (before.lease.holding.as_ref()).is_some_and(|it| it.renewing.is_some());
+    let holding = before.lease.holding.as_ref();
+    let is_asking =
+        before.lease.acquiring.is_some() || holding.is_some_and(|it| it.renewing.is_some());
     let asks = is_due && after.role == Role::Runs && 0 < budget && !is_asking;
     let requests = |service: &Volatile| service.lease.requests;
     let is_repeated = step.fires(&Timer::Lease(lease::Timer::Reacquire));

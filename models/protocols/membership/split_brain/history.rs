@@ -39,7 +39,9 @@ impl History {
     /// True if, whenever a node has taken over, all nodes outside its side have stepped aside.
     pub(super) fn has_one_side(&self) -> bool {
         self.status.values().all(|status| match status {
-            Status::TookOver(side) => (self.status.iter())
+            Status::TookOver(side) => self
+                .status
+                .iter()
                 .all(|(node, other)| side.contains(*node) || *other == Status::Aside),
             Status::Whole | Status::Undecided | Status::Stays | Status::Aside => true,
         })

@@ -168,7 +168,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     }
     // The side that stays active depends on which nodes know of the change, so the property that
     // predicts this side is left out.
-    (world.except(STAYS_ACTIVE))
+    world
+        .except(STAYS_ACTIVE)
         .sometimes(observed("a member joins or leaves"), |seen| {
             seen.ghost.has_changed
         })

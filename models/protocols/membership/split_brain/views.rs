@@ -255,7 +255,9 @@ pub fn partitions(count: usize, changes_max: usize, rules: &[Rule<'_>]) -> Vec<T
     let mut tallies = vec![Tally::default(); rules.len()];
     for partition in sides(count) {
         for changes in changes(count, partition.len(), changes_max) {
-            let views = (partition.iter().enumerate())
+            let views = partition
+                .iter()
+                .enumerate()
                 .filter_map(|(at, side)| view_of(*side, roster(count, &changes, at)));
             let views: Vec<View> = views.collect();
             tally_all(&mut tallies, rules, &views);
@@ -268,7 +270,8 @@ pub fn partitions(count: usize, changes_max: usize, rules: &[Rule<'_>]) -> Vec<T
 /// directions, in either one, or in none.
 pub fn graphs(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     let all = NodeSet::first(count);
-    let links: Vec<(NodeId, NodeId)> = (all.iter())
+    let links: Vec<(NodeId, NodeId)> = all
+        .iter()
         .flat_map(|to| all.iter().map(move |from| (to, from)))
         .filter(|(to, from)| to != from)
         .collect();
@@ -285,7 +288,8 @@ pub fn graphs(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
         let view = |me| View {
             me,
             roster,
-            reports: (reachable[place(me)].iter())
+            reports: reachable[place(me)]
+                .iter()
                 .map(|node| (node, reachable[place(node)]))
                 .collect(),
         };
@@ -301,7 +305,8 @@ pub fn graphs(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
 pub fn unsettled(count: usize, rules: &[Rule<'_>]) -> Vec<Tally> {
     let all = NodeSet::first(count);
     let roster = fixed(count);
-    let all_partitions: Vec<_> = (sides(count).into_iter())
+    let all_partitions: Vec<_> = sides(count)
+        .into_iter()
         .filter(|partition| partition.len() > 1)
         .collect();
     let mut tallies = vec![Tally::default(); rules.len()];

@@ -153,7 +153,10 @@ impl History {
             let at_first = !self.joining.contains(node) && !self.joining.contains(other);
             emitted.map_or(at_first, |member_state| member_state.is_live())
         };
-        let mut others = (self.incarnations.keys()).filter(|other| ![node, target].contains(other));
+        let mut others = self
+            .incarnations
+            .keys()
+            .filter(|other| ![node, target].contains(other));
         let could_ask = others.any(|other| is_live(*other));
         self.violations.note(could_ask && asked.is_empty(), ASKED);
     }
@@ -183,7 +186,9 @@ impl History {
     fn on_answer(&mut self, node: NodeId, states: &MemberStates) {
         self.answered = true;
         let view = self.views.get(&node).cloned().unwrap_or_default();
-        let has_all = (view.iter()).all(|(other, state)| states.get(other) == Some(state));
+        let has_all = view
+            .iter()
+            .all(|(other, state)| states.get(other) == Some(state));
         let mut others = states.iter().filter(|(other, _)| **other != node);
         let has_more = others
             .any(|(other, state)| *state != MemberState::alive(0) && !view.contains_key(other));

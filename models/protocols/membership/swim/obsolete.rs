@@ -70,7 +70,9 @@ impl Setting {
     /// True if the node will never run with less knowledge than it has now: it cannot crash, or has
     /// used up the one crash, or does not restart after a crash.
     fn remembers(self, id: NodeId, node: &NodeState<Member>) -> bool {
-        let has_restarted = (node.up()).is_some_and(|state| has_restarted(&state.volatile));
+        let has_restarted = node
+            .up()
+            .is_some_and(|state| has_restarted(&state.volatile));
         self.crash == Crash::Stop || !self.can_crash.contains(id) || has_restarted
     }
 }

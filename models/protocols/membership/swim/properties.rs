@@ -77,7 +77,8 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
             RUNS_AND_BELIEVED_DEAD,
             move |snapshot| {
                 let running: Vec<NodeId> = snapshot.running().map(|(id, _)| id).collect();
-                (snapshot.ghost)
+                snapshot
+                    .ghost
                     .any(|other, state| is_dead(state.status) && running.contains(&other))
             },
         ),
@@ -143,9 +144,10 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
             let volatile = &member.volatile;
             // An update waits while there is no third member to pass it on to.
             let waits = |subject: &NodeId| running == NodeSet::from_iter([id, *subject]);
+            let mut known = volatile.view.values();
             volatile.updates.keys().all(waits)
                 && volatile.suspicions.is_empty()
-                && (volatile.view.values()).all(|state| state.status != Status::Suspect)
+                && known.all(|state| state.status != Status::Suspect)
         })
     };
     world
@@ -190,7 +192,7 @@ fn all_know_the_stopped(snapshot: &Snapshot<'_, Member, History>) -> bool {
     let running: Vec<&Volatile> = running.filter(|volatile| !is_stopped(volatile)).collect();
     let nodes = (0..).map(NodeId).zip(snapshot.nodes());
     let mut stopped =
-        nodes.filter(|(_, node)| (node.up()).is_none_or(|state| is_stopped(&state.volatile)));
+        nodes.filter(|(_, node)| node.up().is_none_or(|state| is_stopped(&state.volatile)));
     stopped.all(|(id, _)| {
         let mut states = running.iter().map(|volatile| volatile.view.get(&id));
         states.all(|state| state.is_some_and(|state| state.status == Status::Dead))
@@ -201,7 +203,8 @@ fn all_know_the_stopped(snapshot: &Snapshot<'_, Member, History>) -> bool {
 /// state which that member holds of itself. So a member that has left is believed to have left. A
 /// member that is down must not be believed alive.
 fn all_views_agree(snapshot: &Snapshot<'_, Member, History>) -> bool {
-    let views: Vec<(NodeId, &MemberStates)> = (snapshot.running())
+    let views: Vec<(NodeId, &MemberStates)> = snapshot
+        .running()
         .map(|(id, state)| (id, &state.volatile.view))
         .collect();
     let has_left = |id: &NodeId, view: &MemberStates| {
@@ -211,7 +214,7 @@ fn all_views_agree(snapshot: &Snapshot<'_, Member, History>) -> bool {
     let is_up = |id: &NodeId| views.iter().any(|(other, _)| other == id);
     present.all(|(_, view)| {
         view.iter().all(|(id, state)| is_up(id) || !state.is_live())
-            && (views.iter()).all(|(other, theirs)| {
+            && views.iter().all(|(other, theirs)| {
                 let known = view.get(other);
                 known.is_some() && known == theirs.get(other)
             })

@@ -364,7 +364,10 @@ fn counts_suspicions(step: &Step<'_>) -> bool {
 
 /// True if refutations and failed probes worsen local health, and answers improve it.
 fn tracks_health(step: &Step<'_>) -> bool {
-    let refutes = (step.events.iter()).any(|event| matches!(event, Event::Refuted { .. }));
+    let refutes = step
+        .events
+        .iter()
+        .any(|event| matches!(event, Event::Refuted { .. }));
     let worse = step.before.volatile.health + u8::from(refutes || failed_probe(step).is_some());
     let health = worse.min(step.machine.health_max);
     step.after.volatile.health == health.saturating_sub(is_answered(step).into())
@@ -390,7 +393,10 @@ fn probes_properly(step: &Step<'_>) -> bool {
     }
     let live = live(swim, after);
     let is_over = is_answered(step) || failed_probe(step).is_some() || has_left(swim, after);
-    let continued = (before.probe.as_ref()).filter(|it| !is_over && live.contains(&it.target));
+    let continued = before
+        .probe
+        .as_ref()
+        .filter(|it| !is_over && live.contains(&it.target));
     let Some((old, new)) = continued.zip(after.probe.as_ref()) else {
         return continued == after.probe.as_ref();
     };
@@ -408,7 +414,10 @@ fn probes_properly(step: &Step<'_>) -> bool {
                 number
             }
         && new.asked.len() == (live.len() - 1).min(swim.helpers as usize)
-        && (new.asked.iter()).all(|helper| *helper != old.target && line.contains(helper))
+        && new
+            .asked
+            .iter()
+            .all(|helper| *helper != old.target && line.contains(helper))
 }
 
 /// True if the step keeps the right set of members that remain to be pinged in this round. A member
@@ -575,8 +584,10 @@ fn inquiry(step: &Step<'_>) -> Option<(NodeId, Message)> {
 }
 
 fn next_dead(volatile: &Volatile, after: NodeId) -> Option<NodeId> {
-    let dead = (volatile.view.iter()).filter(|(_, state)| state.status == Status::Dead);
-    (dead.map(|(node, _)| *node)).min_by_key(|node| (*node <= after, *node))
+    let known = volatile.view.iter();
+    let dead = known.filter(|(_, state)| state.status == Status::Dead);
+    dead.map(|(node, _)| *node)
+        .min_by_key(|node| (*node <= after, *node))
 }
 
 /// True if the member must keep announcing itself to `peer`: either `peer` is a seed that has not

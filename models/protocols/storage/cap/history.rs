@@ -86,7 +86,9 @@ impl History {
     /// True if a get returned a value.
     pub(super) fn saw_a_put(&self) -> bool {
         let operations = self.calls.operations();
-        (operations.iter()).any(|one| matches!(one.reply, Some(RegisterReply::Value(Some(_)))))
+        operations
+            .iter()
+            .any(|one| matches!(one.reply, Some(RegisterReply::Value(Some(_)))))
     }
 
     fn returns(&mut self, node: NodeId, call_id: CallId, tag: Tag, reply: Reply) {

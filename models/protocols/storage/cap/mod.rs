@@ -191,7 +191,9 @@ fn cp(setting: Setting, scripts: Scripts, faults: Faults) -> Model {
     if faults.cuts == 0 {
         return world;
     }
-    let isolated: Vec<Option<NodeId>> = (world.listed_cuts().iter())
+    let isolated: Vec<Option<NodeId>> = world
+        .listed_cuts()
+        .iter()
         .map(|cut| match cut {
             Cut::Isolate(node) => Some(*node),
             Cut::Split(_)
@@ -301,12 +303,12 @@ fn buggy_ap(bug: Bug, scripts: Scripts, faults: Faults) -> Model {
     let make = &with(bug);
     let world = || of_ap(world(2, Setting::AP, scripts, Detail::Order, make));
     let finished = world();
-    let world = (world().except(CONVERGENCE)).recovers_with(
-        CONVERGENCE,
-        ROUNDS,
-        all_are_equal,
-        |recovery| recovery.when(move |snapshot| finished.is_finished(&snapshot.to_state())),
-    );
+    let world =
+        world()
+            .except(CONVERGENCE)
+            .recovers_with(CONVERGENCE, ROUNDS, all_are_equal, |recovery| {
+                recovery.when(move |snapshot| finished.is_finished(&snapshot.to_state()))
+            });
     faulty(world, faults)
 }
 
@@ -317,7 +319,8 @@ pub fn protocol() -> Suite {
         .chain(request_ids::worlds())
         .chain(served::worlds())
         .chain(lasting_cuts::worlds());
-    let bugs = (cp_bugs().into_iter())
+    let bugs = cp_bugs()
+        .into_iter()
         .chain(request_ids::bugs())
         .chain(ap_bugs())
         .chain(weakened())

@@ -83,7 +83,8 @@ pub(super) fn of_ap(world: Model) -> Model {
             recovery.without_history().despite(all.len() - 2, all)
         })
         .sometimes("two writes have one time", |state| {
-            let stamps: Vec<Stamp> = (state.durable_states())
+            let stamps: Vec<Stamp> = state
+                .durable_states()
                 .filter_map(|(_, durable)| durable.version(KEY).tag.stamp)
                 .collect();
             let ties = |one: &Stamp| {

@@ -243,7 +243,9 @@ fn leader_worlds() -> Vec<Check> {
         Check::holds(|| {
             led_by_n0(&[(N0, &[Increment]), (N1, &[Add, Get])], &Variant::correct)
                 .sometimes("a deposed leader passes its command on", |state| {
-                    (state.running()).any(|(id, it)| id == N0 && !it.volatile.passed.is_empty())
+                    state
+                        .running()
+                        .any(|(id, it)| id == N0 && !it.volatile.passed.is_empty())
                 })
                 .named("cp-deposed-command")
                 .describe("CP: n0 leads and gets an increment, while calls without ids depose it")

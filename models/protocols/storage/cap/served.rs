@@ -206,7 +206,9 @@ fn ap_worlds() -> Vec<Check> {
                 .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
                 .except("two writes have one time")
                 .sometimes("anti-entropy stops between two batches", |state| {
-                    (state.running()).any(|(_, node)| !node.volatile.spread.is_empty())
+                    state
+                        .running()
+                        .any(|(_, node)| !node.volatile.spread.is_empty())
                 })
                 .named("served-ap-batches")
                 .describe("AP as served: two nodes, n0 may crash; four keys fill three batches")

@@ -304,7 +304,7 @@ fn rank_by_own_count(
     for output in outputs {
         if let Output::Event(Event::Sent(update) | Event::Delivered(update)) = output {
             let Update { key, version } = update.clone();
-            if (store.get(&key)).is_none_or(|old| rank(old) < rank(&version)) {
+            if store.get(&key).is_none_or(|old| rank(old) < rank(&version)) {
                 store.insert(key, version);
             }
         }

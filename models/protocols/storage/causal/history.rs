@@ -78,7 +78,9 @@ impl fmt::Debug for History {
             let operations = session.history();
             if operations.iter().any(is_get) {
                 write!(f, "; client {client}:")?;
-                (operations.iter()).try_for_each(|one| write!(f, " {}", short(one)))?;
+                operations
+                    .iter()
+                    .try_for_each(|one| write!(f, " {}", short(one)))?;
             }
         }
         write!(f, "{}", self.violations)
@@ -113,7 +115,9 @@ impl Ghost<Member> for History {
     }
 
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
-        let session = (self.sessions).entry_or_insert_with(client as u64, Session::default);
+        let session = self
+            .sessions
+            .entry_or_insert_with(client as u64, Session::default);
         session.pending = Some((node, call.clone()));
     }
 
@@ -162,7 +166,10 @@ impl History {
     /// Ends a pending call. Returns it with its session.
     fn take_pending(&mut self, call_id: CallId) -> Option<(&mut Session, Call)> {
         let is_pending = |session: &Session| {
-            (session.pending.as_ref()).is_some_and(|(_, call)| call.call_id() == call_id)
+            session
+                .pending
+                .as_ref()
+                .is_some_and(|(_, call)| call.call_id() == call_id)
         };
         let mut sessions = self.sessions.iter();
         let (client, _) = sessions.find(|(_, session)| is_pending(session))?;
@@ -202,7 +209,9 @@ impl History {
         };
         self.check_session_order(&sent, &delivered);
         self.sent.insert(dot, sent);
-        (self.delivered.entry_or_insert_with(node, Dots::new)).insert(dot);
+        self.delivered
+            .entry_or_insert_with(node, Dots::new)
+            .insert(dot);
     }
 
     /// Checks the session guarantees of Terry et al.: a server delivers a write only after the
@@ -232,7 +241,9 @@ impl History {
             self.require(FIFO, own.all(|other| delivered.contains(other)));
             self.check_session_order(&sent, &delivered);
         }
-        (self.delivered.entry_or_insert_with(node, Dots::new)).insert(dot);
+        self.delivered
+            .entry_or_insert_with(node, Dots::new)
+            .insert(dot);
     }
 
     fn on_answer(&mut self, node: NodeId, call_id: CallId, got: Option<&String>) {

@@ -26,7 +26,8 @@ pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {
             let version = &update.version;
-            (to.durable()).is_some_and(|durable| durable.clock.covers(version.dot()))
+            to.durable()
+                .is_some_and(|durable| durable.clock.covers(version.dot()))
                 && knows(to, sent.from, &version.stamp)
         }
         Message::Store(causal::Message::Acknowledge(clock)) => knows(to, sent.from, clock),

@@ -186,7 +186,10 @@ fn survives_forged_stamps(node: &Trial<Causal>, peer: NodeId) -> bool {
 
 pub(super) fn has_its_timers(node: &Trial<Causal>) -> bool {
     let State { durable, volatile } = &node.state;
-    let of_calls = (volatile.waiting.iter()).map(|call| Timer::GiveUp(call.call_id()));
+    let of_calls = volatile
+        .waiting
+        .iter()
+        .map(|call| Timer::GiveUp(call.call_id()));
     let of_log = [Timer::Push, Timer::Inquire].into_iter();
     let of_log = of_log.filter(|_| !durable.log.is_empty());
     let pushed = node.clone().fire(Timer::Push).sent;

@@ -159,7 +159,7 @@ impl Modification<Database> for Bug {
             }
             Self::CommitForgetsBallot => {
                 if let Some(promise) = state.durable.promises.get_mut(&KEY.to_owned()) {
-                    promise.accepted = (promise.accepted.take()).filter(|it| it.version.is_some());
+                    promise.accepted = promise.accepted.take().filter(|it| it.version.is_some());
                 }
             }
             Self::NoOpSkipsPropose => answer_without_proposal(before, state, &mut outputs),

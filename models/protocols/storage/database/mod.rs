@@ -424,7 +424,9 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
             move |recovery, cut| {
                 let call = transactions::new_transaction();
                 let contact = worst_placed(cut, replicas);
-                (recovery.without_history()).then_serves(contact, call, is_served)
+                recovery
+                    .without_history()
+                    .then_serves(contact, call, is_served)
             },
         )
 }

@@ -81,7 +81,8 @@ pub(super) fn is_visible(snapshot: &View<'_>, cluster: Cluster) -> bool {
         durable.table.cell(KEY).stamp().max(swept) >= Some(acknowledged)
     };
     let counted = cluster.read.counted(replicas, cluster.nearby(NodeId(0)));
-    let holders = (snapshot.durable_states())
+    let holders = snapshot
+        .durable_states()
         .filter(|(node, durable)| counted.contains(*node) && has_it(durable))
         .count();
     counted.len() - holders < cluster.read.needed(counted.len())

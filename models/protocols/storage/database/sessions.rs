@@ -278,7 +278,8 @@ fn as_database<'a>(
 /// A world of sessions with tokens.
 fn with_tokens(name: &str, cluster: Cluster, ops: &[Script]) -> World<WithTokens, History> {
     let scripts = scripts(ops, cluster);
-    let sessions: Vec<Vec<CallId>> = (scripts.iter())
+    let sessions: Vec<Vec<CallId>> = scripts
+        .iter()
         .map(|calls| calls.iter().filter_map(call_id).collect())
         .collect();
     let contacts = cluster.contacts();

@@ -227,7 +227,9 @@ impl Bug {
 /// Removes each key whose versions are all tombstones that `is_removed` selects.
 fn remove_tombstones(durable: &mut Durable, is_removed: impl Fn(Dot) -> bool) {
     let is_removed = |version: &Version<Value>| version.value.is_none() && is_removed(version.dot);
-    (durable.cells).retain(|_, cell| !cell.versions().iter().all(is_removed));
+    durable
+        .cells
+        .retain(|_, cell| !cell.versions().iter().all(is_removed));
 }
 
 /// Applies `change` to every version on the disk.

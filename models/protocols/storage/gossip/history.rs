@@ -86,8 +86,9 @@ impl History {
     /// The values of the latest of these writes, sorted.
     fn latest_values(&self, dots: impl IntoIterator<Item = Dot>) -> Vec<String> {
         let latest = self.latest(dots).into_iter();
-        let mut values: Vec<String> =
-            (latest.filter_map(|dot| self.write(dot)?.value.clone())).collect();
+        let mut values: Vec<String> = latest
+            .filter_map(|dot| self.write(dot)?.value.clone())
+            .collect();
         values.sort_unstable();
         values
     }
@@ -203,7 +204,10 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             }
             Event::Got { values, .. } => {
                 let is_returned = |write: &&Version<Value>| {
-                    (write.value.as_ref()).is_some_and(|value| values.contains(value))
+                    write
+                        .value
+                        .as_ref()
+                        .is_some_and(|value| values.contains(value))
                 };
                 let returned = self.writes.iter().filter(is_returned);
                 let returned: Vec<Dot> = returned.map(|write| write.dot).collect();

@@ -250,7 +250,10 @@ fn survivors_agree(state: &State<'_>) -> bool {
 fn returns_all(state: &State<'_>) -> bool {
     let remaining = state.ghost.remaining();
     let mut nodes = state.nodes();
-    nodes.all(|node| (node.up()).is_some_and(|state| values(&state.durable) == remaining))
+    nodes.all(|node| {
+        node.up()
+            .is_some_and(|state| values(&state.durable) == remaining)
+    })
 }
 
 /// True if all disks are equal, without tombstones. Where the last writer wins, the `past` of a

@@ -412,7 +412,8 @@ fn timers_match(step: &Step<'_>) -> bool {
     let is_postponed = |timer: &Timer| match timer {
         _ if step.fires(timer) => false,
         Timer::Bypass(child, origin) => {
-            (step.before.volatile.unacknowledged).contains_key(&(*child, *origin))
+            let unacknowledged = &step.before.volatile.unacknowledged;
+            unacknowledged.contains_key(&(*child, *origin))
         }
         Timer::Sweep => step.before.volatile.sweep.stable < step.before.volatile.sweep.wanted,
         Timer::Overdue => {
@@ -496,7 +497,9 @@ fn pushes_follow_the_tree(step: &Step<'_>) -> bool {
     let mut unacknowledged = step.before.volatile.unacknowledged.clone();
     let mut expected = Vec::new();
     let mut update = update_to_push(step);
-    let mut receivers = (update.as_ref()).map_or(Vec::new(), |it| children(it.origin, gossip.me));
+    let mut receivers = update
+        .as_ref()
+        .map_or(Vec::new(), |it| children(it.origin, gossip.me));
     if let Some((from, Message::Push(pushed))) = step.message() {
         if !children(pushed.origin, gossip.me).is_empty() {
             expected.push((from, Message::Ack(pushed.origin)));

@@ -207,7 +207,8 @@ fn correct(name: &str, scenario: Scenario, crashes: u32) -> Model {
 /// writes, which the recoveries and the [exchanges](with_exchanges) then have to carry.
 fn cut_off(name: &str, scenario: Scenario) -> Model {
     let make = |gossip| Variant::correct(gossip).within(CutOff);
-    (world(name, scenario, &make).except(SPREADS))
+    world(name, scenario, &make)
+        .except(SPREADS)
         .except(COLLECTED)
         .never(kind!(deliver Message::Push, Update))
 }
@@ -280,7 +281,8 @@ fn exchange_suffices(
     let mut all_seen = before[one].durable.seen.clone();
     all_seen.merge(&before[other].durable.seen);
     let values = |node: usize, key: &str| after[node].durable.values(key);
-    let mut keys = (after[one].durable.cells.keys()).chain(after[other].durable.cells.keys());
+    let keys_of_one = after[one].durable.cells.keys();
+    let mut keys = keys_of_one.chain(after[other].durable.cells.keys());
     // An exchange compares strays (writes that arrived ahead of a gap) only if both nodes have seen
     // the same writes. So only then must their values be equal afterwards.
     let has_same_values = before[one].durable.seen != before[other].durable.seen

@@ -353,8 +353,9 @@ impl Matrix {
     /// The refuted properties, as in [`REFUTED`], each with the least number of steps to a
     /// violation.
     pub fn refuted(&self) -> Vec<(Refutation, usize)> {
-        let verdicts = (self.0.iter())
-            .flat_map(|cell| cell.verdicts.iter().map(|verdict| (cell.place, verdict)));
+        let cells = self.0.iter();
+        let verdicts =
+            cells.flat_map(|cell| cell.verdicts.iter().map(|verdict| (cell.place, verdict)));
         let refuted = verdicts.filter_map(|(place, verdict)| {
             let Refuted { steps, script } = verdict.refuted?;
             let name = bug_name(place, verdict.property).into();

@@ -58,8 +58,8 @@ struct Ballots(u64);
 
 impl Bound<Rebalance> for Ballots {
     fn is_beyond(&self, state: &State<Rebalance>, timer: &Timer) -> bool {
-        *timer == Timer::Ballot
-            && (state.durable.vote.promised).is_some_and(|(number, _)| self.0 <= number)
+        let promised = state.durable.vote.promised;
+        *timer == Timer::Ballot && promised.is_some_and(|(number, _)| self.0 <= number)
     }
 }
 
@@ -134,7 +134,7 @@ fn world(
         .always(of_nodes(AGREE), agree)
         .always(TRUE, move |state| {
             (FIRST_CHANGE..).zip(&proposals).all(|(call_id, proposal)| {
-                (state.ghost.answers.get(&call_id)).is_none_or(|answer| {
+                state.ghost.answers.get(&call_id).is_none_or(|answer| {
                     let durable = state.node(answer.node).and_then(NodeState::durable);
                     answer.is_chosen
                         == (durable.and_then(|durable| durable.changes.get(&answer.stage))
@@ -184,7 +184,9 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
         ..replicated(Change::JoinAndLeave, &[&[]])
     };
     let answers = |history: &super::History<History>, is_chosen| {
-        (history.answers.get(&(FIRST_CHANGE + 1)))
+        history
+            .answers
+            .get(&(FIRST_CHANGE + 1))
             .is_some_and(|answer| answer.is_chosen == is_chosen)
     };
     world(name, scenario, ballots, &|machine| {

@@ -340,7 +340,8 @@ fn changing<G: Ghost<Variant<Database>>>(
         .fires_only_in_recovery(|timer| *timer == Timer::Poll);
     let changes = scenario.proposals().into_iter().zip(FIRST_CHANGE..);
     let mut changes = changes.map(|(proposal, call_id)| Call::Change { call_id, proposal });
-    let mut scripts: Vec<Vec<Call>> = (scripts.into_iter())
+    let mut scripts: Vec<Vec<Call>> = scripts
+        .into_iter()
         .map(|calls| calls.into_iter().map(Call::Database).collect())
         .collect();
     if let (Some(first), Some(change)) = (scripts.first_mut(), changes.next()) {
@@ -424,7 +425,9 @@ fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
     scenario: Scenario,
 ) -> bool {
     snapshot.durable_states().all(|(node, durable)| {
-        let replicas = (durable.view.as_ref())
+        let replicas = durable
+            .view
+            .as_ref()
             .map_or_else(|| scenario.replicas(FIRST), |view| view.readers(KEY));
         replicas.contains(node) || durable.database.table.cells.is_empty()
     })

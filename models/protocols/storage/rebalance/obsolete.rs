@@ -74,7 +74,9 @@ fn stage_of(node: &RebalanceNode) -> Option<Stage> {
 /// streams its keys again.
 fn has_streamed(node: &RebalanceNode, stage: Stage) -> bool {
     stage_of(node) > Some(stage)
-        || (node.up()).is_some_and(|state| state.volatile.stream == Stream::Done)
+        || node
+            .up()
+            .is_some_and(|state| state.volatile.stream == Stream::Done)
 }
 
 /// Unwraps a message between two databases, and the database of `node`, which is its sender or its

@@ -598,7 +598,10 @@ fn groups() -> Model<Ledger> {
     let keys = ["a", "b", "c", "d", "e", "x"];
     let writes = keys.map(|key| write(key, "A", Level::All));
     let deletes = keys.map(|key| delete(key, Level::Quorum));
-    let calls = (writes.into_iter().chain(deletes).take(10))
+    let calls = writes
+        .into_iter()
+        .chain(deletes)
+        .take(10)
         .chain([batch_of(4, Level::Quorum)])
         .chain(keys.map(serial_read))
         .chain(keys.map(read));

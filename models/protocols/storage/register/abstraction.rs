@@ -56,7 +56,10 @@ struct Accepted {
 
 impl OneKey {
     fn new(key: String, step: &Step<'_, Register>) -> Self {
-        let is_refused = (step.events.iter()).any(|it| matches!(it, Event::Refused { .. }));
+        let is_refused = step
+            .events
+            .iter()
+            .any(|it| matches!(it, Event::Refused { .. }));
         let call = step.call.filter(|it| key_of_call(it) == key && !is_refused);
         let accepted = call.map(|call| {
             let (call_id, value) = match call {
@@ -99,7 +102,9 @@ impl Abstraction for OneKey {
     fn message(&self, from: NodeId, to: NodeId, message: &Message, view: &mut View<'_>) {
         let is_foreign = match key_of_request(message) {
             Some(key) => key != self.key,
-            None => (self.foreign_reply.as_ref())
+            None => self
+                .foreign_reply
+                .as_ref()
                 .is_some_and(|(sender, reply)| *sender == from && reply == message),
         };
         if is_foreign {

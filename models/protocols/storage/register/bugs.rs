@@ -101,7 +101,8 @@ impl Modification<Register> for Bug {
                 _ => true,
             });
         }
-        let begun: Vec<u64> = (state.volatile.pending.keys().copied())
+        let numbers = state.volatile.pending.keys().copied();
+        let begun: Vec<u64> = numbers
             .filter(|number| is_storing(state, *number) && !is_storing(before, *number))
             .collect();
         for number in begun {
@@ -110,7 +111,8 @@ impl Modification<Register> for Bug {
         if *self == Self::RepairAfterTheAnswer {
             // With this bug, a get that is writing back has already returned, so its second answer
             // is removed.
-            let repaired: Vec<u64> = (before.volatile.pending.iter())
+            let calls = before.volatile.pending.iter();
+            let repaired: Vec<u64> = calls
                 .filter(|(_, pending)| {
                     pending.goal == Goal::Get && matches!(pending.phase, Phase::Store { .. })
                 })

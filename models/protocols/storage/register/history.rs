@@ -98,7 +98,9 @@ impl History {
     /// True if a get returned a value.
     pub(super) fn has_seen_put(&self) -> bool {
         let operations = self.calls.operations();
-        (operations.iter()).any(|one| matches!(one.reply, Some(RegisterReply::Value(Some(_)))))
+        operations
+            .iter()
+            .any(|one| matches!(one.reply, Some(RegisterReply::Value(Some(_)))))
     }
 
     /// True if a get returned the value of a put that has not returned.

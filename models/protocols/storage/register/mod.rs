@@ -81,7 +81,8 @@ impl Cluster {
         let members = NodeSet::first(self.replicas);
         let quorums = Quorums::unchecked(members, self.read, self.write);
         let reads = self.reads;
-        (NodeSet::first(self.replicas + self.coordinators).iter())
+        NodeSet::first(self.replicas + self.coordinators)
+            .iter()
             .map(|me| {
                 make(Register {
                     me,
@@ -195,7 +196,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     let world = world(name, cluster, clients, &Variant::correct);
     // The modelled network can deliver a sent message at any time, so a retry adds nothing. Retries
     // matter only to the progress properties, which may lose the messages in flight.
-    let world = (world.drop_obsolete(obsolete_at_sender, obsolete_at_receiver))
+    let world = world
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .never(kind!(fire Timer::Retry));
     match cluster.reads {
         Reads::Atomic => world,

@@ -50,9 +50,9 @@ pub(super) fn obsolete_at_receiver(
         Message::Query { .. } => true,
         Message::Answer { operation, .. } => !awaits_answer(to, *operation, envelope.from),
         Message::Stored { operation } => !awaits_store(to, *operation, envelope.from),
-        Message::Store { key, version, .. } => {
-            (to.durable()).is_none_or(|durable| version.tag <= durable.version(key).tag)
-        }
+        Message::Store { key, version, .. } => to
+            .durable()
+            .is_none_or(|durable| version.tag <= durable.version(key).tag),
     }
 }
 

@@ -79,18 +79,25 @@ fn with_lasting_cuts(world: Model) -> Model {
                 };
                 // The put is made at each node in `able`. The put is never refused, so a node
                 // without a pending operation has completed it.
-                (recovery.without_history()).then_reaches(able, put, move |nodes| {
-                    let mut nodes = all.iter().zip(nodes).filter(|(id, _)| able.contains(*id));
-                    nodes
-                        .all(|(_, node)| node.up().is_some_and(|it| it.volatile.pending.is_empty()))
-                })
+                recovery
+                    .without_history()
+                    .then_reaches(able, put, move |nodes| {
+                        let mut nodes = all.iter().zip(nodes).filter(|(id, _)| able.contains(*id));
+                        nodes.all(|(_, node)| {
+                            node.up().is_some_and(|it| it.volatile.pending.is_empty())
+                        })
+                    })
             },
         )
         .recovers_with(
             FREED,
             bound,
             move |state| are_idle(state, all),
-            |recovery| (recovery.without_history()).despite(all.len() - all.majority(), all),
+            |recovery| {
+                recovery
+                    .without_history()
+                    .despite(all.len() - all.majority(), all)
+            },
         )
 }
 

@@ -88,7 +88,8 @@ impl Modification<Store> for MemberBug {
         match input {
             Input::Call(call) => self.bug.modify_call(state, call, out),
             Input::Message { from, message } => {
-                (self.bug).modify_message(correct, state, (from, message), out)
+                self.bug
+                    .modify_message(correct, state, (from, message), out)
             }
             Input::Timer(timer) => self.bug.modify_timer(correct, state, timer, out),
         }
@@ -457,7 +458,10 @@ fn abort(state: &mut State<Store>, message: &Message) {
         && *term == state.durable.term
     {
         let records = &mut state.durable.records;
-        if (records.get(key)).is_some_and(|record| record.status == Status::Prepared) {
+        if records
+            .get(key)
+            .is_some_and(|record| record.status == Status::Prepared)
+        {
             records.remove(key);
         }
     }

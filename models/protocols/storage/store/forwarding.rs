@@ -74,7 +74,10 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
             RETURNS,
             Duration::from_secs(2),
             |it| nobody_waits(it.clients),
-            |it| (it.despite(all.len() - all.majority(), all)).without_history(),
+            |it| {
+                it.despite(all.len() - all.majority(), all)
+                    .without_history()
+            },
         )
         .recovery_machines(all.iter().map(server).collect())
         .never(kind!(fire Timer::QuorumCheck))
@@ -95,7 +98,7 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
         kind!(deliver Message::Vote),
     ]
     .into_iter();
-    (idle.take(3 - usize::from(gives_up)))
+    idle.take(3 - usize::from(gives_up))
         .chain(elections.filter(|_| members == 2))
         .fold(world, World::never)
 }
@@ -123,9 +126,9 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
         }),
         Check::holds(|| {
-            (world(2, &[Put("A"), Put("B"), Get], true)
+            world(2, &[Put("A"), Put("B"), Get], true)
                 .crashes(1..2, 1)
-                .named("forwarder-restarts"))
+                .named("forwarder-restarts")
             .describe(
                 "two members; the follower forwards two puts and a get, may give up each, and may \
                  crash",
@@ -227,7 +230,9 @@ pub(super) fn bugs() -> Vec<Check> {
             let buggy =
                 |it: &Variant<Server>| Variant::buggy(it.machine().clone(), Bug::ForwardedOnce);
             let machines = world.machines().map(buggy).collect();
-            (world.recovery_machines(machines).named("forwarded-once"))
+            world
+                .recovery_machines(machines)
+                .named("forwarded-once")
                 .describe("a call is forwarded to each leader only once")
         }),
     ]

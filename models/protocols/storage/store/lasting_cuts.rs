@@ -114,8 +114,9 @@ fn world(members: usize, adversary: Adversary) -> Model {
 
 /// True if no call is waiting, and all of these members follow the same leader or are that leader.
 fn is_led(state: &Seen<'_>, members: NodeSet) -> bool {
-    let mut leaders =
-        (state.running()).filter(|(_, it)| matches!(it.volatile.role, Role::Leader(_)));
+    let mut leaders = state
+        .running()
+        .filter(|(_, it)| matches!(it.volatile.role, Role::Leader(_)));
     nobody_waits(state.clients)
         && leaders.any(|(leader, leading)| {
             let follower = Role::Follower {

@@ -258,7 +258,8 @@ fn buggy(bug: Bug, cluster: Cluster, scripts: &[Script]) -> Model {
 
 /// The strong store, its worlds and its seeded bugs.
 pub fn protocol() -> Suite {
-    let worlds = (live_worlds().into_iter())
+    let worlds = live_worlds()
+        .into_iter()
         .chain(safe_worlds())
         .chain(request_ids::worlds())
         .chain(forwarding::worlds())
@@ -266,7 +267,8 @@ pub fn protocol() -> Suite {
         .chain(lasting_cuts::worlds())
         .chain(growth::worlds())
         .chain(large_worlds());
-    let bugs = (bugs_of_leaders().into_iter())
+    let bugs = bugs_of_leaders()
+        .into_iter()
         .chain(bugs_of_members())
         .chain(request_ids::bugs())
         .chain(forwarding::bugs())

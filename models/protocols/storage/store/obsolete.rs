@@ -46,7 +46,9 @@ fn awaits_answer(node: &StoreNode, term: Term, number: u64, key: &String, member
 /// True if the member would reject the record, or already has this record or a newer one.
 fn has(node: &StoreNode, key: &String, record: &Record) -> bool {
     record.term < term_of(node)
-        || (node.durable()).is_some_and(|durable| durable.records.get(key) >= Some(record))
+        || node
+            .durable()
+            .is_some_and(|durable| durable.records.get(key) >= Some(record))
 }
 
 /// True if the sender does not need the message to arrive.
@@ -86,7 +88,9 @@ pub(super) fn obsolete_at_receiver(
         Message::Vote { term } => *term <= now && !awaits_vote(to, *term, sent.from),
         Message::Heartbeat { term } => {
             let leader = Some(sent.from);
-            let known = (to.up()).is_some_and(|it| it.volatile.role == Role::Follower { leader });
+            let known = to
+                .up()
+                .is_some_and(|it| it.volatile.role == Role::Follower { leader });
             *term < now || (*term == now && known && !crashes)
         }
         Message::Inquire { term, .. } => *term <= now,

@@ -225,7 +225,9 @@ impl Modification<Store> for Bug {
             leader.expired = Expired::default();
         }
         let dropped: Vec<String> = match &state.volatile.role {
-            Role::Leader(leader) => (leader.work.iter())
+            Role::Leader(leader) => leader
+                .work
+                .iter()
                 .filter(|(_, work)| self.drops_records(work))
                 .map(|(key, _)| key.clone())
                 .collect(),

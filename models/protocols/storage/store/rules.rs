@@ -357,7 +357,9 @@ fn holds_off_elections(node: &Trial<Server>) -> bool {
     if as_leader(node).is_some() {
         let term = node.state.durable.term;
         let mut reaction = node.clone().fire(Timer::Heartbeat);
-        (reaction.sent).retain(|(_, message)| *message == Message::Heartbeat { term });
+        reaction
+            .sent
+            .retain(|(_, message)| *message == Message::Heartbeat { term });
         return reaction.receivers() == others(node) && reaction.started == [Timer::Heartbeat];
     }
     let term = next_term(node);
@@ -394,8 +396,12 @@ fn tells_outcome(node: &Trial<Server>, next_leader: NodeId, call: &Call) -> bool
     } else {
         refused(CALL_ID, Refusal::NotLeader { leader: None })
     }];
-    let mut deposed = (called.clone()).receive(next_leader, Message::Heartbeat { term });
-    (deposed.events).retain(|event| event.call_id() == Some(CALL_ID));
+    let mut deposed = called
+        .clone()
+        .receive(next_leader, Message::Heartbeat { term });
+    deposed
+        .events
+        .retain(|event| event.call_id() == Some(CALL_ID));
     let is_forwarded_again = deposed.sent.iter().any(is_its_forward);
     if as_leader(node).is_some() {
         return deposed.events == failure;
@@ -493,7 +499,9 @@ pub(super) fn recovers_before_it_writes(node: &Trial<Server>) -> bool {
     let mut leads_to = |reply: Message, request: Message| {
         let reactions = others.iter().map(|from| node.receive(from, reply.clone()));
         let sent: Vec<_> = reactions.flat_map(|reaction| reaction.sent).collect();
-        (others.iter()).all(|to| sent.contains(&(to, request.clone())))
+        others
+            .iter()
+            .all(|to| sent.contains(&(to, request.clone())))
     };
     leads_to(report, prepared_again) && leads_to(acknowledgement, commit(term, NEW, unfinished))
 }

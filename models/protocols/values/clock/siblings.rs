@@ -186,7 +186,7 @@ impl<V: Versioning> Machine for Replica<V> {
                     number: state.volatile,
                 };
                 let versions = &mut durable.versions;
-                (self.versioning).write(versions, self.me, &context, write);
+                self.versioning.write(versions, self.me, &context, write);
                 durable.known.add(write, &known);
             }
         }
@@ -221,11 +221,13 @@ impl<V: Versioning> Replica<V> {
 /// True if every known write that no other overwrites is among the versions.
 pub(super) fn nothing_is_lost<V: Versioning>(durable: &Durable<V::Versions>) -> bool {
     let values = V::values(&durable.versions);
-    (durable.known.current()).all(|write| values.contains(&write))
+    durable.known.current().all(|write| values.contains(&write))
 }
 
 /// True if every version is a known write that no other write overwrites.
 pub(super) fn nothing_is_kept<V: Versioning>(durable: &Durable<V::Versions>) -> bool {
     let current: Vec<Write> = durable.known.current().collect();
-    (V::values(&durable.versions).iter()).all(|write| current.contains(write))
+    V::values(&durable.versions)
+        .iter()
+        .all(|write| current.contains(write))
 }

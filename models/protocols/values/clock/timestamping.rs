@@ -235,7 +235,7 @@ impl<R: Rules> Machine for Process<R> {
         let durable = &mut state.durable;
         match step {
             Step::Send => {
-                let stamp = (self.rules).tick(&mut durable.clock, self.me, durable.now);
+                let stamp = self.rules.tick(&mut durable.clock, self.me, durable.now);
                 if let Some(stamp) = stamp {
                     let sent = self.on_event(durable, None, stamp.clone(), out);
                     let others = NodeSet::first(self.bounds.nodes).iter();

@@ -50,7 +50,9 @@ pub(super) fn check(calls: &[&Record], order: Order, terms: Terms) -> Result<(),
         }
     }
     for (read, values) in reads() {
-        let known: Vec<(&Record, &Record)> = (writes.iter().rev())
+        let known: Vec<(&Record, &Record)> = writes
+            .iter()
+            .rev()
             .filter_map(|write| Some((write.call, rule.sighting_known_to(read, write)?)))
             .collect();
         let newer = |old: &Write<'_>| known.iter().find(|(new, _)| rule.is_older(old, new));

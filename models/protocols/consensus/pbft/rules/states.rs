@@ -46,8 +46,9 @@ fn check_memory(replica: &Replica, state: &State<Replica>, found: &mut Breaches)
     let low = durable.low();
     let mut arrivals = volatile.arrivals.clone();
     arrivals.sort_unstable();
+    let mut requests = volatile.pending.values();
     let is_queue = arrivals.iter().eq(volatile.pending.keys())
-        && (volatile.pending.values()).all(|it| !has_had_its_turn(&durable.service, it));
+        && requests.all(|it| !has_had_its_turn(&durable.service, it));
     found.require(
         TIDY,
         "each pending request is new, and queued once",
@@ -79,7 +80,10 @@ fn check_memory(replica: &Replica, state: &State<Replica>, found: &mut Breaches)
     });
     let rule = "outside the window, one later checkpoint of each replica is kept";
     found.require(TIDY, rule, is_bounded);
-    let is_awaited = (volatile.view_changes.values()).all(|it| is_ahead(durable, it.value.view));
+    let is_awaited = volatile
+        .view_changes
+        .values()
+        .all(|it| is_ahead(durable, it.value.view));
     found.require(
         TIDY,
         "view changes are kept until their view starts",

@@ -33,7 +33,9 @@ fn ignores_timers(trial: &Trial<Server>) -> bool {
     } else {
         &[Heartbeat, Quorum, Transfer, Lease(1)]
     };
-    (timers.iter()).all(|timer| trial.ignores_timer(Timer::Raft(*timer)))
+    timers
+        .iter()
+        .all(|timer| trial.ignores_timer(Timer::Raft(*timer)))
 }
 
 fn ignores_messages(trial: &Trial<Server>) -> bool {

@@ -69,7 +69,9 @@ pub(super) fn with_prompt_answers(world: Model) -> Model {
             let members = member.volatile.members.membership.everyone();
             let mut waiting = state.clients.iter().filter_map(|client| client.waiting);
             !waiting.any(|node| members.contains(node))
-                && (leader.progress.values())
+                && leader
+                    .progress
+                    .values()
                     .all(|it| it.matching == member.durable.log.last().index)
         })
     };

@@ -228,7 +228,9 @@ pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G
             return false;
         };
         let members = node.volatile.members.membership;
-        let mut nodes = (snapshot.running()).filter(|(id, _)| members.everyone().contains(*id));
+        let mut nodes = snapshot
+            .running()
+            .filter(|(id, _)| members.everyone().contains(*id));
         leader.waiting.is_empty()
             && nodes.all(|(id, state)| {
                 let volatile = M::server(&state.volatile);

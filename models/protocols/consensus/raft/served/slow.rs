@@ -38,7 +38,8 @@ pub(super) fn with_window(world: Model, bytes_max: u32) -> Model {
         let Role::Leader(leader) = &state.volatile.raft.role else {
             return true;
         };
-        let log = (state.volatile.unwritten.as_ref()).unwrap_or(&state.durable.log);
+        let unwritten = state.volatile.unwritten.as_ref();
+        let log = unwritten.unwrap_or(&state.durable.log);
         leader.progress.values().all(|progress| {
             let chunks = progress.sending.as_deref().map_or(0, chunks_before_latest);
             entries_before_latest(log, progress).max(chunks) < bytes_max as usize

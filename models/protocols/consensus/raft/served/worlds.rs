@@ -191,7 +191,8 @@ fn lagging_in(
         deliver(N0, N1, ENTRIES_AFTER_2),
         deliver(N1, N0, APPENDED_UP_TO_3),
     ];
-    let world = (scenario.world(name, make))
+    let world = scenario
+        .world(name, make)
         .client_at(N0, calls(0, &[Put("A")]))
         .client_at(N0, calls(1, &[Put("B"), Increment]))
         .crashes(N2, 1)
@@ -235,7 +236,8 @@ pub(super) fn shrinking(name: &str, make: Make<'_, Server>) -> Model {
         snapshots: snapshots(1, 2),
         ..ONE_LEADER
     };
-    let world = (scenario.world(name, make))
+    let world = scenario
+        .world(name, make)
         .client_at(N0, changes(&[Remove(N2), Remove(N1), Remove(N0)]))
         .begins_after(&FIRST_COMMIT);
     showing(with_refusals(world), &[CHANGED])
@@ -263,7 +265,8 @@ pub(super) fn inheriting(name: &str, make: Make<'_, Server>) -> Model {
         checks_quorum: true,
         ..QUIET
     };
-    (scenario.world(name, make))
+    scenario
+        .world(name, make)
         .client_at(N1, calls(0, &[Put("A")]))
         .always(of_nodes(ONE_ENTRY), has_no_repeated_command)
         .begins_after(&FIRST_COMMIT)
@@ -290,7 +293,8 @@ pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
         ..TWO_TERMS
     };
     let learner = NodeId(3);
-    let world = (scenario.world(name, make))
+    let world = scenario
+        .world(name, make)
         .client_at(0..2, changes(&[AddLearner(learner), Promote(learner)]))
         .begins_after(&[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
     showing(world, &[CHANGED])
@@ -304,7 +308,8 @@ pub(super) fn promoting_under_writes(name: &str, make: Make<'_, Server>) -> Mode
         repeats: false,
         ..GROWING
     };
-    let world = (scenario.world(name, make))
+    let world = scenario
+        .world(name, make)
         .client_at(N0, changes(&[AddLearner(N1), Promote(N1)]))
         .client_at(N0, calls(0, &[Put("A"), Put("B")]))
         .begins_after(&[fire(N0, ELECTION_TIMER)]);
@@ -376,7 +381,8 @@ fn sized(
     let puts = (0..).zip([1, 1, 1, 120, 120, 120, 70]).map(put);
     let script: Vec<Call> = puts.chain(changes(&[AddLearner(N1)])).collect();
     let server = scenario.server(N0);
-    let world = (scenario.world(name, make))
+    let world = scenario
+        .world(name, make)
         .client_at(N0, script)
         .always(MESSAGES, move |state| {
             state.messages().all(|it| message_fits(&server, it.message))
@@ -455,7 +461,8 @@ pub(super) fn without_quorum_checks(name: &str, make: Make<'_, Server>) -> Model
         ..TWO_TERMS
     };
     // Node 1 answers the poll while it still follows node 0.
-    (scenario.world(name, make))
+    scenario
+        .world(name, make)
         .client_at(N0, changes(&[Remove(N2)]))
         .begins_after(&[&FIRST_COMMIT[..], &POLL_OF_N1, &SECOND_ELECTION].concat())
         // `TIMERS` expects a leader to have the timer of the quorum check.
@@ -470,7 +477,8 @@ const QUIET_LEADER: Scenario = Scenario {
 
 /// Three members, of which node 1 forwards a put. A cut may begin at any point.
 pub(super) fn cut_while_writing(name: &str, make: Make<'_, Server>) -> Model {
-    let world = (QUIET_LEADER.world(name, make))
+    let world = QUIET_LEADER
+        .world(name, make)
         .client_at(N1, calls(0, &[Put("A")]))
         .begins_after(&FIRST_COMMIT);
     with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
@@ -523,7 +531,8 @@ fn cut_among_five(name: &str) -> Model {
         deliver(N1, N0, pattern!(Message::Vote { .. })),
         deliver(N2, N0, pattern!(Message::Vote { .. })),
     ];
-    let world = (scenario.world(name, CORRECT))
+    let world = scenario
+        .world(name, CORRECT)
         .client_at(N0, calls(0, &[Put("A")]))
         .begins_after(&election);
     with_lasting_cuts(world, NodeSet::first(5))
@@ -535,7 +544,8 @@ fn cut_while_removing(name: &str, removed: NodeId) -> Model {
         voters_min: 2,
         ..QUIET
     };
-    let world = (scenario.world(name, CORRECT))
+    let world = scenario
+        .world(name, CORRECT)
         .client_at(N0, changes(&[Remove(removed)]))
         .begins_after(&[&FIRST_COMMIT[..], &POLL_OF_N1].concat());
     let last_voters = NodeSet::first(3).difference(removed.into());
@@ -550,7 +560,8 @@ fn cut_while_promoting(name: &str) -> Model {
         ..QUIET
     };
     let learner = NodeId(3);
-    let world = (scenario.world(name, CORRECT))
+    let world = scenario
+        .world(name, CORRECT)
         .client_at(N0, changes(&[AddLearner(learner), Promote(learner)]))
         .begins_after(&[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
     with_lasting_cuts(world, NodeSet::first(4))
@@ -571,7 +582,8 @@ pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
         deliver(N2, N0, pattern!(Message::Appended { .. })),
         crash(N2),
     ];
-    let world = (scenario.world(name, make))
+    let world = scenario
+        .world(name, make)
         .client_at(N0, operator)
         .begins_after(&[&FIRST_COMMIT[..], &last_answer].concat());
     showing(with_dead_node(world, N2), &[CHANGED])
@@ -596,7 +608,8 @@ fn dead_learner(name: &str) -> Model {
         deliver(N1, N0, pattern!(Message::Appended { .. })),
         crash(N1),
     ];
-    let world = (scenario.world(name, CORRECT))
+    let world = scenario
+        .world(name, CORRECT)
         .client_at(N0, changes(&[AddLearner(N1), Promote(N1)]))
         .begins_after(&addition);
     with_dead_node(world, N1)
@@ -629,7 +642,8 @@ fn leases(name: &str) -> TimedModel {
             deliver(N1, N0, pattern!(Message::Appended { round: 1, .. })),
         ],
     ];
-    (scenario.timed_world(name, CORRECT))
+    scenario
+        .timed_world(name, CORRECT)
         .client_at(N2, calls(0, &[Put("A")]))
         .client_at(N0, calls(1, &[Get]))
         .begins_after(&prefix.concat())
@@ -650,7 +664,8 @@ fn growing_with_leases(name: &str) -> TimedModel {
         rounds: 2,
         ..GROWING
     };
-    let world = (scenario.timed_world(name, CORRECT))
+    let world = scenario
+        .timed_world(name, CORRECT)
         .client_at(N0, script.concat())
         .crashes(N1, 1)
         .begins_after(&prefix.concat());

@@ -153,8 +153,9 @@ impl Bug {
             Self::FreshIdTakenForRetry => *attempt = Attempt::Retry,
             Self::NoRequestIds => request_id.serial = *call_id,
             Self::RetryAnsweredLocally => {
-                let accepted = (state.durable.promises.get(KEY))
-                    .and_then(|promise| promise.accepted.as_ref()?.version.as_ref());
+                let promise = state.durable.promises.get(KEY);
+                let accepted =
+                    promise.and_then(|promise| promise.accepted.as_ref()?.version.as_ref());
                 let records = accepted.and_then(|version| version.completions.as_ref());
                 let record = records.and_then(|records| records.get(&request_id.client));
                 if let Some(record) = record.filter(|record| record.serial == request_id.serial) {

@@ -50,7 +50,9 @@ fn serving(world: Model<Ledger>, call: Call) -> Model<Ledger> {
         },
         move |recovery, cut| {
             let contact = worst_placed(cut, MEMBERS);
-            (recovery.without_history()).then_serves(contact, call.clone(), is_success)
+            recovery
+                .without_history()
+                .then_serves(contact, call.clone(), is_success)
         },
     )
 }
@@ -144,7 +146,9 @@ fn changing(
         },
         move |recovery, cut| {
             let contact = worst_placed(cut, all);
-            (recovery.without_history()).then_serves(contact, call.clone(), is_success)
+            recovery
+                .without_history()
+                .then_serves(contact, call.clone(), is_success)
         },
     )
 }

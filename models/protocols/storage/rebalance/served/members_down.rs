@@ -112,8 +112,9 @@ pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
     let proposal = Proposal::Leave { node: LEAVING };
     world(name, proposal, fate, make)
         .sometimes("a hint waits for the member that will leave", |state| {
-            let mut hints =
-                (state.durable_states()).flat_map(|(_, durable)| durable.database.hints.values());
+            let mut hints = state
+                .durable_states()
+                .flat_map(|(_, durable)| durable.database.hints.values());
             hints.any(|hint| hint.missing.contains(LEAVING))
         })
         .recovers_with(HINTS_FREED, RECOVERY, is_quiet, |recovery| {
