@@ -22,18 +22,21 @@
 //!
 //! **Source.** Castro and Liskov, "Practical Byzantine Fault Tolerance", OSDI 1999: the client
 //! (§4.1), the normal case (§4.2), view changes (§4.4) and their timers (§4.5.2). The paper omits
-//! retransmission and restarts. The rules that this file adds for them say "Not in the paper".
+//! retransmission and restarts. The rules that this file adds or changes say "Not in the paper".
 //!
 //! **Guarantees.** *Agreement*: no two correct replicas execute different requests at one sequence
-//! number. Calls are *linearizable*, and each takes effect at most once. Once messages arrive in
-//! time, *every call returns*.
+//! number. Calls are *linearizable*, and each takes effect at most once. Under the assumptions for
+//! progress, *every call returns*.
 //!
 //! **Assumes.** At most *f* replicas are faulty, and they cannot forge signatures. A replica that
-//! restarts with its disk is not faulty.
+//! restarts with its disk is not faulty. Progress also needs a view with a correct primary in which
+//! messages arrive in time, and none overtakes the new-view message. No timeout grows beyond about
+//! a minute.
 //!
 //! **Leaves out.** Checkpoints (§4.3) and the optimisations (§5). Without checkpoints the log grows
 //! forever, each change rewrites it, and a view change repeats all of it. So this file suits only
-//! short runs: once a new-view message is too large for the transport, no view can begin.
+//! short runs: once a new-view message is too large for the transport, no view can begin. No
+//! checkpoint holds the water marks back, so a faulty member can force that with its own requests.
 //!
 //! # Three layers
 //!
@@ -69,12 +72,12 @@ pub type Sequence = u64;
 /// The number of a request among those of its client. Timestamps count from 1.
 pub type Timestamp = u64;
 
-/// The paper's *k*: the distance to the high water mark *H*. Here it is measured from the last
-/// executed request, since there are no checkpoints.
+/// The paper's *k*: the distance to the high water mark *H*. Not in the paper: it is measured from
+/// the last executed request, since there are no checkpoints.
 const WINDOW: Sequence = 200;
 /// The paper's *T*: the time for which a replica waits before it suspects the primary.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The most times that [`TIMEOUT`] is doubled.
+/// The most times that [`TIMEOUT`] is doubled. Not in the paper, which doubles it without limit.
 const DOUBLINGS_MAX: u8 = 6;
 /// The time after which a request or a view-change message is sent again.
 const RETRANSMISSION: Duration = Duration::from_millis(300);
@@ -164,7 +167,7 @@ state! {
         pub pre_prepares: Vec<Signed<PrePrepare>>,
     }
 
-    /// A message between nodes. The signer counts, and not the node that passes the message on.
+    /// A message between nodes. Its author is the signer, and not the node that passes it on.
     #[expect(missing_docs, reason = "each variant is explained at the type that it holds")]
     pub enum Message {
         Request(Signed<Request>),
@@ -453,13 +456,15 @@ fn on_request(node: &mut Node<Pbft>, from: NodeId, request: Signed<Request>) {
     if node.durable.has_executed(&request) {
         return send_last_reply(node, client);
     }
+    // A backup ignores a relayed request. If it relayed the request again, replicas in different
+    // views could do so forever. If it only waited, it would suspect a primary that was never told.
+    if from != client && node.id != primary(node.members, node.durable.view) {
+        return;
+    }
     if node.volatile.waiting.iter().all(|other| other.by != client) {
         node.volatile.waiting.push(request.clone());
     }
-    // A relayed request is not relayed again, or replicas in different views could do so forever.
-    if from == client || node.id == primary(node.members, node.durable.view) {
-        assign_or_relay(node, request);
-    }
+    assign_or_relay(node, request);
 }
 
 fn assign_or_relay(node: &mut Node<Pbft>, request: Signed<Request>) {
@@ -495,6 +500,7 @@ fn assign(node: &mut Node<Pbft>, request: Signed<Request>) {
         sequence,
         digest,
     };
+    // Not in the paper: a request beyond the high water mark needs its client to send it again.
     if node.durable.is_active() && node.durable.admits(&assignment) {
         let pre_prepare = node.sign(PrePrepare(assignment));
         multicast(node, Message::PrePrepare(pre_prepare));
@@ -502,10 +508,16 @@ fn assign(node: &mut Node<Pbft>, request: Signed<Request>) {
 }
 
 /// A replica accepts a pre-prepare of the primary if it is in that view, the sequence number is
-/// between the water marks, and it has accepted no other for that view and number.
+/// between the water marks, and it has accepted no other for that view and number. Only a new-view
+/// message may propose the null request.
+///
+/// Not in the paper: nobody repeats a pre-prepare that is dropped because it has overtaken its
+/// new-view message. The same holds for a vote in a view to which the replica has not yet moved.
+/// The replica then executes nothing further until the next view change.
 fn on_pre_prepare(node: &mut Node<Pbft>, pre_prepare: Signed<PrePrepare>) {
     let PrePrepare(assignment) = &pre_prepare.value;
     if pre_prepare.by == primary(node.members, assignment.view)
+        && assignment.digest != Digest::Null
         && node.durable.is_active()
         && node.durable.admits(assignment)
         && node.durable.accepted(assignment.sequence).is_none()
@@ -667,18 +679,30 @@ fn on_view_change(node: &mut Node<Pbft>, view_change: Signed<ViewChange>) {
     }
 }
 
-/// True if each certificate proves that its request has prepared in an earlier view.
+/// True if the message has only valid certificates of earlier views, and at most one for each
+/// sequence number. A new-view message copies it whole, so any padding could make that too large.
 fn is_valid_view_change(members: NodeSet, view_change: &ViewChange) -> bool {
+    let mut sequences = BTreeSet::new();
     view_change.prepared.iter().all(|certificate| {
         let PrePrepare(assignment) = &certificate.pre_prepare.value;
-        let primary = primary(members, assignment.view);
-        let prepares = certificate.prepares.iter();
-        let matching = prepares.filter(|it| it.by != primary && it.value.0 == *assignment);
-        let backups: NodeSet = matching.map(|prepare| prepare.by).collect();
         assignment.view < view_change.view
-            && certificate.pre_prepare.by == primary
-            && backups.len() + 1 >= quorum(members)
+            && sequences.insert(assignment.sequence)
+            && is_valid_certificate(members, certificate)
     })
+}
+
+/// True if the certificate has the pre-prepare of the primary, one matching prepare from each of at
+/// least 2*f* backups, and nothing else.
+fn is_valid_certificate(members: NodeSet, certificate: &Certificate) -> bool {
+    let PrePrepare(assignment) = &certificate.pre_prepare.value;
+    let primary = primary(members, assignment.view);
+    let prepares = &certificate.prepares;
+    let backups: NodeSet = prepares.iter().map(|it| it.by).collect();
+    let matches = |it: &Signed<Prepare>| it.by != primary && it.value.0 == *assignment;
+    certificate.pre_prepare.by == primary
+        && prepares.iter().all(matches)
+        && backups.len() == prepares.len()
+        && backups.len() + 1 >= quorum(members)
 }
 
 /// The new primary multicasts a new-view message once it has its own view-change message, and
@@ -777,7 +801,10 @@ fn join_view_change(node: &mut Node<Pbft>) {
 
 /// Starts or stops the timer that ends the view. In a view that has begun, the timer runs while the
 /// replica waits for a request. During a view change, it starts only once 2*f* + 1 replicas have
-/// asked for this view or a later one, so that no replica runs ahead alone.
+/// asked for this view, so that no replica runs ahead alone.
+///
+/// Not in the paper: a replica that asks for a later view counts among the 2*f* + 1. It no longer
+/// repeats its message for this view, so the others might otherwise never start their timers.
 ///
 /// Not in the paper: the primary runs the timer too. Nobody repeats a lost prepare or commit, so
 /// the primary may be one of the *f* + 1 replicas that need a view change to catch up.

@@ -22,6 +22,7 @@ mod membership;
 mod merkle;
 mod paxos_commit;
 mod pbft;
+mod pbft_paper;
 mod pbft_transfer;
 mod raft;
 mod raft_paper;
