@@ -353,8 +353,9 @@ impl<L: Library> Cluster<L> {
             world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
         }
         if types.contains("::asynchronous::Packet<") {
-            world = world.rests_on("one order of tasks, messages sorted by the age of their task, and clocks that only \
-                 the glue advances");
+            world = world
+                .rests_on("one order of tasks, whose messages leave sorted by the task's age")
+                .rests_on("clocks that only the glue advances");
         }
         if L::DIGESTS_INPUTS {
             world = world.rests_on("the digest of the inputs that were not ignored (audited)");

@@ -37,6 +37,7 @@
 //! forever, each change rewrites it, and a view change repeats all of it. So this file suits only
 //! short runs: once a new-view message is too large for the transport, no view can begin. No
 //! checkpoint holds the water marks back, so a faulty member can force that with its own requests.
+//! It can also fill the window of sequence numbers, and so get a correct primary deposed.
 //!
 //! # Three layers
 //!

@@ -78,7 +78,7 @@ fn proposal(cluster: Cluster<Witnesses>) -> LibraryWorld<Witnesses> {
 }
 
 #[test]
-fn one_liar_deceives_a_node_that_needs_only_one_witness() {
+fn one_byzantine_node_deceives_a_node_that_needs_only_one_witness() {
     let world = |witnesses| {
         let cluster = Cluster::new(3, Witnesses(witnesses));
         proposal(cluster.byzantine_any_of(NodeId(2), [vec![1], vec![2]]))

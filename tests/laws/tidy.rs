@@ -95,10 +95,16 @@ fn unit_tests_are_in_crates_that_run_them() {
         let mut manifests = path.ancestors().map(|folder| folder.join("Cargo.toml"));
         let manifest = manifests.find_map(|it| fs::read_to_string(it).ok());
         let manifest = manifest.expect("each source belongs to a package");
-        let library = manifest.split("\n\n").find(|it| it.starts_with("[lib]"));
+        let program = format!(
+            "path = {:?}",
+            path.file_name().unwrap_or_default().display().to_string()
+        );
+        let sections = || manifest.split("\n\n");
+        let binary = sections().find(|it| it.starts_with("[[bin]]") && it.contains(&program));
+        let target = binary.or_else(|| sections().find(|it| it.starts_with("[lib]")));
         assert!(
-            library.is_some_and(|it| !it.lines().any(|line| line.starts_with("test = false"))),
-            "the tests in {} never run: remove `test = false` from the crate's `[lib]`",
+            target.is_some_and(|it| !it.lines().any(|line| line.starts_with("test = false"))),
+            "the tests in {} never run: remove `test = false` from its target in Cargo.toml",
             path.display()
         );
     }
