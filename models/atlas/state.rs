@@ -131,6 +131,15 @@ impl<'a> Tree<'a> {
     }
 }
 
+/// True if the first field in `states` that begins with `name` is exactly `whole`.
+fn is_first_with_name(states: &[String], name: &str, whole: &str) -> bool {
+    let from_field = states
+        .iter()
+        .find_map(|state| state.get(state.find(name)?..));
+    let rest = from_field.and_then(|it| it.strip_prefix(whole));
+    rest.is_some_and(|rest| rest.starts_with("<p") || rest.starts_with("</div>"))
+}
+
 /// Tracks which fields of the nodes are *quiet* in one trace, so that the page can hide them. A
 /// field is quiet if its value never changes, and the field is either empty or present from the
 /// start.
@@ -169,7 +178,10 @@ impl<'a> Fields<'a> {
     /// Renders a node's state as a list of its parts, and marks the differences from `before`.
     /// Quiet fields, which never change in the trace, get the CSS class `q`, and within a line the
     /// element `small`. A `span` is a line of its own. Both are frequent, so their markup is short.
-    pub(crate) fn html(&self, node: &Value, before: &Value) -> String {
+    ///
+    /// A quiet field that one of the `first` states shows already is left empty, and the page's
+    /// script copies it from there. Without the script, quiet fields cannot be shown anyway.
+    pub(crate) fn html(&self, node: &Value, before: &Value, first: &[String]) -> String {
         let mut html = String::new();
         for part in PARTS.into_iter().filter(|part| node[part].is_string()) {
             let new = Tree::parse("", text(&node[part]));
@@ -181,7 +193,10 @@ impl<'a> Fields<'a> {
                 for (at, field) in new.children.iter().enumerate() {
                     let path = new.path(part, field);
                     let (value, _) = self.value(&path, field, old.counterpart(&new, at));
-                    html += &format!("<p{}><i>{}</i> {value}", class(&path), field.key);
+                    let name = format!("<p{}><i>{}</i>", class(&path), field.key);
+                    let whole = format!("{name} {value}");
+                    let is_known = self.is_quiet(&path) && is_first_with_name(first, &name, &whole);
+                    html += if is_known { &name } else { &whole };
                 }
             } else {
                 html += &format!("<p>{}", self.value(part, &new, Some(&old)).0);

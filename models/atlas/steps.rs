@@ -32,7 +32,10 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
         fields.add(&step["result"]["state"], false);
         fields.add(&step["correct"]["state"], false);
     }
-    let first: Vec<String> = nodes.iter().map(|node| fields.html(node, node)).collect();
+    let first: Vec<String> = nodes
+        .iter()
+        .map(|node| fields.html(node, node, &[]))
+        .collect();
     let mut rows = Vec::new();
     for (at, (id, step)) in steps.iter().enumerate() {
         let result = &step["result"];
@@ -45,12 +48,12 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
             .and_then(|place| nodes.get_mut(place))
             .filter(|_| result.is_object())
         {
-            row["state"] = fields.html(&result["state"], node).into();
+            row["state"] = fields.html(&result["state"], node, &first).into();
             *node = &result["state"];
         }
         if correct.is_object() {
             let state = (correct["state"] != result["state"])
-                .then(|| fields.html(&correct["state"], &result["state"]));
+                .then(|| fields.html(&correct["state"], &result["state"], &first));
             row["correct"] = json!({ "sends": sends(correct), "state": state });
         }
         let message = json!({ "to": step["node"], "message": step["input"] });

@@ -8,6 +8,11 @@ if (one("#query")) search();
 
 function stepper() {
   const steps = all(".step"), nodes = all(".node"), first = all(".node .state");
+  // A field that never changes has its value only in the first states, which keeps the page small.
+  const constants = all(".node p.q");
+  for (const field of all(".step p.q").filter(field => field.childNodes.length === 1)) {
+    field.replaceWith(constants.find(it => it.firstChild.isEqualNode(field.firstChild)).cloneNode(true));
+  }
   let at = -1;
   function show(to) {
     at = Math.max(-1, Math.min(to, steps.length - 1));
