@@ -32,7 +32,7 @@ const NODES: &str = "me members spares nodes nearby first placement quorums size
 const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept kept_max \
                      pieces_max snapshot_bytes clients_max pending_max drift_ms \
                      window_bytes_max election_doublings_max snapshot_resend_ms \
-                     interval window batch_requests_max page_bytes_max waiting_max \
+                     interval window batch_requests_max page_bytes_max waiting_max fetch_ms \
                      batch_max block_size radix retries_max bypassed_max \
                      neighbours_max helpers updates_max update_pings suspicion_periods \
                      max fan_bits bucket_max delivered_max handover_keys_max chunk_keys_max \
