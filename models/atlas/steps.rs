@@ -72,8 +72,13 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
             .collect();
         rows.push(row);
     }
-    // A note has three elements: the id of a step, the beginning of that step's text, and the
-    // remark. Comparing the text detects a note whose trace has changed.
+    add_notes(trace, notes, &mut rows)?;
+    Ok(json!({ "first": first, "rows": rows }))
+}
+
+/// Adds each note to its row. A note has three elements: the id of a step, the beginning of that
+/// step's text, and the remark. Comparing the text detects a note whose trace has changed.
+fn add_notes(trace: &Value, notes: &[Value], rows: &mut [Value]) -> Result<()> {
     for note in notes {
         let fits = |row: &&mut Value| {
             row["id"] == note[0] && text(&row["step"]["text"]).starts_with(text(&note[1]))
@@ -85,7 +90,7 @@ pub(crate) fn run(trace: &Value, notes: &[Value]) -> Result<Value> {
         })?;
         row["note"] = note[2].clone();
     }
-    Ok(json!({ "first": first, "rows": rows }))
+    Ok(())
 }
 
 /// The messages that a step sends. The copies of a broadcast are merged into one entry.
