@@ -663,7 +663,8 @@ fn send_view_change(node: &mut Node<Pbft>) {
 }
 
 fn on_view_change(node: &mut Node<Pbft>, view_change: Signed<ViewChange>) {
-    let (sender, view) = (view_change.by, view_change.value.view);
+    let sender = view_change.by;
+    let view = view_change.value.view;
     if node.durable.has_begun(view) {
         // Not in the paper: the sender has missed the new-view message, and gets a copy.
         if let Some(new_view) = node.durable.new_view.clone() {

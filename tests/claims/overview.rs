@@ -153,7 +153,8 @@ pub(super) fn properties(protocol: &Suite) -> String {
             |bug| matches!(bug.expected, Expected::Violates { property, .. } if property == name),
         );
         let bug = bug.map_or_else(String::new, |bug| {
-            let (folder, bug) = (protocol.name, bug.name());
+            let folder = protocol.name;
+            let bug = bug.name();
             format!("[`{bug}`](../../../tests/traces/{folder}/{bug}.txt)")
         });
         let kind = if is_progress { "progress" } else { "safety" };

@@ -72,7 +72,8 @@ fn describe(before: &Server, after: &Server) -> Option<String> {
     if let Some(entry) = applied(after).get(applied(before).len()) {
         return Some(format!("counts a majority, applies {}", command(entry)));
     }
-    let (old, new) = (&before.durable.log, &after.durable.log);
+    let old = &before.durable.log;
+    let new = &after.durable.log;
     let at = (0..new.len()).find(|at| old.get(*at) != new.get(*at))?;
     let entry = command(&new[at]);
     Some(match old.get(at) {

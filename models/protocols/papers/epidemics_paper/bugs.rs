@@ -76,7 +76,8 @@ impl Modification<Site> for Bug {
         state: &mut State<Site>,
         outputs: Vec<Output<Site>>,
     ) -> Vec<Output<Site>> {
-        let (database, hot) = (&mut state.durable, &mut state.volatile.hot);
+        let database = &mut state.durable;
+        let hot = &mut state.volatile.hot;
         if *self == Self::NoDeathCertificate {
             database.retain(|_, entry| entry.v.is_some());
             hot.retain(|key| database.contains_key(key));

@@ -38,7 +38,8 @@ impl Abstraction for Figure2 {
     type Machine = Member<Raft>;
 
     fn state(&self, state: &StateRef<'_, Member<Raft>>, view: &mut View<'_>) {
-        let (term, log) = (state.durable.current_term, &state.durable.log);
+        let term = state.durable.current_term;
+        let log = &state.durable.log;
         let (last_term, last) = state.durable.last();
         view.local("term", term);
         if let Some(candidate) = state.durable.voted_for {

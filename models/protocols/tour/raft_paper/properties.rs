@@ -55,7 +55,8 @@ fn election_safety(one: &Server, other: &Server) -> bool {
 }
 
 fn log_matching(one: &Server, other: &Server) -> bool {
-    let (one, other) = (&one.durable.log, &other.durable.log);
+    let one = &one.durable.log;
+    let other = &other.durable.log;
     let shared = one.len().min(other.len());
     (0..shared).all(|at| one[at].term != other[at].term || one[..=at] == other[..=at])
 }
