@@ -215,6 +215,8 @@ pub struct Report {
     pub violated: Vec<&'static str>,
     /// Every `sometimes` property that is false in all states. Empty if states were left out.
     pub unreached: Vec<&'static str>,
+    /// Every bound of the world, each as a clause: see [`AnyWorld::bounds`].
+    pub bounds: Vec<String>,
     /// The reductions and assumptions that the verdict depends on. Each entry for a reduction says
     /// how thoroughly its soundness was tested.
     pub premises: Vec<String>,
@@ -416,6 +418,22 @@ impl Check {
         let world = self.world();
         world.validate()?;
         let (report, _) = self.search(protocol, &world, Compared::All, settings, watch)?;
+        // A recovery from an early state may run into a violation of safety that the search would
+        // have reached a little later. If so, the search's own trace is the better one.
+        let counterexample = report.counterexample.as_ref();
+        if let Some(property) = counterexample.and_then(Counterexample::violated_in_recovery)
+            && !settings.keeps_going
+        {
+            let safety = world.only(&[property]);
+            let (direct, _) = self.search(protocol, &safety, Compared::Nothing, settings, watch)?;
+            if direct.counterexample.is_some() {
+                let properties = report.properties;
+                return Ok(Report {
+                    properties,
+                    ..direct
+                });
+            }
+        }
         Ok(report)
     }
 
@@ -431,6 +449,7 @@ impl Check {
         let mut options = self.options(settings.options);
         if self.expected == Expected::Unpinned {
             options.samples = options.samples.max(SAMPLES);
+            options.audits_properties = true;
         }
         if settings.keeps_going {
             options.stop = Stop::Never;
@@ -545,6 +564,7 @@ impl Check {
             refuted,
             violated: others.iter().map(|finding| finding.property).collect(),
             unreached: unreached.map(|finding| finding.property).collect(),
+            bounds: world.bounds(),
             premises: Vec::new(),
             trace,
             counterexample,
@@ -615,6 +635,23 @@ impl Check {
         }
         if self.expected != Expected::Unpinned {
             return uncovered(world, outcome);
+        }
+        let is_declared = |kind: &str| world.never.iter().any(|never| never.name() == kind);
+        let mut kinds = outcome.coverage.iter();
+        if let Some(count) = kinds.find(|it| it.times > 0 && is_declared(&it.kind)) {
+            return Some(format!(
+                "\"{}\" happened {} times, although `.never(..)` says that it does not",
+                count.kind, count.times
+            ));
+        }
+        let mut kinds = outcome.coverage.iter();
+        let forge = TransitionKind::FORGE.name();
+        if !is_declared(forge) && kinds.any(|it| it.times == 0 && it.kind == forge) {
+            return Some(
+                "no message of a Byzantine node ever changes a state: give the forger more to \
+                 send, or declare `.never(TransitionKind::FORGE)` if all are rightly ignored"
+                    .to_owned(),
+            );
         }
         let is_fault = |kind: &str| {
             [

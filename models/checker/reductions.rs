@@ -1,5 +1,6 @@
 //! The reductions, which make a search smaller, and the tests of their proof obligations.
 
+pub(crate) mod alike;
 pub mod fusion;
 pub(crate) mod images;
 pub mod obsolete;

@@ -39,6 +39,7 @@ pub(crate) mod transition_kind;
 
 // Wrappers that give a machine a bound, a clock or a seeded bug.
 pub mod bounded;
+mod extent;
 pub mod timed;
 pub mod variant;
 
@@ -48,6 +49,7 @@ pub(crate) mod choices;
 mod connections;
 pub(crate) mod network;
 pub mod recovery;
+pub(crate) mod rerun;
 pub mod state;
 pub(crate) mod transitions;
 mod validation;

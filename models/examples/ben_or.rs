@@ -150,7 +150,7 @@ fn world(name: &str, protocol: BenOr, bits: [bool; 2], rounds: u64) -> WorldOf<B
         .describe(&format!("{rounds} rounds on the bits {bits:?}"))
         .client_at(NodeId(0), [bits[0]])
         .client_at(NodeId(1), [bits[1]])
-        .timers_fire_if(move |state, ()| match state.durable {
+        .timers_fire_if(&format!("a node times out only up to round {rounds}"), move |state, ()| match state.durable {
             Status::Voting(vote) => vote.round <= rounds,
             Status::Idle | Status::Decided(_) => true,
         })

@@ -355,7 +355,7 @@ fn main() -> ExitCode {
     use Zyzzyva::{CertificateWins, LaterViewWins};
     World::of("zyzzyva", 4, LaterViewWins)
         .client_at(NodeId(1), ['a'])
-        .timers_fire_if(|_, _| false)
+        .timers_fire_if("timers fire only once faults end", |_, _| false)
         .tolerates(0..4, 1)
         .linearizable(|decided: &mut Option<char>, value| *decided.get_or_insert(value))
         .main_with([

@@ -119,6 +119,10 @@ pub struct Cluster<L: Library> {
     bounds: Bounds<L>,
     clients: Vec<(NodeSet, Vec<Opaque>)>,
     prefix: Vec<PrefixStep<L::Message, L::Timer>>,
+    /// The description of the prefix.
+    beginning: String,
+    /// The description of each call of [`Cluster::timers_fire_if`].
+    timer_bounds: Vec<String>,
     forgers: Vec<(NodeSet, Forge<L::Message>)>,
     notices_broken_connections: bool,
 }
@@ -139,6 +143,8 @@ impl<L: Library> Cluster<L> {
             },
             clients: Vec::new(),
             prefix: Vec::new(),
+            beginning: String::new(),
+            timer_bounds: Vec::new(),
             forgers: Vec::new(),
             notices_broken_connections: false,
         }
@@ -184,26 +190,28 @@ impl<L: Library> Cluster<L> {
     }
 
     /// As [`World::begins_after`], with patterns of the library's own messages and timers.
-    pub fn begins_after(mut self, steps: &[PrefixStep<L::Message, L::Timer>]) -> Self {
+    pub fn begins_after(mut self, words: &str, steps: &[PrefixStep<L::Message, L::Timer>]) -> Self {
+        words.clone_into(&mut self.beginning);
         self.prefix = steps.to_vec();
         self
     }
 
     /// Lets a timer fire only if `may_fire` is true of its node, that node's view and the timer.
     /// The limit does not apply while a `recovers` property is checked, but does apply to
-    /// `eventually` properties.
+    /// `eventually` properties. `words` states the limit as a clause, for the verdict.
     ///
     /// ```
     /// # use quorate_foreign::prelude::*;
     /// # fn bound<L: Library>(cluster: Cluster<L>) -> Cluster<L> {
-    /// // Only the timers of the first two nodes fire.
-    /// cluster.timers_fire_if(|node, _view, _timer| node < NodeId(2))
+    /// cluster.timers_fire_if("only n0 and n1 time out", |node, _view, _timer| node < NodeId(2))
     /// # }
     /// ```
     pub fn timers_fire_if(
         mut self,
+        words: &str,
         may_fire: impl Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync + 'static,
     ) -> Self {
+        self.timer_bounds.push(words.to_owned());
         self.bounds.conditions.push(Box::new(may_fire));
         self
     }
@@ -333,6 +341,7 @@ impl<L: Library> Cluster<L> {
             ))
             .recovery_machines(unbounded)
             .begins_after_wrapped(
+                &self.beginning,
                 &self.prefix,
                 |message| message.downcast(),
                 Timer::of_library,
@@ -347,7 +356,10 @@ impl<L: Library> Cluster<L> {
         for (contacts, calls) in self.clients {
             world = world.client_at(contacts, calls);
         }
-        world = with_bounds(world, &bounds);
+        for words in &self.timer_bounds {
+            world = world.bounded_by(words);
+        }
+        world = with_budgets(world, &bounds);
         let types = std::any::type_name::<(L::Call, L::Message, L::Timer, L::Durable, L::View)>();
         if types.contains("::ByDebug<") {
             world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
@@ -366,8 +378,8 @@ impl<L: Library> Cluster<L> {
     }
 }
 
-/// Enforces the budgets of timers, and names all limits on timers in the verdict.
-fn with_bounds<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
+/// Enforces the budgets of timers, and names them in the verdict.
+fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
     mut world: World<Hosted<L>, Observer<H, C>>,
     bounds: &Bounds<L>,
 ) -> World<Hosted<L>, Observer<H, C>> {
@@ -384,11 +396,8 @@ fn with_bounds<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
         let timers = timers.text();
         let name = format!("the budget of `{timers}` timers is used up").leak();
         world = world
-            .rests_on(&format!("a budget of {times} for `{timers}` timers"))
+            .bounded_by(&format!("`{timers}` timers have a budget of {times}"))
             .sometimes(observed(name), move |state| state.ghost.budgets[index] == 0);
-    }
-    if !bounds.conditions.is_empty() {
-        world = world.rests_on("the bound of `timers_fire_if`");
     }
     world
 }

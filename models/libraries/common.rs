@@ -52,7 +52,7 @@ pub fn elections<L: Library<Timer = Timer>>(glue: L, count: u32) -> Cluster<L> {
 /// Three Raft nodes, of which n0 campaigns once and gets these calls.
 pub fn led_by_n0<L: Library<Call = Call, Timer = Timer>>(glue: L, calls: &[Call]) -> Cluster<L> {
     elections(glue, 1)
-        .timers_fire_if(|id, _, _| id == N0)
+        .timers_fire_if("only n0 times out", |id, _, _| id == N0)
         .client_at(N0, calls.iter().copied())
 }
 

@@ -93,7 +93,7 @@ fn world(quorum: usize, is_restless: bool) -> WorldOf<Poll> {
     };
     World::of("poll", 3, poll)
         .client_at(NodeId(0), [()])
-        .timers_fire_if(|_, ()| false)
+        .timers_fire_if("no timer fires", |_, ()| false)
 }
 
 fn partial() -> Vec<Cut> {

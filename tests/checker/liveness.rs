@@ -121,7 +121,8 @@ fn constraint(action: &Action) -> Option<String> {
         | Action::Fire { .. }
         | Action::Restart { lost: 0, .. }
         | Action::Heal => Some(format!("{action:?}")),
-        Action::Restart { .. }
+        Action::Retry { .. }
+        | Action::Restart { .. }
         | Action::Crash(_)
         | Action::Cut(_)
         | Action::Forge(_)

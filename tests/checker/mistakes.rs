@@ -682,7 +682,7 @@ impl Modification<Member<Mistake>> for WaitsAnHour {
 #[test]
 fn a_bound_does_not_hide_the_delay_of_a_seeded_bug() {
     let buggy = broadcast(Mistake::None).with_bug(WaitsAnHour);
-    let bounded = buggy.timers_fire_if(|_, ()| true);
+    let bounded = buggy.timers_fire_if("all timers fire", |_, ()| true);
     assert!(bounded.machines().all(|it| it.delay(&()) == HOUR));
 }
 

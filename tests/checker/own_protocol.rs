@@ -160,7 +160,8 @@ fn a_field_that_only_grows_is_named_and_can_be_bounded() {
         growing_fields(&world(Echo::KeepsRequests)),
         ["volatile.requests"]
     );
-    let bounded = world(Echo::CountsRetries).timers_fire_if(|state, _| state.volatile.retries < 3);
+    let bounded = world(Echo::CountsRetries)
+        .timers_fire_if("three retries", |state, _| state.volatile.retries < 3);
     assert!(growing_fields(&bounded).is_empty());
     assert_eq!(check(bounded).unwrap().verdict, "EXHAUSTED");
 }
@@ -202,7 +203,7 @@ fn a_mistake_in_a_world_gets_one_sentence() {
             "never happens: add",
         ),
         (
-            of(2).timers_fire_if(|_, _| false),
+            of(2).timers_fire_if("no timer fires", |_, _| false),
             "ever changes a state: add a client",
         ),
         (of(2).tolerates(0..0, 1), "lets no node fail"),
@@ -254,7 +255,7 @@ fn a_mistake_in_a_world_gets_one_sentence() {
         ),
         (of(2).recovery_machines(Vec::new()), "one for each node"),
         (
-            of(2).begins_after(&[crash(NodeId(7))]),
+            of(2).begins_after("n7 crashes", &[crash(NodeId(7))]),
             "`crash(n7)`, matches no possible action",
         ),
         (
@@ -378,8 +379,9 @@ fn messages_without_a_name_are_one_kind_of_action() {
 
 #[test]
 fn stateright_does_not_call_a_bounded_world_exhausted() {
-    let bounded = world(Echo::CountsRetries)
-        .within(|world| world.running().all(|(_, node)| node.volatile.retries < 2));
+    let bounded = world(Echo::CountsRetries).within("nobody has retried twice", |world| {
+        world.running().all(|(_, node)| node.volatile.retries < 2)
+    });
     assert_eq!(check(bounded).unwrap().verdict, "BOUNDED");
 }
 

@@ -318,7 +318,9 @@ impl Plan {
         let most = self.messages_max;
         let world = self
             .bare(true)
-            .within(move |state| state.messages().count() <= most);
+            .within("few messages are in flight", move |state| {
+                state.messages().count() <= most
+            });
         let world = Self::with_invariants(world)
             .always("few messages", move |state| state.messages().count() < most);
         Self::with_recoveries(world, |state| state.messages().count() != 0)
@@ -329,7 +331,9 @@ impl Plan {
     pub(crate) fn monotone(&self) -> World<RandomMachine, Digest> {
         let world = self.bare(self.messages_max.is_multiple_of(2));
         let world = if self.messages_max == 5 {
-            world.within(|state| state.running().all(|(_, it)| it.volatile.value != 2))
+            world.within("no value is 2", |state| {
+                state.running().all(|(_, it)| it.volatile.value != 2)
+            })
         } else {
             world
         };

@@ -238,7 +238,7 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
         let is_promise =
             |sent: &Envelope<'_, Message>, _: &_| matches!(sent.message, Message::Promise(_));
         let world = paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, is_promise);
-        world.begins_after(&[deliver(N0, N2, pattern!(_))])
+        world.begins_after("n2 hears from n0", &[deliver(N0, N2, pattern!(_))])
     };
     assert!(audit(1, in_prefix).unwrap_err().contains("has an effect"));
     // The first states have no such message: only a walk finds one.

@@ -92,7 +92,9 @@ fn a_stored_trace_is_dropped_once_it_is_no_counterexample() {
     let [(_, text), _] = both_orders(&world(false).into());
     let mended = world(true).into();
     assert_eq!(follow(&mended, ONE_AT_MOST, &text), None);
-    let bounded = world(false).within(|state| holders(state) == 0).into();
+    let bounded = world(false)
+        .within("nobody holds the lock", |state| holders(state) == 0)
+        .into();
     assert_eq!(follow(&bounded, ONE_AT_MOST, &text), None);
     let (first_step, _) = text.split_once("\n 2  ").unwrap();
     for damaged in [first_step, "", "\n 1  "] {

@@ -146,7 +146,9 @@ fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
         (never, Obstacle::Property("never")),
         (conditional, Obstacle::Property("conditional")),
         (
-            world().within(|it| it.messages().count() < 100),
+            world().within("few messages are in flight", |it| {
+                it.messages().count() < 100
+            }),
             Obstacle::Boundary,
         ),
         (
@@ -165,7 +167,7 @@ fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
     );
 
     let reached = world().sometimes("reached", |state| state.messages().count() > 2);
-    let outcome = subsume(&reached.within(|state| state.running().count() > 0));
+    let outcome = subsume(&reached.within("a node runs", |state| state.running().count() > 0));
     assert!(outcome.subsumed.is_some() && outcome.verdict == Verdict::Exhausted);
 }
 

@@ -202,7 +202,9 @@ impl Plan {
             .client([0_u64, 1])
             .crashes(NodeSet::first(self.nodes), self.crashes)
             .cuts(Cut::all(self.nodes as u64), self.cuts)
-            .within(move |state| state.messages().count() <= most)
+            .within("few messages are in flight", move |state| {
+                state.messages().count() <= most
+            })
             .always(observed("no node emits itself"), |seen| {
                 seen.ghost.node.is_none() || seen.ghost.node != seen.ghost.favourite
             })
@@ -319,7 +321,9 @@ fn a_ghost_that_does_not_permute_its_nodes_is_refuted() {
         };
         World::new("unpermuted", vec![machine; 3], Unpermuted::default())
             .client([0_u64])
-            .within(|state| state.messages().count() <= 2)
+            .within("few messages are in flight", |state| {
+                state.messages().count() <= 2
+            })
             .symmetric(NodeSet::first(3))
     };
     // Worlds with more than two environments, so that some event was emitted.

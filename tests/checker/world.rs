@@ -245,7 +245,9 @@ fn an_honest_disk_keeps_its_writes_and_a_lying_one_may_not() {
 
 #[test]
 fn transitions_across_a_boundary_are_counted() {
-    let world = correct_counters().within(|state| state.messages().count() < 3);
+    let world = correct_counters().within("few messages are in flight", |state| {
+        state.messages().count() < 3
+    });
     let outcome = search(&world, Options::default(), &mut ignore_progress);
     assert!(matches!(outcome.verdict, Verdict::Bounded { cut_off, waiting: 0 } if 0 < cut_off));
 }
@@ -332,7 +334,7 @@ fn a_trace_is_a_shortest_one_and_the_same_in_every_run() {
 #[test]
 fn a_world_with_a_prefix_has_the_states_after_it() {
     fn after(prefix: &[PrefixStep<Message, Timer>]) -> World<TwoPhase, NoGhost> {
-        two_phase(2).begins_after(prefix)
+        two_phase(2).begins_after("the steps of the test", prefix)
     }
     let all = states(&two_phase(2)).0;
     assert_eq!(after(&[]).initial(), two_phase(2).initial());

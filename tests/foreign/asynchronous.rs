@@ -70,7 +70,7 @@ fn cluster(ticks: u32, task: Task) -> Cluster<Glue> {
     Cluster::new(2, Glue(task))
         .client_at(0..1, [()])
         .timer_budget(pattern!(Tick), ticks)
-        .timers_fire_if(|id, _, _| id != SERVER)
+        .timers_fire_if("only clients time out", |id, _, _| id != SERVER)
 }
 
 /// Requires that the node shows each of these numbers in some state, and never another.

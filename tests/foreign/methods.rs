@@ -197,7 +197,9 @@ fn faults_and_bounds_apply_as_in_any_world() {
     let crashing = || world().crashes(0..2, 1);
     assert!(states(crashing().disk(DiskModel::Lying)) > states(crashing()));
     assert!(states(world().cuts(Cut::all(2), 1)) > states(world()));
-    let bounded = world().within(|state| views(state).all(|(_, it)| it.is_none()));
+    let bounded = world().within("nobody has decided", |state| {
+        views(state).all(|(_, it)| it.is_none())
+    });
     assert!(bounded.report().unwrap().cut_off > 0);
     let two_proposers = || {
         let cluster = Cluster::new(2, Witnesses(2)).client([1, 1]);

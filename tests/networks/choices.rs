@@ -113,9 +113,12 @@ fn no_property_sees_a_node_that_has_yet_to_choose_how_it_starts() {
 fn a_prefix_names_its_outcomes() {
     let world = || World::of("dice", 1, Dice::Dependent);
     let throws = fire(N0, pattern!(()));
-    let error = world().begins_after(&[throws]).report().unwrap_err();
+    let error = world()
+        .begins_after("the dice are thrown", &[throws])
+        .report()
+        .unwrap_err();
     assert!(error.to_string().contains("add `.choosing(..)`"), "{error}");
-    let thrown = world().begins_after(&[throws.choosing(&[1, 0])]);
+    let thrown = world().begins_after("the dice are thrown", &[throws.choosing(&[1, 0])]);
     let number = thrown.view(&thrown.initial(), |it| {
         it.durable_states().map(|(_, it)| *it).sum::<usize>()
     });
@@ -123,7 +126,8 @@ fn a_prefix_names_its_outcomes() {
     let starts = [restart(N0).choosing(&[0]), restart(N1).choosing(&[1])];
     // Each node has received its own message or not.
     assert_eq!(
-        exhaust(&World::of("dice", 2, Dice::AtStart).begins_after(&starts)).unique,
+        exhaust(&World::of("dice", 2, Dice::AtStart).begins_after("the dice are thrown", &starts))
+            .unique,
         2 * 2
     );
 }

@@ -239,7 +239,7 @@ fn declarations_that_rely_on_repetition_are_refused() {
                 "drop_obsolete",
             ),
             (
-                world().fires_only_in_recovery(|()| true),
+                world().fires_only_in_recovery("all timers", |()| true),
                 "fires_only_in_recovery",
             ),
             (world().link_capacity(0), "link_capacity"),

@@ -32,6 +32,7 @@ impl AnyWorld {
             report.verdict,
             report.unique
         );
+        println!("bounds: {}", report.bounds.join("; "));
         if !report.premises.is_empty() {
             println!("rests on: {}", report.premises.join("; "));
         }

@@ -45,16 +45,16 @@ impl Check {
             states_max: Some(states_max.div_ceil(10)),
             stop: Stop::AtUnexpectedViolation,
             without_trace: true,
+            audits_properties: true,
             ..Options::default()
         };
-        // Drop the properties: they are slow to evaluate, and only the steps are tested here.
-        let steps_alone = world.clone().only(&[]);
-        search_with(
-            &steps_alone,
-            options,
-            &Workers::default(),
-            &mut ignore_progress,
-        )?;
+        // Properties are slow to evaluate, and matter here only for the audit of symmetry.
+        let audited = if world.is_symmetric() {
+            world.clone().without_progress()
+        } else {
+            world.clone().only(&[])
+        };
+        search_with(&audited, options, &Workers::default(), &mut ignore_progress)?;
         let subsumes = matches!(self.expected, Expected::Holds(Size::Subsumed(_)));
         premises(&world, budget, subsumes)
     }
@@ -68,11 +68,9 @@ pub(super) fn premises(
 ) -> Result<Vec<String>, CheckError> {
     let mut premises = guarded(|| audit_reductions(world, budget))??;
     premises.extend(world.describe_network());
-    let mut unchecked = |is_used: bool, what: &str| {
-        premises.extend(is_used.then(|| format!("{what} (not audited)")));
-    };
-    unchecked(world.is_fused(), "fused steps");
-    unchecked(world.defers_timers(), "timers that fire only in recoveries");
+    if world.is_fused() {
+        premises.push("fused steps (not audited)".to_owned());
+    }
     let delivers = |it: &Property| matches!(it.kind, Kind::Recovers { .. }) && it.plan.delivers;
     if subsumes && world.properties().iter().any(delivers) {
         premises.push(
@@ -93,15 +91,6 @@ pub(super) fn premises(
             "in a fair run, an outcome of `choose` that changes nothing is not repeated forever"
                 .to_owned(),
         );
-    }
-    if world.bounds_timers {
-        premises.push("the bound of `timers_fire_if`".to_owned());
-    }
-    if !world.prefix.is_empty() {
-        premises.push(format!("a fixed beginning of {} steps", world.prefix.len()));
-    }
-    if let Some(assumption) = &world.assumption {
-        premises.push(format!("the assumption that {}", assumption.words));
     }
     if let Some(reason) = world.broken_assumption() {
         premises.push(format!("no proved specification, since {reason}"));

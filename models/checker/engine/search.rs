@@ -111,7 +111,7 @@ impl<'w> Search<'w> {
             rank: 0,
             partition: None,
             symmetry,
-            evaluator: Evaluator::new(world, options.exact),
+            evaluator: Evaluator::new(world, &options),
             table: Arc::default(),
             exact: options.exact.then(Default::default),
             within: Cache::default(),

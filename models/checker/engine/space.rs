@@ -41,8 +41,8 @@ use smallvec::SmallVec;
 use super::storage::interned::{Interned, Lists};
 use super::storage::memo::{Memo, WordMap};
 use super::storage::numbers::{
-    ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, StateVector, VectorParts,
-    hash_all, low, mix, short, widen,
+    ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, RETRY, StateVector,
+    VectorParts, hash_all, low, mix, short, widen,
 };
 use interner::{
     Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, Steps,
@@ -164,7 +164,8 @@ pub(crate) struct EnvironmentEntry {
     pub(crate) adversary: Adversary,
     has_failed: bool,
     is_excluded: bool,
-    /// The calls that are possible next: the client, and the number of the call.
+    /// The calls that are possible next: the client, plus [`RETRY`] for a retry, and the number
+    /// of the call.
     pub(crate) calls: Box<[(u32, u32)]>,
     /// A hash of everything in this environment that decides which steps nodes can take: `calls`,
     /// whether crashes and cuts remain in the budget, and the current cut.
@@ -429,7 +430,11 @@ impl<'w> Space<'w> {
             let call = self.call_number(client, *at);
             Some((u32::try_from(client).ok()?, call))
         });
-        let calls: Box<[_]> = numbered.collect();
+        let retries = clients.iter().enumerate().filter_map(|(client, at)| {
+            let call = self.call_number(client, at.retrying()?);
+            Some((short(client) + RETRY, call))
+        });
+        let calls: Box<[_]> = numbered.chain(retries).collect();
         let Adversary {
             crashes,
             cuts,
@@ -891,6 +896,11 @@ impl<'w> Space<'w> {
     /// The number of the call of `probe`, which a recovery makes after it has reached its goal.
     pub(crate) fn probe_number(&self, probe: &Probe) -> u32 {
         self.rules.scripts.iter().sum::<u32>() + short(probe.call)
+    }
+
+    /// The number of the call with this index in a [rerun](crate::world::rerun).
+    pub(crate) fn rerun_number(&self, call: usize) -> u32 {
+        self.rules.scripts.iter().sum::<u32>() + short(self.interner.world.probes.len() + call)
     }
 
     /// The clients after a node crashed.

@@ -111,7 +111,7 @@ impl Weights {
 
     fn weight(&self, action: &Action) -> u64 {
         let kind = match action {
-            Action::Call { .. } => 0,
+            Action::Call { .. } | Action::Retry { .. } => 0,
             Action::Deliver(_) => 1,
             Action::Fire { .. } => 2,
             Action::Crash(_) => 3,

@@ -185,6 +185,10 @@ impl<'a> Images<'a> {
                 client: *client,
                 node: permutation.node(*node),
             },
+            Action::Retry { client, node } => Action::Retry {
+                client: *client,
+                node: permutation.node(*node),
+            },
             Action::Deliver(envelope) => Action::Deliver(self.envelope(envelope)),
             Action::Fire { node, timer } => Action::Fire {
                 node: permutation.node(*node),

@@ -17,11 +17,12 @@ use crate::engine::{Options, ignore_progress, search};
 use crate::error::ObligationError;
 use crate::oracles::brute_force::{successors, visit};
 use crate::oracles::random_walk::WALK;
+use crate::reductions::alike;
 use crate::reductions::images::{Images, class, swaps};
 pub use crate::reductions::permutation::Permutation;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::property::{Kind, Property};
+use crate::world::property::Kind;
 use crate::world::state::WorldState;
 
 /// The number of cases in which each proof obligation was checked.
@@ -150,24 +151,7 @@ fn commutes(
         done.permuted += 1;
     }
     for property in world.properties() {
-        // For a `recovers` property, compare its goal, its `when` condition, and the second goal
-        // that `then_reaches` sets.
-        let values = |case: &Property, state: &WorldState| {
-            let second_goal = case.plan.probe.as_ref().and_then(|it| it.until.as_ref());
-            [Some(&case.condition), case.plan.when.as_ref(), second_goal]
-                .map(|condition| condition.map(|it| it.holds(&state.parts())))
-        };
-        let has_equal_image = |case: &Property| {
-            let expected = values(case, state);
-            let counterparts = property.images_of(case, images.permutation);
-            counterparts.iter().any(|it| values(it, &image) == expected)
-        };
-        if !property.recoveries().iter().all(has_equal_image) {
-            return Err(format!(
-                "{:?} has one value in {state:?} and another in its image",
-                property.name
-            ));
-        }
+        alike::compare(images, property, state, &image)?;
         done.evaluated += 1;
     }
     if world.is_within_boundary(state) != world.is_within_boundary(&image) {

@@ -4,6 +4,7 @@ use quorate_machine::NodeId;
 
 use crate::world::AnyWorld;
 use crate::world::action::Action;
+use crate::world::input::NodeInput;
 use crate::world::node::Effect;
 use crate::world::state::{AnyEnvelope, Failure, FailureKind, WorldState};
 use crate::world::value::Shared;
@@ -17,6 +18,12 @@ pub(crate) fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) 
         && let Some(call) = world.call(*client, *at)
     {
         return format!("client {client} calls {node}: {call:?}") + &action.choosing_clause();
+    }
+    if let Action::Retry { .. } = action.plain()
+        && let Some((_, NodeInput::Call(call))) = world.input(last, action)
+    {
+        let sentence = action.plain().sentence(&[]);
+        return format!("{sentence}: {call:?}") + &action.choosing_clause();
     }
     if let Action::Restart { node, .. } = action.plain()
         && last.environment.adversary.unstarted > 0

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::report::narration::sentence_in;
 use crate::world::action::Action;
 pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
+use crate::world::input::NodeInput;
 use crate::world::node::{Effect, FailureKind};
 use crate::world::state::{AnyEnvelope, WorldState};
 use crate::world::value::AnyValue;
@@ -142,12 +143,13 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
 
 fn instruction(world: &AnyWorld, last: &WorldState, action: &Action) -> Instruction {
     match action {
-        Action::Call { client, node } => {
-            let at = last.environment.clients.get(*client);
-            let call = at.and_then(|at| world.call(*client, *at));
+        Action::Call { node, .. } | Action::Retry { node, .. } => {
+            let Some((_, NodeInput::Call(call))) = world.input(last, action) else {
+                unreachable!("the action makes a call of the script");
+            };
             Instruction::Input {
                 node: place(*node),
-                input: LocalInput::Call(call.expect("a call of the script").encode()),
+                input: LocalInput::Call(call.encode()),
             }
         }
         Action::Deliver(sent) | Action::Forge(sent) => deliver(sent),

@@ -110,7 +110,7 @@ impl Step {
         step.text = sentence_in(world, last, action);
         step.node = action.node().map(|node| node.0);
         step.kind = match action.plain() {
-            Action::Call { client, .. } => {
+            Action::Call { client, .. } | Action::Retry { client, .. } => {
                 step.client = Some(*client);
                 StepKind::Call
             }

@@ -14,8 +14,8 @@
 //! | computing the step again gives the same result | sampled steps, [`REPEATS`] times each; rechecked steps, once |
 //! | swapping symmetric nodes swaps the result | sampled steps |
 //!
-//! The expensive tests run only on *sampled* steps: the first steps of a search, up to a budget,
-//! and after them one step in [`STRIDE`]. Other steps may be *rechecked*, which is a cheaper test.
+//! The expensive tests run only on *sampled* steps. The samples are spread over the whole
+//! search: first every step, then every second, and so on, down to one in [`STRIDE`]. Other steps may be *rechecked*, which is a cheaper test.
 //! With the full budget of [`SAMPLES`], every step that is not sampled is rechecked; with a tenth
 //! of that budget, every tenth step is. The steps that `recovers` properties simulate are not
 //! inspected.
@@ -45,10 +45,11 @@ use crate::world::value::{AnyValue, Shared, fingerprint};
 const REPEATS: usize = 20;
 /// The full sampling budget: the number of steps at the start of a search that are all sampled.
 pub(crate) const SAMPLES: usize = 5_000;
-/// Once the budget is used up, one step in this many is sampled.
+/// However long a search is, at least one step in this many is sampled.
 const STRIDE: usize = 1024;
 
-/// Chooses the first items of a sequence, and after them one in [`STRIDE`].
+/// Chooses the `first` items of a sequence, every second of the next as many, and so on. The number
+/// of samples thus grows with the logarithm of the length.
 #[derive(Clone, Copy)]
 struct Sampler {
     first: usize,
@@ -58,7 +59,11 @@ struct Sampler {
 impl Sampler {
     fn takes_next(&mut self) -> bool {
         self.seen += 1;
-        self.seen <= self.first || self.seen.is_multiple_of(STRIDE)
+        let stride = match self.first {
+            0 => STRIDE,
+            first => self.seen.div_ceil(first).min(STRIDE),
+        };
+        self.seen.is_multiple_of(stride)
     }
 
     /// True if the latest item, although not sampled, is to be rechecked.

@@ -17,6 +17,13 @@ pub enum Action {
         /// The node that the client calls.
         node: NodeId,
     },
+    /// A client makes a call again that was refused. It does so at most once for each call.
+    Retry {
+        /// The index of the client.
+        client: usize,
+        /// The node that the client calls this time.
+        node: NodeId,
+    },
     /// A message is delivered. On the default network the message remains in flight, so it can be
     /// delivered again.
     Deliver(Shared<AnyEnvelope>),
@@ -96,6 +103,7 @@ impl Action {
     pub(crate) fn node(&self) -> Option<NodeId> {
         match self {
             Self::Call { node, .. }
+            | Self::Retry { node, .. }
             | Self::Fire { node, .. }
             | Self::Restart { node, .. }
             | Self::Crash(node) => Some(*node),
@@ -273,6 +281,7 @@ impl Action {
     pub fn sentence(&self, cuts: &[Cut]) -> String {
         match self {
             Self::Call { client, node } => format!("client {client} calls {node}"),
+            Self::Retry { client, node } => format!("client {client} retries at {node}"),
             Self::Deliver(sent) => {
                 format!(
                     "{} receives from {}: {:?}",

@@ -22,6 +22,9 @@ use crate::world::variant::{Modification, Variant};
 /// Limits that make a machine finite. Within the limits, the bounded machine has the same states
 /// and transitions as the original.
 pub trait Bound<M: Machine>: Debug + Send + Sync + 'static {
+    /// States the limits as a clause for the verdict, such as "terms end at 3".
+    fn describe(&self) -> String;
+
     /// True if firing `timer` in `state` would exceed the bounds. The timer then stays set, and its
     /// handler does not run.
     fn is_beyond(&self, state: &State<M>, timer: &M::Timer) -> bool;
@@ -35,19 +38,27 @@ pub trait Bound<M: Machine>: Debug + Send + Sync + 'static {
 }
 
 /// A [`Bound`] made from a function that returns true if a timer may fire.
-pub(crate) struct TimerBound<F>(pub(crate) F);
+#[derive(Clone)]
+pub(crate) struct TimerBound<F> {
+    pub(crate) words: String,
+    pub(crate) may_fire: F,
+}
 
 impl<F> Debug for TimerBound<F> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("bounded timers")
+        f.write_str(&self.words)
     }
 }
 
 impl<M: Machine, F: Fn(&State<M>, &M::Timer) -> bool + Send + Sync + 'static> Bound<M>
     for TimerBound<F>
 {
+    fn describe(&self) -> String {
+        self.words.clone()
+    }
+
     fn is_beyond(&self, state: &State<M>, timer: &M::Timer) -> bool {
-        !self.0(state, timer)
+        !(self.may_fire)(state, timer)
     }
 }
 
@@ -93,6 +104,10 @@ impl<M: Machine> Variant<M> {
     ///
     /// // The durable state is the term, which each election timeout raises.
     /// impl<M: Machine<Durable = u64>> Bound<M> for HighestTerm {
+    ///     fn describe(&self) -> String {
+    ///         format!("terms end at {}", self.0)
+    ///     }
+    ///
     ///     fn is_beyond(&self, state: &State<M>, _timer: &M::Timer) -> bool {
     ///         state.durable >= self.0
     ///     }
@@ -104,7 +119,7 @@ impl<M: Machine> Variant<M> {
     /// ```
     #[must_use]
     pub fn within(self, bound: impl Bound<M>) -> Self {
-        self.bounded(Bounded(bound))
+        self.bounded(&bound.describe(), Bounded(bound))
     }
 }
 

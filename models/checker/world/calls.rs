@@ -17,6 +17,7 @@ use crate::world::World;
 use crate::world::action::Cut;
 use crate::world::ghost::Ghost;
 use crate::world::property::Within;
+use crate::world::rerun::NEW_CALL;
 use crate::world::scope::{observed, of_clients};
 use crate::world::state::nobody_waits;
 use crate::world::symbolic::Symbolic;
@@ -38,10 +39,6 @@ pub const LINEARIZABLE: &str = "linearizable";
 pub const TOLERATES: &str = "every call returns though nodes stay down";
 /// The name of the property that [`World::serves_despite`] adds.
 pub const SERVES_WHILE_CUT: &str = "serves while a cut lasts";
-
-/// The id of the call that [`World::serves_despite`] makes. It is far above the ids of scripted
-/// calls, which count from 1.
-const NEW_CALL: CallId = 1_000_000;
 
 /// The default time within which calls must return once faults end.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -321,8 +318,12 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
             .recovers(of_clients(RETURNS), bound, nobody_waits)
     }
 
-    /// Requires that calls return within a minute even while any `count` of `nodes` are permanently
-    /// down. If all nodes that a client may call are down, the client makes no further calls.
+    /// Requires that calls are served within a minute even while any `count` of `nodes` are
+    /// permanently down. A client whose contacts are all down makes no further calls.
+    ///
+    /// A call that meets the failure may be given up. So afterwards a new client makes all scripted
+    /// calls again, in order, and retries each until it gets a real reply. If your calls cannot be
+    /// made twice, state the goal yourself with [`World::recovers_with`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -344,10 +345,16 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
             PATIENCE,
             |world| nobody_waits(world.clients),
             |recovery| {
-                recovery
+                let mut recovery = recovery
                     .despite(count, nodes)
                     .without_history()
-                    .without_messages()
+                    .without_messages();
+                recovery.plan.rerun = Some(Arc::new(|event| {
+                    let event = event.typed();
+                    let is_new = G::finished(event).is_some_and(|id| id > NEW_CALL);
+                    is_new.then(|| G::is_reply(event))
+                }));
+                recovery
             },
         )
     }

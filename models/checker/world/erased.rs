@@ -9,11 +9,12 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_machine::{Machine, NodeId, NodeSet};
 
+use crate::reductions::permutation::Permutation;
 use crate::reductions::signature::Permute;
 #[cfg(doc)]
 use crate::world::World;
 use crate::world::bounded::Unbounded;
-use crate::world::builder::bounds::Assumption;
+use crate::world::builder::bounds::{Assumption, LateTimers};
 use crate::world::builder::faults::Faults;
 use crate::world::builder::reductions::{Obsolete, Steps};
 use crate::world::encoded::EncodedMachine;
@@ -46,23 +47,36 @@ pub struct AnyWorld {
     pub(crate) ghost: AnyGhost,
     pub(crate) properties: Vec<Property>,
     pub(crate) boundary: Option<Condition>,
+    pub(super) boundary_words: Option<String>,
     pub(crate) obsolete: Option<Obsolete>,
     pub(crate) steps: Steps,
-    pub(super) late: Option<Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>>,
+    pub(super) late: Option<LateTimers>,
     /// The sets of interchangeable nodes: see [`World::symmetric`].
     pub(crate) symmetric: Vec<NodeSet>,
     pub(crate) permute: Option<Arc<dyn Permute>>,
     pub(crate) never: Vec<TransitionKind>,
     /// The steps that precede the initial state: see [`World::begins_after`].
     pub(crate) prefix: Vec<AnyStep>,
+    /// The description of the prefix.
+    pub(crate) beginning: String,
     pub(crate) assumption: Option<Assumption>,
     pub(crate) memo: Memo,
     /// The extra calls that recoveries make after reaching their goals, to test that the cluster
     /// still answers: see [`Recovery::then_serves`].
     pub(crate) probes: Vec<AnyValue>,
+    /// The scripted calls with new ids, for a [rerun](crate::world::rerun).
+    pub(crate) reruns: Vec<AnyValue>,
+    /// The names of the properties about failures of nodes, such as [`NO_PANIC`].
+    pub(super) about_failures: Vec<&'static str>,
+    /// The names of [`World::only_within_bounds`].
+    pub(super) only_within_bounds: Vec<&'static str>,
+    /// In the copy in which recoveries run, the safety properties that they must keep.
+    pub(crate) kept_in_recoveries: Vec<Property>,
     pub(super) recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
     /// The copy of this world in which recoveries run, built on first use.
     recovering: OnceLock<Box<Self>>,
+    /// The permutations under which properties are audited, computed on first use.
+    pub(crate) audited: OnceLock<Vec<Permutation>>,
     /// True if this world is the copy in which recoveries run.
     pub(crate) is_recovering: bool,
     /// The [`Specification`](crate::world::calls::Specification), if there is one.
@@ -74,8 +88,8 @@ pub struct AnyWorld {
     /// disk. Skipping the tests is safe, because such a world passes only with a counterexample,
     /// which is verified by replaying it.
     pub(crate) expects_violation: bool,
-    /// True if [`World::timers_fire_if`] has been called.
-    pub(crate) bounds_timers: bool,
+    /// The bounds that [`World::bounded_by`] has added.
+    pub(super) declared_bounds: Vec<String>,
     /// Set by the first step that makes a random choice. All copies of a world share the flag.
     pub(super) has_chosen: Arc<AtomicBool>,
     /// The premises that [`World::rests_on`] has added.
@@ -105,18 +119,25 @@ impl Clone for AnyWorld {
             permute: self.permute.clone(),
             never: self.never.clone(),
             prefix: self.prefix.clone(),
+            beginning: self.beginning.clone(),
+            boundary_words: self.boundary_words.clone(),
             assumption: self.assumption.clone(),
             probes: self.probes.clone(),
+            reruns: self.reruns.clone(),
+            about_failures: self.about_failures.clone(),
+            only_within_bounds: self.only_within_bounds.clone(),
+            kept_in_recoveries: self.kept_in_recoveries.clone(),
             recovery_machines: self.recovery_machines.clone(),
             is_recovering: self.is_recovering,
             specification: self.specification.clone(),
             tie: self.tie.clone(),
             expects_violation: self.expects_violation,
-            bounds_timers: self.bounds_timers,
+            declared_bounds: self.declared_bounds.clone(),
             has_chosen: Arc::clone(&self.has_chosen),
             premises: self.premises.clone(),
             mistakes: self.mistakes.clone(),
             recovering: OnceLock::new(),
+            audited: OnceLock::new(),
             memo: Memo::default(),
         }
     }
@@ -135,6 +156,8 @@ impl AnyWorld {
             ghost,
             properties: Vec::new(),
             boundary: None,
+            boundary_words: None,
+            beginning: String::new(),
             obsolete: None,
             steps: Steps::Single,
             late: None,
@@ -144,16 +167,21 @@ impl AnyWorld {
             prefix: Vec::new(),
             assumption: None,
             probes: Vec::new(),
+            reruns: Vec::new(),
+            about_failures: Vec::new(),
+            only_within_bounds: Vec::new(),
+            kept_in_recoveries: Vec::new(),
             recovery_machines: None,
             is_recovering: false,
             specification: None,
             tie: None,
             expects_violation: false,
-            bounds_timers: false,
+            declared_bounds: Vec::new(),
             has_chosen: Arc::default(),
             premises: Vec::new(),
             mistakes: Vec::new(),
             recovering: OnceLock::new(),
+            audited: OnceLock::new(),
             memo: Memo::default(),
         };
         world.forbid_failure(NO_PANIC, |kind| matches!(kind, FailureKind::Panic(_)));
@@ -168,12 +196,14 @@ impl AnyWorld {
             failure.is_none_or(|failure| !is_it(&failure.kind))
         };
         let condition = Condition::Of(Scope::Observed, Arc::new(condition));
+        self.about_failures.push(name);
         self.add_property(name, Kind::Always, condition);
     }
 
     /// Clears the caches that were derived from this world, before the world is changed.
     pub(super) fn changing(&mut self) -> &mut Self {
         self.recovering.take();
+        self.audited.take();
         self.memo = Memo::default();
         self
     }
@@ -194,10 +224,32 @@ impl AnyWorld {
                 prefix: Vec::new(),
                 obsolete: None,
                 assumption: None,
+                kept_in_recoveries: self.safety_in_recoveries(),
                 is_recovering: true,
                 ..self.clone()
             })
         })
+    }
+
+    /// The safety properties that recoveries must keep. There are none if the search itself takes
+    /// every step that a recovery could take.
+    fn safety_in_recoveries(&self) -> Vec<Property> {
+        if !self.withholds_steps() {
+            return Vec::new();
+        }
+        let mut kept = self.properties.clone();
+        kept.retain(|property| {
+            property.kind == Kind::Always
+                && !self.about_failures.contains(&property.name)
+                && !self.only_within_bounds.contains(&property.name)
+        });
+        // A recovery may leave the world's assumption, and nothing is promised beyond it.
+        if let Some(assumption) = &self.assumption {
+            for property in &mut kept {
+                property.condition = property.condition.assuming(Arc::clone(&assumption.holds));
+            }
+        }
+        kept
     }
 
     /// Computes every step anew, instead of caching steps by their hashes, so that a hash collision

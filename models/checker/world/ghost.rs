@@ -37,8 +37,9 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The id of the call that `event` answers, if it answers one.
     fn finished(event: &M::Event) -> Option<CallId>;
 
-    /// True if `event` refuses a call. In a [recovery](crate::world::recovery), the run that checks
-    /// progress once faults end, the client then retries the call.
+    /// True if `event` refuses a call. In the search, the client then either retries the call,
+    /// once, or goes on to its next call. In a [recovery](crate::world::recovery), the run that
+    /// checks progress once faults end, the client retries until the call is accepted.
     fn is_refusal(event: &M::Event) -> bool {
         let _ = event;
         false

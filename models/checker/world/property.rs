@@ -17,9 +17,10 @@ use quorate_machine::{Machine, NodeSet};
 use crate::reductions::permutation::Permutation;
 use crate::rules::watchdog::{Code, Running};
 use crate::world::action::Cut;
-use crate::world::ghost::Ghost;
+use crate::world::ghost::{AnyGhost, Ghost};
 use crate::world::input::AnyEnvelope;
 use crate::world::node::{AnyNode, NodeState};
+use crate::world::rerun::Answers;
 use crate::world::state::{Client, Observed, Parts, Snapshot};
 use crate::world::value::{AnyValue, fingerprint};
 
@@ -157,6 +158,36 @@ impl Condition {
             }
             Self::Of(_, condition) => condition(parts),
         }
+    }
+
+    /// Evaluates the condition in a state of a recovery, which does not keep the messages that were
+    /// sent. A condition that needs those messages cannot be judged there, and counts as true.
+    pub(crate) fn holds_in_recovery(&self, parts: &Parts<'_>) -> bool {
+        let holds = self.holds(parts);
+        // Further messages would only add pairs, so a conflict between disks is a real one.
+        let is_unknown = parts.were_messages_read() && !matches!(self, Self::OneValue(_));
+        holds || is_unknown
+    }
+
+    /// True if the condition reads nothing but the nodes.
+    pub(crate) fn is_of_nodes(&self) -> bool {
+        matches!(self, Self::Of(Scope::Nodes, _) | Self::OneValue(_))
+    }
+
+    /// This condition, but true wherever the ghost does not satisfy `assumption`.
+    pub(crate) fn assuming(
+        &self,
+        assumption: Arc<dyn Fn(&AnyGhost) -> bool + Send + Sync>,
+    ) -> Self {
+        let condition = self.clone();
+        let scope = match self {
+            Self::Clients(_) | Self::Of(Scope::Observed, _) => Scope::Observed,
+            Self::OneValue(_) | Self::Of(..) => Scope::Whole,
+        };
+        let assumed = move |parts: &Parts<'_>| {
+            !assumption(&parts.environment.ghost) || condition.holds(parts)
+        };
+        Self::Of(scope, Arc::new(assumed))
     }
 
     pub(crate) fn any_of(conditions: Vec<Self>) -> Self {
@@ -308,6 +339,8 @@ pub(crate) struct Plan {
     pub(crate) probe: Option<Probe>,
     /// The new calls after the first, which [`Property::into_cases`] turns into cases of their own.
     pub(crate) further_probes: Vec<Probe>,
+    /// Set if the recovery ends with a [rerun](crate::world::rerun) of the scripted calls.
+    pub(crate) rerun: Option<Answers>,
     /// A misuse of the builder, which the validation of the world reports.
     pub(crate) mistake: Option<&'static str>,
     pub(crate) has_history: bool,
@@ -325,12 +358,20 @@ impl Default for Plan {
             steadiness: None,
             probe: None,
             further_probes: Vec::new(),
+            rerun: None,
             mistake: None,
             has_history: true,
             has_calls: true,
             delivers: true,
             restarts: false,
         }
+    }
+}
+
+impl Plan {
+    /// True if the recovery updates the ghost, for its goal or for the safety properties `kept`.
+    pub(crate) fn tracks_history(&self, kept: &[Property]) -> bool {
+        self.has_history || !kept.iter().all(|it| it.condition.is_of_nodes())
     }
 }
 
@@ -575,7 +616,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     }
 
     /// Declares that the goal does not read the ghost. The ghost is then not updated during the
-    /// recovery, which is much cheaper.
+    /// recovery, which is much cheaper, unless a safety property must be judged along it.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

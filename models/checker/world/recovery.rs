@@ -32,6 +32,12 @@
 //! afterwards. [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) runs the same
 //! schedule while a cut lasts: the messages that the cut blocks are lost.
 //!
+//! A recovery takes steps that the search may withhold, such as those of a timer that is held back.
+//! So every safety property is judged after each step of a recovery, too, and a violation makes the
+//! recovery fail. There are three limits. A property that reads the messages in flight is skipped.
+//! Only properties of the nodes alone are judged during a new call, which the ghost does not see.
+//! And [`World::only_within_bounds`](crate::world::World::only_within_bounds) exempts a property.
+//!
 //! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
 //! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's
 //! `eventually` would quantify over all schedules, but it misses cycles, and paths that join a
@@ -52,6 +58,7 @@ use crate::world::action::Action;
 use crate::world::input::NodeInput;
 use crate::world::node::Status;
 use crate::world::property::{Condition, Kind, Plan, Probe, Property, Steadiness, Within};
+use crate::world::rerun::Rerun;
 use crate::world::state::{AnyEnvelope, Client, WorldState};
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
@@ -201,8 +208,10 @@ pub(crate) struct Recorded {
     omitted: usize,
     /// The reason why the schedule is given up.
     end: String,
-    /// The panic or the violated local invariant that ends the schedule, if one does.
+    /// The panic, or the violation of safety, that ends the schedule, if one does.
     pub(crate) failure: Option<String>,
+    /// The safety property that the schedule violates, if it violates one.
+    pub(crate) violated: Option<&'static str>,
     /// The file, line and column of that panic.
     #[serde(skip)]
     pub(crate) panic_location: Option<String>,
@@ -239,10 +248,15 @@ pub(crate) fn record(
         down: start.failed.iter().map(|node| node.0).collect(),
         cut: start.case.plan.cut.as_ref().map(ToString::to_string),
         end: schedule.log?.pop()?,
-        failure: failed.map(failure),
+        failure: failed.map(failure).or(schedule.violated.map(violation)),
+        violated: schedule.violated,
         panic_location: failed.and_then(|it| it.location.clone()),
         ..schedule.recorded
     })
+}
+
+fn violation(property: &str) -> String {
+    format!("{property:?} is violated")
 }
 
 /// The time after which a timer fires in a recovery.
@@ -350,6 +364,11 @@ struct Schedule<'a> {
     /// The new call that must be served after the goal is reached. `None` until that phase begins.
     probe: Option<&'a Probe>,
     is_served: bool,
+    /// The client that makes the scripted calls again. `None` until that phase begins.
+    rerun: Option<Rerun>,
+    has_history: bool,
+    /// The safety property that a step has violated.
+    violated: Option<&'static str>,
     attempts: Attempts,
     log: Option<Vec<String>>,
     /// The steps as data. Filled only if `log` is `Some`.
@@ -383,6 +402,9 @@ impl<'a> Schedule<'a> {
             in_flight: in_flight.into(),
             probe: None,
             is_served: false,
+            rerun: None,
+            has_history: plan.tracks_history(&world.recovering().kept_in_recoveries),
+            violated: None,
             attempts: Attempts::default(),
             log,
             recorded: Recorded::default(),
@@ -419,23 +441,24 @@ impl<'a> Schedule<'a> {
         if !self.run(limit, self.plan.steadiness.as_ref(), Self::is_at_goal) {
             return false;
         }
+        if self.plan.rerun.is_some() {
+            self.rerun = Some(Rerun::default());
+            self.restart_timers();
+            return self.run(limit, None, |at| {
+                let calls = at.world.reruns.len();
+                at.rerun
+                    .is_some_and(|it| it.is_done(calls, at.running_contacts()))
+            });
+        }
         let Some(probe) = &self.plan.probe else {
             return true;
         };
         self.probe = Some(probe);
-        self.due.clear();
-        for (id, node) in (0..).map(NodeId).zip(self.state.nodes.clone()) {
-            self.set(id, &node.timers());
-        }
+        self.restart_timers();
         let call = &self.world.probes[probe.call];
         for node in probe.contacts.intersection(self.state.running().collect()) {
             if !self.is_served {
-                self.note(|| format!("a new client calls {node}: {call:?}"));
-                if self.log.is_some() {
-                    self.recorded
-                        .push(|| Step::probe(self.world, &self.state, node, call));
-                }
-                self.step(node, &NodeInput::Call(call));
+                self.new_call(node, call);
                 if !self.settle() {
                     return false;
                 }
@@ -445,6 +468,44 @@ impl<'a> Schedule<'a> {
             let until = probe.until.as_ref();
             at.is_served || until.is_some_and(|until| until.holds(&at.state.parts()))
         })
+    }
+
+    fn restart_timers(&mut self) {
+        self.due.clear();
+        for (id, node) in (0..).map(NodeId).zip(self.state.nodes.clone()) {
+            self.set(id, &node.timers());
+        }
+    }
+
+    /// Makes a call that belongs to no script.
+    fn new_call(&mut self, node: NodeId, call: &AnyValue) {
+        self.note(|| format!("a new client calls {node}: {call:?}"));
+        if self.log.is_some() {
+            self.recorded
+                .push(|| Step::probe(self.world, &self.state, node, call));
+        }
+        self.step(node, &NodeInput::Call(call));
+    }
+
+    fn running_contacts(&self) -> NodeSet {
+        self.world
+            .all_contacts()
+            .intersection(self.state.running().collect())
+    }
+
+    fn has_failed(&self) -> bool {
+        self.state.environment.failure.is_some() || self.violated.is_some()
+    }
+
+    /// Judges the present state by the safety properties.
+    fn judge(&mut self) {
+        let sees_ghost = self.probe.is_none() && self.rerun.is_none();
+        let parts = self.state.parts();
+        let mut kept = self.world.kept_in_recoveries.iter();
+        let violated = kept.find(|Property { condition, .. }| {
+            (sees_ghost || condition.is_of_nodes()) && !condition.holds_in_recovery(&parts)
+        });
+        self.violated = violated.map(|property| property.name);
     }
 
     /// Runs until the goal is reached. False if that takes more than `limit`.
@@ -574,7 +635,7 @@ impl<'a> Schedule<'a> {
         }
         if let Action::Call { client, node } = action {
             let environment = &mut self.state.environment;
-            if self.plan.has_history {
+            if self.has_history {
                 world.on_call(environment, *client, *node);
             } else {
                 world.wait(&mut environment.clients, *client, *node);
@@ -587,15 +648,21 @@ impl<'a> Schedule<'a> {
     /// was sent before.
     fn step(&mut self, id: NodeId, input: &NodeInput<'_>) {
         let effect = self.world.effect_of(&self.state, id, input, &[]);
-        let Some(effect) = effect.filter(|_| self.state.environment.failure.is_none()) else {
+        let Some(effect) = effect.filter(|_| !self.has_failed()) else {
             return;
         };
         for event in &effect.events {
             self.note(|| format!("    {id} emits {event:?}"));
+            if let Some((rerun, answers)) = self.rerun.as_mut().zip(self.plan.rerun.as_ref()) {
+                if let Some(is_reply) = answers(event) {
+                    rerun.on_answer(is_reply);
+                }
+                continue;
+            }
             let environment = &mut self.state.environment;
             match self.probe {
                 Some(probe) => self.is_served |= (probe.serves)(event),
-                None if self.plan.has_history => {
+                None if self.has_history => {
                     self.world
                         .observe(environment, id, std::slice::from_ref(event), None);
                 }
@@ -603,8 +670,12 @@ impl<'a> Schedule<'a> {
             }
         }
         self.state.environment.failure.clone_from(&effect.failure);
-        self.state.nodes[usize::try_from(id.0).expect("a node of this world")] =
-            effect.after.clone();
+        let node = &mut self.state.nodes[usize::try_from(id.0).expect("a node of this world")];
+        let changes = *node != effect.after || !effect.events.is_empty();
+        node.clone_from(&effect.after);
+        if changes && !self.has_failed() {
+            self.judge();
+        }
         let cut = self.plan.cut.as_ref();
         let passes = |to| !cut.is_some_and(|cut| cut.blocks(id, to));
         for sent in effect.sent.iter().filter(|envelope| passes(envelope.to)) {
@@ -620,34 +691,49 @@ impl<'a> Schedule<'a> {
     fn fingerprint(&self) -> u64 {
         let due = self.due.iter();
         let due = due.map(|due| (due.when.saturating_sub(self.now), due.node, &due.timer));
-        fingerprint(&(&self.state, due.collect::<Vec<_>>(), self.refused()))
+        fingerprint(&(
+            &self.state,
+            due.collect::<Vec<_>>(),
+            self.refused(),
+            self.rerun,
+        ))
     }
 
     /// Delivers messages and lets clients call until nothing is left to do. Returns false if that
     /// does not end, or if a node fails.
     fn settle(&mut self) -> bool {
         for _ in 0..DELIVERIES_MAX {
-            if self.state.environment.failure.is_some() {
+            if self.has_failed() {
                 break;
             }
             let delivery = self.in_flight.pop_front().map(Action::Deliver);
-            match delivery.or_else(|| self.next_call()) {
-                Some(action) => self.act(&action),
-                None => return true,
+            if let Some(action) = delivery.or_else(|| self.next_call()) {
+                self.act(&action);
+            } else if self.call_again().is_none() {
+                return true;
             }
         }
-        let failed = self.state.environment.failure.clone();
+        let failed = self.state.environment.failure.as_deref().map(failure);
+        let failed = failed.or(self.violated.map(violation));
         self.note(|| match failed {
-            Some(failed) => format!("The run ends, because {}.", failure(&failed)),
+            Some(failed) => format!("The run ends, because {failed}."),
             None => "Messages cause each other without end.".to_owned(),
         });
-
         false
+    }
+
+    /// Makes the next call of the rerun, if one is due.
+    fn call_again(&mut self) -> Option<()> {
+        let contacts = self.running_contacts();
+        let calls = &self.world.reruns;
+        let (call, node) = self.rerun.as_mut()?.call(calls.len(), contacts)?;
+        self.new_call(node, &calls[call]);
+        Some(())
     }
 
     /// The next call of the first idle client that has a running contact.
     fn next_call(&mut self) -> Option<Action> {
-        if !self.plan.has_calls || self.probe.is_some() {
+        if !self.plan.has_calls || self.probe.is_some() || self.rerun.is_some() {
             return None;
         }
         let running: NodeSet = self.state.running().collect();
@@ -677,6 +763,7 @@ impl<'a> Schedule<'a> {
         self.now = when;
         self.fired += 1;
         self.attempts.on_timer(&self.state.environment.clients);
+        self.rerun.iter_mut().for_each(Rerun::on_timer);
         self.act(&Action::Fire { node, timer });
         true
     }

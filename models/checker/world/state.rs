@@ -30,14 +30,43 @@ pub struct Client {
     pub next: u32,
     /// The node whose answer the client is waiting for, if any.
     pub waiting: Option<NodeId>,
+    pub(crate) attempt: Attempt,
+}
+
+/// Whether a client has been refused. In the search, a client may retry a refused call once, or go
+/// on to its next call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Attempt {
+    First,
+    /// The call before `next` was refused, and may be retried.
+    Refused,
+    /// The call `next` is being retried.
+    Second,
 }
 
 impl Client {
+    /// A client that has made no call yet.
+    pub const IDLE: Self = Self {
+        next: 0,
+        waiting: None,
+        attempt: Attempt::First,
+    };
+
+    /// The client after it has decided to retry its refused call. `None` if it has no such call.
+    pub(crate) fn retrying(self) -> Option<Self> {
+        (self.attempt == Attempt::Refused).then(|| Self {
+            next: self.next - 1,
+            waiting: None,
+            attempt: Attempt::Second,
+        })
+    }
+
     /// If the client is waiting for `node`, moves on to its next call: no answer will come, and the
     /// outcome of the call is unknown.
     pub(crate) fn on_crash(&mut self, node: NodeId) {
         if self.waiting.take_if(|waiting| *waiting == node).is_some() {
             self.next += 1;
+            self.attempt = Attempt::First;
         }
     }
 }

@@ -16,7 +16,9 @@ use crate::world::choices::each_effect;
 use crate::world::input::NodeInput;
 use crate::world::memo::{At, End};
 use crate::world::node::{Detail, Effect, Status};
-use crate::world::state::{Adversary, AnyEnvelope, Client, Environment, Failure, WorldState};
+use crate::world::state::{
+    Adversary, AnyEnvelope, Attempt, Client, Environment, Failure, WorldState,
+};
 use crate::world::value::{AnyValue, Shared};
 use crate::world::{AnyWorld, IsObsolete};
 
@@ -112,15 +114,11 @@ impl AnyWorld {
                 machine.unbooted()
             }
         });
-        let idle = Client {
-            next: 0,
-            waiting: None,
-        };
         WorldState {
             nodes: nodes.collect(),
             network: Shared::new(Vec::new()),
             environment: Environment {
-                clients: self.scripts.iter().map(|_| idle).collect(),
+                clients: self.scripts.iter().map(|_| Client::IDLE).collect(),
                 ghost: self.ghost.clone(),
                 adversary: Adversary {
                     crashes: self.faults.crashes,
@@ -155,6 +153,12 @@ impl AnyWorld {
         match action {
             Action::Choosing { action, outcomes } => self.take(last, action, outcomes),
             Action::Call { client, node } => self.make_call(last, *client, *node, outcomes),
+            Action::Retry { client, node } => {
+                let mut last = last.clone();
+                let at = last.environment.clients.get_mut(*client)?;
+                *at = at.retrying()?;
+                self.make_call(&last, *client, *node, outcomes)
+            }
             Action::Deliver(first) if self.faults.network.has_queues() => {
                 self.dequeue(last, first, outcomes)
             }
@@ -216,6 +220,9 @@ impl AnyWorld {
     /// id.
     pub(crate) fn wait(&self, clients: &mut [Client], client: usize, node: NodeId) {
         let call = self.call(client, clients[client]);
+        if clients[client].attempt == Attempt::Refused {
+            clients[client].attempt = Attempt::First;
+        }
         if call.is_some_and(|call| self.ghost.call_id(call).is_some()) {
             clients[client].waiting = Some(node);
         } else {
@@ -382,9 +389,16 @@ impl AnyWorld {
             let is_it = call.and_then(|call| self.ghost.call_id(call)) == Some(call_id);
             if client.waiting == Some(node) && is_it {
                 client.waiting = None;
-                // When progress is checked, a refused call is retried, so the client stays at that
-                // call.
-                client.next += u32::from(!(self.is_recovering && self.ghost.is_refusal(event)));
+                let is_refused = self.ghost.is_refusal(event);
+                // In a recovery, a refused call is always retried, so the client stays at that call.
+                client.next += u32::from(!(self.is_recovering && is_refused));
+                let may_retry =
+                    is_refused && !self.is_recovering && client.attempt == Attempt::First;
+                client.attempt = if may_retry {
+                    Attempt::Refused
+                } else {
+                    Attempt::First
+                };
             }
         }
     }
@@ -431,6 +445,10 @@ impl AnyWorld {
             Action::Call { client, node } => {
                 let call = self.call(*client, *last.environment.clients.get(*client)?)?;
                 (*node, NodeInput::Call(call))
+            }
+            Action::Retry { client, node } => {
+                let at = last.environment.clients.get(*client)?.retrying()?;
+                (*node, NodeInput::Call(self.call(*client, at)?))
             }
             Action::Deliver(envelope) | Action::Forge(envelope) => {
                 (envelope.to, NodeInput::Message(envelope))
@@ -505,11 +523,16 @@ impl AnyWorld {
             return unstarted.for_each(|node| visit(Action::Restart { node, lost: 0 }));
         }
         for (client, at) in environment.clients.iter().enumerate() {
-            if at.waiting.is_some() || self.call(client, *at).is_none() {
-                continue;
+            let contacts = self.contacts_of(client).intersection(running);
+            if at.waiting.is_none() && self.call(client, *at).is_some() {
+                contacts
+                    .iter()
+                    .for_each(|node| visit(Action::Call { client, node }));
             }
-            for node in self.contacts_of(client).intersection(running) {
-                visit(Action::Call { client, node });
+            if at.retrying().is_some() {
+                contacts
+                    .iter()
+                    .for_each(|node| visit(Action::Retry { client, node }));
             }
         }
         let cut = environment.adversary.cut;

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
 
+use crate::world::extent::announce;
+
 /// A modification of a machine, given as hooks around its handlers. By default, each hook changes
 /// nothing.
 pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
@@ -87,7 +89,8 @@ pub struct Variant<M: Machine> {
 #[derive(Clone)]
 enum Layer<M: Machine> {
     Bug(Arc<dyn Modification<M>>),
-    Bound(Arc<dyn Modification<M>>),
+    /// A bound, with its description.
+    Bound(Arc<dyn Modification<M>>, Arc<str>),
 }
 
 thread_local! {
@@ -124,10 +127,12 @@ impl<M: Machine> Variant<M> {
     }
 
     /// Adds a bound as the outermost layer. Unlike a bug, a bound stays in force when a trace
-    /// compares the buggy machine with the correct machine.
+    /// compares the buggy machine with the correct machine. `words` says, as a clause for the
+    /// verdict, which inputs the bound withholds or what it puts on the disk.
     #[must_use]
-    pub fn bounded(mut self, bound: impl Modification<M>) -> Self {
-        self.layers.push(Layer::Bound(Arc::new(bound)));
+    pub fn bounded(mut self, words: &str, bound: impl Modification<M>) -> Self {
+        self.layers
+            .push(Layer::Bound(Arc::new(bound), words.into()));
         self
     }
 
@@ -149,7 +154,7 @@ impl<M: Machine> Variant<M> {
         let is_correct = CORRECT.get();
         let layers = self.layers.iter().filter_map(|layer| match layer {
             Layer::Bug(_) if is_correct => None,
-            Layer::Bug(change) | Layer::Bound(change) => Some(&**change),
+            Layer::Bug(change) | Layer::Bound(change, _) => Some(&**change),
         });
         layers.collect()
     }
@@ -158,7 +163,7 @@ impl<M: Machine> Variant<M> {
     fn own_invariant(&self, state: &State<M>) -> Option<bool> {
         self.layers.iter().rev().find_map(|layer| match layer {
             Layer::Bug(change) => Some(change.holds(&self.correct, state).unwrap_or(true)),
-            Layer::Bound(change) => change.holds(&self.correct, state),
+            Layer::Bound(change, _) => change.holds(&self.correct, state),
         })
     }
 
@@ -253,6 +258,11 @@ impl<M: Machine> Machine for Variant<M> {
     type Volatile = M::Volatile;
 
     fn boot(&self, durable: &mut M::Durable, out: &mut Outbox<Self>) -> M::Volatile {
+        for layer in &self.layers {
+            if let Layer::Bound(_, words) = layer {
+                announce(words);
+            }
+        }
         let mut outbox = out.nested();
         let volatile = start(&self.correct, &self.active(), durable, &mut outbox);
         pass(outbox, out);
@@ -310,7 +320,7 @@ fn unwrapped<M: Machine>(state: &State<Variant<M>>) -> State<M> {
 
 impl<M: Machine> Layer<M> {
     fn change(&self) -> &Arc<dyn Modification<M>> {
-        let (Self::Bug(change) | Self::Bound(change)) = self;
+        let (Self::Bug(change) | Self::Bound(change, _)) = self;
         change
     }
 }

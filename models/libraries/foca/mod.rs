@@ -122,7 +122,7 @@ pub fn checks() -> Suite {
         Check::holds(|| {
             let cluster = cluster(3, 3, Config::simple(), 2)
                 .timer_budget(pattern!(Submitted(Timer::SendIndirectProbe { .. }, _)), 1)
-                .timers_fire_if(|id, _, _| id == NodeId(0));
+                .timers_fire_if("only n0 probes", |id, _, _| id == NodeId(0));
             suspecting("suspicion", cluster)
                 .describe("Three members; n0 probes twice, and once indirectly.")
         }),

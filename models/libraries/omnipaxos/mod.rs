@@ -48,7 +48,7 @@ fn ballots(count: u32) -> Cluster<Glue> {
 
 fn calls_at_n0(calls: &[Call]) -> Cluster<Glue> {
     ballots(1)
-        .timers_fire_if(|id, _, _| id == N0)
+        .timers_fire_if("only n0 times out", |id, _, _| id == N0)
         .client_at(N0, calls.iter().copied())
 }
 
@@ -80,7 +80,7 @@ pub fn checks() -> Suite {
         Check::holds(|| {
             safety(
                 "two-ballots",
-                ballots(2).client([Write(1)]).begins_after(SETTLED_LEADER),
+                ballots(2).client([Write(1)]).begins_after("n0 leads", SETTLED_LEADER),
                 0,
             )
             .with_two_leaders()
@@ -134,7 +134,7 @@ pub fn checks() -> Suite {
         Check::violates(AGREEMENT, || {
             safety(
                 "two-writes",
-                calls_at_n0(&[Write(1), Write(2)]).begins_after(SETTLED_LEADER),
+                calls_at_n0(&[Write(1), Write(2)]).begins_after("n0 leads", SETTLED_LEADER),
                 1,
             )
             .describe("Found: n0 leads and writes twice.")

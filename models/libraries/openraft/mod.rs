@@ -41,14 +41,14 @@ fn world(name: &str, cluster: Cluster<Glue>) -> LogWorld<Glue> {
 }
 
 fn write_after_election() -> Cluster<Glue> {
-    led_by_n0(CORRECT, &[Write(1)]).begins_after(&settled_leader())
+    led_by_n0(CORRECT, &[Write(1)]).begins_after("n0 leads", &settled_leader())
 }
 
 /// After n0 has been elected, n1 campaigns and is asked to write, and n0 is asked to read.
 fn deposed_reader(glue: Glue) -> Cluster<Glue> {
     elections(glue, 2)
-        .begins_after(&settled_leader())
-        .timers_fire_if(|id, view, _| id == if view.committed.is_empty() { N0 } else { N1 })
+        .begins_after("n0 leads", &settled_leader())
+        .timers_fire_if("n0 campaigns before the first commit, and n1 after it", |id, view, _| id == if view.committed.is_empty() { N0 } else { N1 })
         .client_at(N1, [Write(1)])
         .client_at(N0, [Read(1)])
 }

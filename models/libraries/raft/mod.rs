@@ -66,7 +66,7 @@ fn reads_across_terms(
     prefix: &[PrefixStep<Message, Timer>],
     scripts: &[&[Call]],
 ) -> LogWorld<Raft> {
-    let mut cluster = two_elections().begins_after(prefix);
+    let mut cluster = two_elections().begins_after("the first election is over", prefix);
     for calls in scripts {
         cluster = cluster.client(calls.iter().copied());
     }

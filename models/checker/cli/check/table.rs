@@ -137,6 +137,9 @@ pub(super) fn print_row(report: &Report, coverage: bool) {
     if let Some(reason) = &report.no_subsumption {
         print_wrapped("      no subsumption: ", reason);
     }
+    if report.refuted.is_none() {
+        print_wrapped("      bounds: ", &report.bounds.join("; "));
+    }
     if !report.premises.is_empty() {
         print_wrapped("      rests on: ", &report.premises.join("; "));
     }

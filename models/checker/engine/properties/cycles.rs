@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use crate::engine::space::Space;
 use crate::engine::storage::numbers::{
-    ActionId, Fingerprint, Input, NONE, StateVector, low, short,
+    ActionId, Fingerprint, Input, NONE, RETRY, StateVector, low, short,
 };
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::successors::Successors;
@@ -86,7 +86,10 @@ fn action(space: &Space<'_>, environment: u32, step: u32, next: &StateVector) ->
         Input::Boot(lost) => ActionId::Restart(place, lost),
         Input::Call(call) => {
             let caller = environment.calls.iter().find(|(_, next)| *next == call);
-            ActionId::Call(caller.expect("a client makes the call").0)
+            match caller.expect("a client makes the call").0 {
+                RETRY.. => ActionId::Fault,
+                client => ActionId::Call(client),
+            }
         }
     }
 }

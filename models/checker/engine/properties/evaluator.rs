@@ -10,6 +10,7 @@
 //! a `recovers` property from one state.
 
 use super::recovery::{Recoveries, Recovering, Start};
+use crate::engine::outcome::Options;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
 use crate::engine::storage::interned::Interned;
@@ -17,6 +18,10 @@ use crate::engine::storage::memo::Cache;
 use crate::engine::storage::numbers::{
     ENVELOPE, NODE, NONE, StateVector, VectorParts, bits, hash_all, low, mix, short,
 };
+use crate::error::Rule;
+use crate::reductions::alike;
+use crate::reductions::images::Images;
+use crate::rules::guard::raise;
 use crate::world::AnyWorld;
 use crate::world::property::{Condition, Kind, Pairs, Property, Scope};
 use crate::world::value::{AnyValue, fingerprint};
@@ -51,6 +56,8 @@ pub(crate) struct Evaluator<'w> {
     recovering: Option<Recovering<'w>>,
     /// Recoveries that are yet to be looked up.
     pending: Vec<Pending>,
+    /// The images in which properties are evaluated too, if their symmetry is audited.
+    images: Vec<Images<'w>>,
 }
 
 /// A recovery that delivers the messages in flight, and whose cache lookup is deferred until the
@@ -64,12 +71,19 @@ struct Pending {
 }
 
 impl<'w> Evaluator<'w> {
-    /// Creates an evaluator of all properties of `world`. If `exact`, no evaluation is skipped
-    /// because of a matching hash, except for recoveries.
-    pub(crate) fn new(world: &'w AnyWorld, exact: bool) -> Self {
+    /// Creates an evaluator of all properties of `world`. In an exact search, no evaluation is
+    /// skipped because of a matching hash, except for recoveries.
+    pub(crate) fn new(world: &'w AnyWorld, options: &Options) -> Self {
+        let exact = options.exact;
+        let audited = if options.audits_properties {
+            world.audited_permutations()
+        } else {
+            &[]
+        };
         let mut new = Self {
             properties: world.properties(),
             open: u64::MAX,
+            images: Images::all(world, audited),
             ..Self::default()
         };
         for (place, property) in world.properties().iter().enumerate() {
@@ -78,7 +92,7 @@ impl<'w> Evaluator<'w> {
                 (Kind::Eventually, _) => {}
                 (Kind::Recovers { within }, _) => {
                     for case in property.recoveries() {
-                        let recoveries = Recoveries::new(within, case, world.len());
+                        let recoveries = Recoveries::new(within, case, world);
                         new.recoveries.push((place, recoveries));
                     }
                 }
@@ -155,6 +169,11 @@ impl<'w> Evaluator<'w> {
         let core = &vector[..=space.node_count];
         let mut found = space.decides(core[space.node_count]) & self.of_environment & self.open;
         let mut asked = self.of_state;
+        let mut audited = 0;
+        let environment = mix(mix(0, 1), core[space.node_count].into());
+        if !self.images.is_empty() && self.classes.is_new(environment) {
+            audited |= self.of_environment;
+        }
         for (place, sets) in &mut self.of_pairs {
             asked |= u64::from(sets.is_new(space, vector)) << *place;
         }
@@ -189,9 +208,18 @@ impl<'w> Evaluator<'w> {
                 }
                 self.cores.insert(hash, sorting.unwrap_or(NONE))
             });
+            if is_new && !self.images.is_empty() {
+                audited |= self
+                    .recoveries
+                    .iter()
+                    .fold(0, |set, (place, _)| set | 1 << place);
+            }
             found |= self.recover(space, symmetry, (at, vector), sorting, is_new);
         }
         asked &= self.open;
+        if !self.images.is_empty() {
+            self.audit(space, vector, (asked | audited) & self.open);
+        }
         if asked != 0 {
             // A view sorts its messages, which is wasted if the properties read only the nodes.
             let parts = space.view(if asked & !self.of_nodes == 0 {
@@ -212,6 +240,27 @@ impl<'w> Evaluator<'w> {
             }
         }
         found
+    }
+
+    /// Raises an error if one of the `asked` properties has another value in an image of the state.
+    #[cold]
+    fn audit(&mut self, space: &Space<'_>, vector: &StateVector, asked: u64) {
+        if asked == 0 {
+            return;
+        }
+        let state = space.view(vector).to_state();
+        for images in &mut self.images {
+            let image = images.state(&state);
+            for place in bits(asked) {
+                if let Err(evidence) =
+                    alike::compare(images, &self.properties[place], &state, &image)
+                {
+                    raise(
+                        Rule::Symmetric.broken(format!("the nodes are not symmetric: {evidence}")),
+                    );
+                }
+            }
+        }
     }
 
     /// Returns the open recovery properties that fail from this state. On unordered networks,

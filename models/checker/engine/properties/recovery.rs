@@ -31,8 +31,9 @@ use crate::engine::storage::numbers::{
     select, short,
 };
 use crate::world::AnyWorld;
-use crate::world::property::{Condition, Plan, Probe, Property, Steadiness, Within};
+use crate::world::property::{Condition, Plan, Probe, Property, Scope, Steadiness, Within};
 use crate::world::recovery::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
+use crate::world::rerun::Rerun;
 use crate::world::state::{Client, Parts};
 
 /// The state space in which recoveries run. It is separate from the searched space, because
@@ -248,6 +249,8 @@ enum History {
     Environment(u32),
     /// Only whether the probe has succeeded.
     Probe { is_served: bool },
+    /// Only the progress of the client that makes the scripted calls again.
+    Rerun(Rerun),
 }
 
 impl History {
@@ -256,13 +259,46 @@ impl History {
         match self {
             Self::Clients(number) | Self::Environment(number) => pair(0, number),
             Self::Probe { is_served } => pair(1, is_served.into()),
+            Self::Rerun(rerun) => pair(2, rerun.word()),
         }
+    }
+
+    /// True once the goal has been reached, and a new client has taken over.
+    fn is_of_new_client(self) -> bool {
+        matches!(self, Self::Probe { .. } | Self::Rerun(_))
+    }
+}
+
+/// The safety properties that a recovery must keep, by the part of the state that they read.
+#[derive(Default)]
+struct Safety<'w> {
+    of_nodes: Vec<&'w Condition>,
+    of_history: Vec<&'w Condition>,
+    of_both: Vec<&'w Condition>,
+    /// The hashes of the parts that are known to keep their properties.
+    safe: Cache,
+}
+
+impl<'w> Safety<'w> {
+    fn new(kept: &'w [Property]) -> Option<Box<Self>> {
+        let mut safety = Self::default();
+        for Property { condition, .. } in kept {
+            let group = match condition {
+                _ if condition.is_of_nodes() => &mut safety.of_nodes,
+                Condition::Clients(_) | Condition::Of(Scope::Observed, _) => &mut safety.of_history,
+                Condition::OneValue(_) | Condition::Of(..) => &mut safety.of_both,
+            };
+            group.push(condition);
+        }
+        (!kept.is_empty()).then(|| Box::new(safety))
     }
 }
 
 /// The state of a recovery in progress.
 struct Schedule<'w> {
     plan: &'w Plan,
+    has_history: bool,
+    safety: Option<Box<Safety<'w>>>,
     /// The cut that stays in effect throughout the recovery, if any.
     barrier: Option<Barrier>,
     nodes: Vec<u32>,
@@ -295,11 +331,14 @@ struct DueTimer {
 const WAITING: History = History::Probe { is_served: false };
 
 impl<'w> Recoveries<'w> {
-    pub(crate) fn new(limit: Within, property: &'w Property, node_count: usize) -> Self {
+    pub(crate) fn new(limit: Within, property: &'w Property, world: &'w AnyWorld) -> Self {
+        let kept = &world.recovering().kept_in_recoveries;
         let cut = property.plan.cut.as_ref();
         let schedule = Schedule {
             plan: &property.plan,
-            barrier: cut.map(|cut| Barrier::new(cut, node_count)),
+            barrier: cut.map(|cut| Barrier::new(cut, world.len())),
+            has_history: property.plan.tracks_history(kept),
+            safety: Safety::new(kept),
             nodes: Vec::new(),
             history: WAITING,
             in_flight: Vec::new(),
@@ -414,7 +453,7 @@ impl<'w> Recoveries<'w> {
             return None;
         }
         let environment = recovering.import(start, ENVIRONMENT, environment);
-        let history = if plan.has_history {
+        let history = if self.schedule.has_history {
             environment
         } else {
             recovering.space.clients_of(environment)
@@ -535,7 +574,7 @@ impl<'w> Recoveries<'w> {
             }
             self.path.push((spent, hash));
             if refused.is_empty() && self.is_reached(space, state) {
-                if matches!(self.schedule.history, History::Probe { .. }) {
+                if self.schedule.history.is_of_new_client() {
                     break spent;
                 }
                 if let Some(steadiness) = &self.plan().steadiness {
@@ -551,6 +590,9 @@ impl<'w> Recoveries<'w> {
                 if let Some(probe) = &self.plan().probe
                     && !self.serves(space, probe)
                 {
+                    return false;
+                }
+                if self.plan().rerun.is_some() && !self.reruns(space) {
                     return false;
                 }
                 break spent;
@@ -611,6 +653,15 @@ impl<'w> Recoveries<'w> {
         })
     }
 
+    /// Makes the scripted calls again. Returns true if each gets a reply within the limit.
+    fn reruns(&mut self, space: &mut Space<'_>) -> bool {
+        self.schedule.history = History::Rerun(Rerun::default());
+        self.remembering(self.schedule.hash(), |this| {
+            this.schedule.begin(space, NodeSet::first(space.node_count));
+            this.follow(space)
+        })
+    }
+
     /// Makes the probe's call at each of its contacts in turn. Returns true if the call succeeds
     /// within the limit.
     fn serves(&mut self, space: &mut Space<'_>, probe: &Probe) -> bool {
@@ -650,7 +701,7 @@ impl Schedule<'_> {
         } = space.parts(start);
         nodes.clone_into(&mut self.nodes);
         self.down = 0;
-        self.history = if self.plan.has_history {
+        self.history = if self.has_history {
             History::Environment(environment)
         } else {
             History::Clients(space.clients_of(environment))
@@ -672,7 +723,7 @@ impl Schedule<'_> {
                 History::Environment(environment) => {
                     *environment = space.after_failure(*environment, place);
                 }
-                History::Probe { .. } => {}
+                History::Probe { .. } | History::Rerun(_) => {}
             }
         }
     }
@@ -710,7 +761,10 @@ impl Schedule<'_> {
             History::Environment(environment) if self.plan.has_calls => {
                 space.clients(space.clients_of(environment))
             }
-            History::Clients(_) | History::Environment(_) | History::Probe { .. } => &[],
+            History::Clients(_)
+            | History::Environment(_)
+            | History::Probe { .. }
+            | History::Rerun(_) => &[],
         }
     }
 
@@ -721,6 +775,12 @@ impl Schedule<'_> {
             (History::Clients(_) | History::Environment(_), _) => goal,
             (WAITING, Some(until)) => until,
             (History::Probe { is_served }, _) => return is_served,
+            (History::Rerun(rerun), _) => {
+                return rerun.is_done(
+                    space.interner.world.reruns.len(),
+                    self.running_contacts(space),
+                );
+            }
         };
         self.look(space, |parts| goal.holds(parts))
     }
@@ -732,7 +792,7 @@ impl Schedule<'_> {
         let environment = match self.history {
             History::Clients(clients) => &interner.without_history(space.clients(clients)),
             History::Environment(environment) => interner.environment_content(environment),
-            History::Probe { .. } => &interner.without_history(&[]),
+            History::Probe { .. } | History::Rerun(_) => &interner.without_history(&[]),
         };
         let parts = Parts::new(interner.node_contents(&self.nodes), [], environment);
         let result = function(&parts);
@@ -743,6 +803,10 @@ impl Schedule<'_> {
     /// Hashes the history and the nodes. Permanently failed nodes are left out until a goal reads
     /// them. From then on they are included, so results cached without them no longer match.
     fn hash(&self) -> u64 {
+        self.hash_nodes(self.history.word())
+    }
+
+    fn hash_nodes(&self, seed: u64) -> u64 {
         let hidden = if self.sees_down { 0 } else { self.down };
         let nodes = self.nodes.iter().enumerate().map(|(place, node)| {
             if hidden >> place & 1 == 0 {
@@ -751,9 +815,7 @@ impl Schedule<'_> {
                 NONE
             }
         });
-        nodes.fold(mix(0, self.history.word()), |hash, node| {
-            mix(hash, node.into())
-        })
+        nodes.fold(mix(0, seed), |hash, node| mix(hash, node.into()))
     }
 
     /// Hashes the current nodes and history as a cache key for the recovery in which the `failing`
@@ -782,7 +844,7 @@ impl Schedule<'_> {
     fn apply(&mut self, space: &mut Space<'_>, step: u32) {
         let stepped = *space.stepped(step);
         let place = stepped.place as usize;
-        self.nodes[place] = stepped.after;
+        let moves = std::mem::replace(&mut self.nodes[place], stepped.after) != stepped.after;
         let observation = stepped.observation;
         if observation != NONE {
             self.failed |= space.interner.is_failure(observation);
@@ -798,7 +860,19 @@ impl Schedule<'_> {
                     let probe = self.plan.probe.as_ref();
                     *is_served |= probe.is_some_and(|probe| events.any(&*probe.serves));
                 }
+                History::Rerun(rerun) => {
+                    let events = space.interner.events(observation).iter();
+                    let answers = events.filter_map(|event| self.plan.rerun.as_ref()?(event));
+                    answers.for_each(|is_reply| rerun.on_answer(is_reply));
+                }
             }
+        }
+        if (moves || observation != NONE)
+            && !self.failed
+            && let Some(mut safety) = self.safety.take()
+        {
+            self.failed = !self.is_safe(space, &mut safety);
+            self.safety = Some(safety);
         }
         let [sent, set, ended] = space.effects(step);
         match &self.barrier {
@@ -825,6 +899,40 @@ impl Schedule<'_> {
                 timer: *timer,
             });
         }
+    }
+
+    /// True if the present state keeps the safety properties.
+    fn is_safe(&mut self, space: &Space<'_>, safety: &mut Safety<'_>) -> bool {
+        let groups = [&safety.of_nodes, &safety.of_history, &safety.of_both];
+        // The ghost does not see the calls of a new client.
+        let count = if self.history.is_of_new_client() {
+            1
+        } else {
+            3
+        };
+        for (index, group) in groups.into_iter().enumerate().take(count) {
+            let key = match index {
+                _ if group.is_empty() => continue,
+                0 => self.hash_nodes(u64::MAX),
+                1 => mix(mix(0, 1), self.history.word()),
+                _ => self.hash(),
+            };
+            if safety.safe.get(key).is_none() {
+                if !self.look(space, |parts| {
+                    group.iter().all(|it| it.holds_in_recovery(parts))
+                }) {
+                    return false;
+                }
+                safety.safe.insert(key, ());
+            }
+        }
+        true
+    }
+
+    fn running_contacts(&self, space: &Space<'_>) -> NodeSet {
+        let contacts = space.interner.world.all_contacts();
+        let running = places(contacts, space.node_count).filter(|at| space.is_up(self.nodes[*at]));
+        running.map(|at| NodeId(at as u64)).collect()
     }
 
     /// Queues the messages that no cut blocks, except those whose sender has yet to notice that the
@@ -870,6 +978,14 @@ impl Schedule<'_> {
             History::Clients(clients) => clients,
             History::Environment(environment) => space.clients_of(environment),
             History::Probe { .. } => return None,
+            History::Rerun(mut rerun) => {
+                let calls = space.interner.world.reruns.len();
+                let (call, node) = rerun.call(calls, self.running_contacts(space))?;
+                self.history = History::Rerun(rerun);
+                let call = Input::Call(space.rerun_number(call));
+                self.step(space, usize::try_from(node.0).ok()?, call);
+                return Some(());
+            }
         };
         let mut idle = space
             .clients(clients)
@@ -926,6 +1042,9 @@ impl Schedule<'_> {
         self.due.iter_mut().for_each(|due| due.left -= waited);
         if self.plan.has_calls {
             self.attempts.on_timer(self.callers(space));
+        }
+        if let History::Rerun(rerun) = &mut self.history {
+            rerun.on_timer();
         }
         self.step(space, place as usize, Input::Timer(at));
         Some(waited)

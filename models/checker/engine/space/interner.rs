@@ -15,7 +15,7 @@ use quorate_machine::{NodeId, NodeSet};
 
 use crate::engine::storage::interned::Interned;
 
-use crate::engine::storage::numbers::{ActionId, ENVELOPE, Input, NODE, NONE};
+use crate::engine::storage::numbers::{ActionId, ENVELOPE, Input, NODE, NONE, RETRY};
 use crate::error::Rule;
 use crate::reductions::permutation::Permutation;
 use crate::reductions::signature::Signature;
@@ -239,14 +239,15 @@ impl<'w> Interner<'w> {
 
     /// Returns the call with this number. The calls of the clients' scripts are numbered first,
     /// script by script. The probes follow: the calls that recoveries make after reaching their
-    /// goals.
+    /// goals. Last come the copies of the scripted calls for a [rerun](crate::world::rerun).
     fn call(&self, call: u32) -> &'w AnyValue {
         let mut calls = self
             .world
             .scripts
             .iter()
             .flatten()
-            .chain(&self.world.probes);
+            .chain(&self.world.probes)
+            .chain(&self.world.reruns);
         calls.nth(call as usize).expect("a call of this world")
     }
 
@@ -284,7 +285,9 @@ impl<'w> Interner<'w> {
             Action::Fire { node, timer } => ActionId::Fire(place(node), self.number_timer(timer)),
             Action::Restart { node, lost } => ActionId::Restart(place(node), short(lost)),
             Action::Heal => ActionId::Heal,
-            Action::Crash(_)
+            // A client need not retry, so fairness does not apply to a retry.
+            Action::Retry { .. }
+            | Action::Crash(_)
             | Action::Cut(_)
             | Action::Forge(_)
             | Action::Reset { .. }
@@ -457,9 +460,14 @@ impl<'w> Interner<'w> {
         self.number_environment(next)
     }
 
-    /// The environment after a client called a node.
-    pub(crate) fn after_call(&mut self, environment: u32, client: usize, place: usize) -> u32 {
+    /// The environment after a client called a node. `caller` is the index of the client, plus
+    /// [`RETRY`] if the client makes its refused call again.
+    pub(crate) fn after_call(&mut self, environment: u32, caller: usize, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
+        let client = caller % RETRY as usize;
+        if caller != client {
+            next.clients[client] = next.clients[client].retrying().expect("a refused client");
+        }
         self.world.on_call(&mut next, client, NodeId(place as u64));
         self.number_environment(next)
     }

@@ -112,6 +112,9 @@ pub(crate) const KINDS: usize = 3;
 /// Marks an absent number, like `None`, without the space that an `Option` takes.
 pub(crate) const NONE: u32 = u32::MAX;
 
+/// Added to the index of a client, to mark a call as the retry of a refused one.
+pub(crate) const RETRY: u32 = 1 << 16;
+
 /// An input of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Input {

@@ -16,7 +16,7 @@ use crate::engine::space::interner::NodeStatus;
 use crate::engine::space::{START, Space, StepEntry};
 use crate::engine::storage::memo::scale;
 use crate::engine::storage::numbers::{
-    Fingerprint, Input, NONE, StateVector, VectorParts, select, short,
+    Fingerprint, Input, NONE, RETRY, StateVector, VectorParts, select, short,
 };
 use crate::world::state::Adversary;
 
@@ -380,7 +380,7 @@ impl Space<'_> {
         };
         for at in 0..self.environments.get(environment).calls.len() {
             let (client, call) = self.environments.get(environment).calls[at];
-            if self.rules.contacts[client as usize].contains(id) {
+            if self.rules.contacts[(client % RETRY) as usize].contains(id) {
                 offer(self, Input::Call(call), Self::action(Some(client), place));
             }
         }

@@ -20,22 +20,26 @@ use crate::world::{AnyWorld, World};
 impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// Makes the world finite by letting a timer fire only if `may_fire` is true, for example while
     /// the term is below 3. Unlike [`World::within`], this bound leaves the verdict EXHAUSTED. The
-    /// bound is lifted in recoveries.
+    /// bound is lifted in recoveries. `words` states the bound as a clause, for the verdict.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Durable = u64>>(world: WorldOf<P>) -> WorldOf<P> {
     /// // The durable state is the term, which each election timeout raises.
-    /// world.timers_fire_if(|state, _timer| state.durable < 3)
+    /// world.timers_fire_if("terms end at 3", |state, _timer| state.durable < 3)
     /// # }
     /// ```
     #[must_use]
     pub fn timers_fire_if(
         self,
+        words: &str,
         may_fire: impl Fn(&State<M>, &M::Timer) -> bool + Clone + Send + Sync + 'static,
     ) -> Self {
-        self.vary(|machine| machine.within(TimerBound(may_fire.clone())))
-            .with(|world| world.bounds_timers = true)
+        let bound = TimerBound {
+            words: words.to_owned(),
+            may_fire,
+        };
+        self.vary(|machine| machine.within(bound.clone()))
     }
 }
 
@@ -59,20 +63,39 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Limits the search to states in which `boundary` is true. Transitions to other states are
-    /// counted, and make the verdict BOUNDED.
+    /// counted, and make the verdict BOUNDED. `words` states the condition, for the verdict.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
-    /// world.within(|state| state.messages().count() <= 10)
+    /// world.within("at most 10 messages are in flight", |state| state.messages().count() <= 10)
     /// # }
     /// ```
     #[must_use]
     pub fn within(
         self,
+        words: &str,
         boundary: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.with(|world| world.boundary = Some(Condition::whole(boundary)))
+        self.with(|world| {
+            world.boundary = Some(Condition::whole(boundary));
+            world.boundary_words = Some(words.to_owned());
+        })
+    }
+
+    /// Declares a bound that the checker cannot see, such as a highest term in the settings of the
+    /// machines, or a wrapper that withholds inputs. `words` states the bound as a clause, which
+    /// the verdict prints beside the [other bounds](AnyWorld::bounds).
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.bounded_by("a node gives a call up after two attempts")
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn bounded_by(self, words: &str) -> Self {
+        self.with(|world| world.declared_bounds.push(words.to_owned()))
     }
 
     /// Declares that a kind of transition never changes the state in this world. The check fails if
@@ -101,7 +124,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Starts the search after a fixed sequence of [steps](crate::prefix), the *prefix*. Use this
     /// for properties that hold only once something has happened. Other orders of these steps are
-    /// not checked. Traces print the prefix. A second call replaces the prefix of the first.
+    /// not checked. `words` says what has happened by then, for the verdict, and traces print the
+    /// steps. A second call replaces the prefix of the first.
     ///
     /// Each step must select exactly one of the actions that are possible at that point, and that
     /// action must change the state. Otherwise the check fails, and lists the candidates.
@@ -112,8 +136,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// # state! { enum Message { Store { value: u8 }, Stored } }
     /// # fn example<P: Protocol<Message = Message>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// // A write reaches one other node before its coordinator crashes.
-    /// world.begins_after(&[
+    /// world.begins_after("a write reaches n1, and its coordinator crashes", &[
     ///     client_calls(0, N0),
     ///     deliver(N0, N1, pattern!(Message::Store { .. })),
     ///     crash(N0),
@@ -121,8 +144,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # }
     /// ```
     #[must_use]
-    pub fn begins_after(self, steps: &[PrefixStep<M::Message, M::Timer>]) -> Self {
-        self.begins_after_wrapped(steps, |message| Some(message), |timer| Some(timer))
+    pub fn begins_after(self, words: &str, steps: &[PrefixStep<M::Message, M::Timer>]) -> Self {
+        self.begins_after_wrapped(words, steps, |message| Some(message), |timer| Some(timer))
     }
 
     /// As [`World::begins_after`], for a machine that wraps the messages and timers which the steps
@@ -130,6 +153,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     #[must_use]
     pub fn begins_after_wrapped<Message: 'static, Timer: 'static>(
         self,
+        words: &str,
         steps: &[PrefixStep<Message, Timer>],
         message: fn(&M::Message) -> Option<&Message>,
         timer: fn(&M::Timer) -> Option<&Timer>,
@@ -138,7 +162,10 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         for step in steps {
             prefix.push(step.erase(message, timer));
         }
-        self.with(|world| world.prefix = prefix)
+        self.with(|world| {
+            world.prefix = prefix;
+            words.clone_into(&mut world.beginning);
+        })
     }
 
     /// Assumes a condition that the properties need but no machine can enforce, such as a bound on
@@ -169,7 +196,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Keeps the timers for which `late` is true from firing in the search. They fire only in
-    /// recoveries, the runs that check progress once faults end.
+    /// recoveries, the runs that check progress once faults end. `words` names these timers, for
+    /// the verdict. A second call replaces the first.
     ///
     /// This removes schedules from the search. Use it only for timers at which a node resends a
     /// message, or asks for one to be resent. The network can repeat any message anyway, so no
@@ -180,16 +208,34 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # state! { enum Timer { Election, Resend } }
     /// # fn example<P: Protocol<Timer = Timer>>(world: WorldOf<P>) -> WorldOf<P> {
     /// // Elections start at any time, but nodes resend their messages only in recoveries.
-    /// world.fires_only_in_recovery(|timer| *timer == Timer::Resend)
+    /// world.fires_only_in_recovery("resending", |timer| *timer == Timer::Resend)
     /// # }
     /// ```
     #[must_use]
     pub fn fires_only_in_recovery(
         self,
+        words: &str,
         late: impl Fn(&M::Timer) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.with(|world| world.late = Some(Arc::new(move |timer| late(timer.typed()))))
+        let late = LateTimers {
+            words: words.to_owned(),
+            contains: Arc::new(move |timer| late(timer.typed())),
+        };
+        self.with(|world| world.late = Some(late))
     }
+
+    /// Undoes [`World::fires_only_in_recovery`], so that all timers fire in the search.
+    #[must_use]
+    pub fn fires_all_timers(self) -> Self {
+        self.with(|world| world.late = None)
+    }
+}
+
+/// The timers of [`World::fires_only_in_recovery`], as a description and as a test.
+#[derive(Clone)]
+pub(crate) struct LateTimers {
+    pub(crate) words: String,
+    contains: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
 }
 
 /// An assumption, as a description and as a condition on the ghost: see [`World::assuming`].
@@ -213,7 +259,9 @@ impl AnyWorld {
 
     /// True if the timer may fire in the search itself, and not only in recoveries.
     pub(crate) fn may_fire(&self, timer: &AnyValue) -> bool {
-        self.late.as_ref().is_none_or(|late| !late(timer))
+        self.late
+            .as_ref()
+            .is_none_or(|late| !(late.contains)(timer))
     }
 
     /// True if the world has a boundary: see [`World::within`].

@@ -3,6 +3,7 @@
 use quorate_machine::{CallId, Machine, NodeSet};
 
 use crate::world::ghost::Ghost;
+use crate::world::rerun::NEW_CALL;
 use crate::world::scope::observed;
 use crate::world::state::{Client, WorldState};
 use crate::world::value::AnyValue;
@@ -45,6 +46,11 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     fn script(mut self, contacts: Option<NodeSet>, mut calls: Vec<M::Call>) -> Self {
         let before = self.scripts.iter().flatten().count() as CallId;
         for (id, call) in (before + 1..).zip(&mut calls) {
+            if G::HAS_REPLY.is_some() {
+                let mut again = call.clone();
+                G::assign_id(&mut again, NEW_CALL + id);
+                self = self.with(|world| world.reruns.push(AnyValue::new(again)));
+            }
             G::assign_id(call, id);
             // A world has at most 64 properties, so only the first 32 calls get the property that
             // they are sometimes answered.
@@ -88,6 +94,12 @@ impl AnyWorld {
         let own = self.own_contacts.get(client).copied().flatten();
         own.unwrap_or(self.contacts)
             .difference(self.faults.byzantine)
+    }
+
+    /// The nodes that some client may call.
+    pub(crate) fn all_contacts(&self) -> NodeSet {
+        let contacts = (0..self.scripts.len()).map(|client| self.contacts_of(client));
+        contacts.fold(NodeSet::EMPTY, NodeSet::union)
     }
 
     /// The current call of the client with index `client`, whose progress is `at`. Returns `None`

@@ -103,6 +103,24 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(Kind::Sometimes, name.with_condition(condition))
     }
 
+    /// Declares that the safety property `name` is promised only within the world's bounds. The
+    /// verdict says so.
+    ///
+    /// A [recovery](crate::world::recovery) lifts the bounds, and must otherwise keep every safety
+    /// property. Exempt a property that reads the bounds themselves, or the remaining budget of
+    /// faults, which a recovery does not keep.
+    #[must_use]
+    pub fn only_within_bounds(self, name: &'static str) -> Self {
+        self.with(|world| {
+            if !world.properties.iter().any(|it| it.name == name) {
+                world.note_mistake(format!(
+                    "no property is called {name:?}: add it before `.only_within_bounds(..)`"
+                ));
+            }
+            world.only_within_bounds.push(name);
+        })
+    }
+
     pub(super) fn property(self, kind: Kind, named: NamedCondition) -> Self {
         self.with(|world| world.add_property(named.name, kind, named.condition))
     }

@@ -197,7 +197,7 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             correct("three-clients", 3)
                 .describe("a server and three clients; requests time out in recoveries only")
-                .fires_only_in_recovery(|timer| matches!(timer, Timer::Lost(_)))
+                .fires_only_in_recovery("TODO", |timer| matches!(timer, Timer::Lost(_)))
         }),
         Check::holds(|| {
             correct("crash", 2)

@@ -58,7 +58,9 @@ fn ages() -> Model {
 /// ages only while it is in the cache.
 fn fallback() -> Model {
     let world = served("served-fallback", 1, GET_AND_FRESH)
-        .timers_fire_if(|state, timer| *timer != Timer::Tick || state.volatile.fetches.is_empty())
+        .timers_fire_if("TODO", |state, timer| {
+            *timer != Timer::Tick || state.volatile.fetches.is_empty()
+        })
         .sometimes("a value is kept as long as allowed", |world| {
             let mut entries = world
                 .running()

@@ -205,6 +205,10 @@ impl Cluster {
 struct LastRound(u64);
 
 impl Bound<PaxosCommit> for LastRound {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<PaxosCommit>, timer: &Timer) -> bool {
         let Timer::Lead(transaction) = timer else {
             return false;

@@ -174,7 +174,7 @@ fn lasting_cuts() -> Vec<Check> {
     vec![
         Check::holds(|| {
             with_lasting_cuts(correct("lasting-cuts", PAIR, &[&[Transact("A")]]))
-                .begins_after(&VOTED[..3])
+                .begins_after("TODO", &VOTED[..3])
                 .never(kind!(call Call::Begin))
                 .never(kind!(deliver Message::Prepare))
                 .describe(
@@ -192,7 +192,7 @@ fn lasting_cuts() -> Vec<Check> {
                 cluster,
                 &[&[Transact("A")]],
             ))
-            .begins_after(&VOTED)
+            .begins_after("TODO", &VOTED)
             .never(kind!(call Call::Begin))
             .never(kind!(deliver Message::Prepare))
             .only(&[AC1, AC2, RECOVERY, UNDER_CUTS, REFINES])

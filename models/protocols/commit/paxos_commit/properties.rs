@@ -101,7 +101,10 @@ pub(super) fn stopping(
     make: Make<'_, PaxosCommit>,
 ) -> Model {
     let make: Make<'_, PaxosCommit> = &|correct| {
-        make(correct).bounded(CrashStop::<PaxosCommit>(|durable| &mut durable.incarnation))
+        make(correct).bounded(
+            "TODO",
+            CrashStop::<PaxosCommit>(|durable| &mut durable.incarnation),
+        )
     };
     let has_crashed =
         |snapshot: &Snapshot<'_, _, _>, id: NodeId| !snapshot.node(id).is_some_and(is_alive);

@@ -275,7 +275,10 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model 
 /// in flight are lost, and a participant that has not voted is free to abort.
 fn crash_stop(name: &str) -> Model {
     world(name, THREE, &[&[Transact("A")]], 1, &|correct| {
-        Variant::correct(correct).bounded(CrashStop::<Commit>(|durable| &mut durable.incarnation))
+        Variant::correct(correct).bounded(
+            "TODO",
+            CrashStop::<Commit>(|durable| &mut durable.incarnation),
+        )
     })
     .except(RECOVERY)
     // A client may call a node that has stopped.

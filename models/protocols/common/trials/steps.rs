@@ -113,6 +113,10 @@ pub struct Inputs<M: Machine> {
 pub struct CutOff;
 
 impl<M: Machine> Bound<M> for CutOff {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, _: &State<M>, _: &M::Timer) -> bool {
         false
     }

@@ -86,6 +86,10 @@ struct Bounds {
 }
 
 impl Bound<Replica> for Bounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, _: &State<Replica>, _: &Timer) -> bool {
         true
     }
@@ -131,7 +135,7 @@ fn world(faulty: NodeId, others: Host) -> Model {
         };
         Variant::correct(replica)
             .within(Bounds { me })
-            .bounded(host)
+            .bounded("TODO", host)
     };
     let correct = sizes.replicas.difference(faulty.into());
     World::new("", sizes.replicas.iter().map(replica).collect(), NoGhost)

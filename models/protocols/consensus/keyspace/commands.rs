@@ -73,7 +73,7 @@ pub(super) fn logged(now: u64, steps: &[Step]) -> Operation {
 pub(super) fn after(command: Command, world: Model) -> Model {
     world
         .client([command])
-        .begins_after(&[client_calls(0, N0)])
+        .begins_after("TODO", &[client_calls(0, N0)])
         .never(kind!(call Command::Transactions))
 }
 

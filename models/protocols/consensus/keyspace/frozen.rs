@@ -221,7 +221,7 @@ fn frozen() -> World<Variant<Member>, NoGhost> {
     World::new("", all.iter().map(member).collect(), NoGhost)
         .client_at(FROZEN, [Call::Freeze, Call::SetClock])
         .client_at(FROZEN, [Call::Lock, Call::Increment])
-        .timers_fire_if(|state, timer| {
+        .timers_fire_if("TODO", |state, timer| {
             *timer == Timer::GiveUp || state.volatile.comparison.round() < ROUNDS
         })
         .always(NOT_EARLY, |it| {

@@ -223,6 +223,10 @@ struct Bounds {
 }
 
 impl Bound<Server> for Bounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
         match timer {
             Timer::Raft(raft::Timer::Election) => {
@@ -324,7 +328,7 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
             reads,
             gives_up,
         };
-        server(node).within(bounds).bounded(bounds)
+        server(node).within(bounds).bounded("TODO", bounds)
     });
     // Once faults end, calls must return within two seconds. That is too short for a call to return
     // by being given up.
@@ -363,7 +367,7 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         .never(kind!(fire Timer::Raft, raft::Timer::Heartbeat))
         .never(kind!(fire Timer::Resend))
         .recovery_machines(all.iter().map(server).collect())
-        .begins_after(&PREFIX[..7])
+        .begins_after("TODO", &PREFIX[..7])
 }
 
 /// A world in which the leader may crash between sending an entry and writing it.
@@ -405,7 +409,7 @@ fn expiry(error: i64) -> Model<Server> {
         ]
     };
     raft(2, &clients, false)
-        .begins_after(&PREFIX)
+        .begins_after("TODO", &PREFIX)
         .sometimes(observed("the key expires"), |it| it.ghost.has_expired)
 }
 
@@ -445,7 +449,7 @@ fn pbft() -> Model<Pbft<Symbolic>> {
         0,
         Duration::from_secs(10),
     )
-    .timers_fire_if(|_, _| false)
+    .timers_fire_if("TODO", |_, _| false)
     .never(kind!(fire pbft::Timer::Resend))
     .never(kind!(fire pbft::Timer::Retry))
     .never(kind!(fire pbft::Timer::Suspect))

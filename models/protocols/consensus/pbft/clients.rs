@@ -117,7 +117,7 @@ pub(super) fn clients(
             |_, _| true,
             move |envelope, to| obsolete.holds(envelope, to),
         )
-        .fires_only_in_recovery(|timer| *timer == Timer::Resend)
+        .fires_only_in_recovery("TODO", |timer| *timer == Timer::Resend)
         .never(kind!(deliver Message::Status))
         .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
         .refines(refinement::<Symbolic>())

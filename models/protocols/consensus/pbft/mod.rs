@@ -281,7 +281,8 @@ impl Cluster {
         let machine = |me| {
             let suspects = self.isolated.is_none_or(|isolated| isolated == me);
             let last_view = if suspects { self.last_view } else { View(0) };
-            self.machine(me).bounded(Bounds { last_view, scope })
+            self.machine(me)
+                .bounded("TODO", Bounds { last_view, scope })
         };
         nodes.iter().map(machine).collect()
     }

@@ -285,7 +285,7 @@ impl Scenario {
             None => Variant::correct(node.clone()),
         };
         if self.is_audited {
-            Variant::correct(node.clone()).bounded(Audit(inner))
+            Variant::correct(node.clone()).bounded("TODO", Audit(inner))
         } else {
             inner
         }
@@ -295,11 +295,14 @@ impl Scenario {
     /// earlier run, and takes only the inputs of this scenario's phase.
     fn bounded(&self, byzantine: NodeSet) -> Vec<Variant<Replica>> {
         let bounded = |(index, node): (usize, _)| {
-            self.audited(node).bounded(Phase {
-                durable: self.past.disks.get(index).cloned().unwrap_or_default(),
-                byzantine,
-                happens: self.happens,
-            })
+            self.audited(node).bounded(
+                "TODO",
+                Phase {
+                    durable: self.past.disks.get(index).cloned().unwrap_or_default(),
+                    byzantine,
+                    happens: self.happens,
+                },
+            )
         };
         self.nodes.iter().enumerate().map(bounded).collect()
     }

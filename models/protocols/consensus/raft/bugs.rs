@@ -214,7 +214,7 @@ fn of_committing() -> Vec<Check> {
                 FOUR_TERMS,
                 &[&[Put("A"), Put("B")]],
             )
-            .begins_after(&FIGURE_8)
+            .begins_after("TODO", &FIGURE_8)
             .describe("Figure 8 of the paper: an old entry is committed, but a new leader lacks it")
         }),
     ]

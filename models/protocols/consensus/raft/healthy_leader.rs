@@ -55,7 +55,7 @@ fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_
         .contacts(NodeSet::first(1))
         .without_crashes()
         .crashes(NodeSet::from_iter([NodeId(2)]), cluster.crashes)
-        .begins_after(election)
+        .begins_after("TODO", election)
         .always(of_nodes(NOT_DEPOSED), is_led_by_first)
         .sometimes(CAMPAIGNS, |snapshot| {
             let mut running = snapshot.running();

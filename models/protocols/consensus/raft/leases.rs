@@ -170,6 +170,10 @@ struct NodeBounds {
 }
 
 impl Bound<Raft> for NodeBounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Raft>, timer: &Timer) -> bool {
         let is_over = match &state.volatile.role {
             Role::Leader(leader) => {
@@ -273,7 +277,7 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     let mut world = World::new(name, members.collect(), LeaseHistory::new(bounds.drift))
         .refines(refinement::<Raft>(Voters::Fixed))
         .crashes(follower, bounds.crashes)
-        .begins_after(&[&BEGINNING[..], more].concat())
+        .begins_after("TODO", &[&BEGINNING[..], more].concat())
         .always(observed(ELECTION_SAFETY), |seen| {
             !seen.ghost.has_violated(ELECTION_SAFETY)
         });

@@ -172,10 +172,10 @@ fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     .map(|change| change(NodeId(1)));
     let replacement = [client_calls(0, N0), crash(N1), restart(N1)];
     changing(name, cluster, &[&changes], &|raft| {
-        make(raft).bounded(ReplacedDisk)
+        make(raft).bounded("TODO", ReplacedDisk)
     })
     .contacts(NodeSet::first(1))
-    .begins_after(&[&FIRST_COMMIT[..], &replacement].concat())
+    .begins_after("TODO", &[&FIRST_COMMIT[..], &replacement].concat())
 }
 
 pub(super) fn worlds() -> Vec<Check> {

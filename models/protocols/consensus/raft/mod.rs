@@ -202,6 +202,10 @@ impl Cluster {
 struct Terms(RangeInclusive<u64>);
 
 impl Bound<Raft> for Terms {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Raft>, timer: &Timer) -> bool {
         *timer == Timer::Election && !self.0.contains(&(state.durable.term.0 + 1))
     }
@@ -479,7 +483,7 @@ fn small_clusters() -> Vec<Check> {
                 &Variant::correct,
             );
             drop_obsolete(world, FOUR_TERMS)
-                .begins_after(&FIGURE_8)
+                .begins_after("TODO", &FIGURE_8)
                 .describe(
                     "three members, four terms, from the beginning of Figure 8; three commands",
                 )
@@ -544,7 +548,7 @@ fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
     serving(name, cluster, &[], make)
         .client_at(NodeSet::first(1), calls(0, &[Get, Get]))
         .client_at(NodeSet::from_iter([NodeId(1)]), calls(1, &[Put("A")]))
-        .begins_after(&FIRST_COMMIT)
+        .begins_after("TODO", &FIRST_COMMIT)
 }
 
 /// A world with [`FAIR_RUNS`]. No protocol can guarantee that elections end on every fair run
@@ -558,7 +562,7 @@ fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
         make,
     )
     .crashes(NodeSet::from_iter([0, 2].map(NodeId)), 1)
-    .begins_after(&FIGURE_8)
+    .begins_after("TODO", &FIGURE_8)
     .eventually(FAIR_RUNS, properties::a_leader_committed)
 }
 

@@ -222,7 +222,7 @@ impl Scenario {
     fn bounded(self, make: Make<'_, Server>) -> Vec<Member> {
         let member = |me| {
             let bounds = Bounds { me, scenario: self };
-            make(self.server(me)).within(bounds).bounded(bounds)
+            make(self.server(me)).within(bounds).bounded("TODO", bounds)
         };
         self.nodes().iter().map(member).collect()
     }
@@ -433,6 +433,10 @@ impl Bounds {
 }
 
 impl Bound<Server> for Bounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
         let scenario = &self.scenario;
         match timer {

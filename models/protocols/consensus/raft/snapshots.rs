@@ -106,7 +106,7 @@ fn under_load(name: &str, kept_max: u32) -> Model {
     .contacts(NodeSet::first(1))
     .without_crashes()
     .crashes(NodeSet::from_iter([NodeId(2)]), 1)
-    .begins_after(&[&FIGURE_8[..3], &commits].concat());
+    .begins_after("TODO", &[&FIGURE_8[..3], &commits].concat());
     with_stores(drop_obsolete(world, cluster), u32::MAX)
         .always(OUTLASTS, |snapshot| {
             snapshot.running().all(|(_, state)| {

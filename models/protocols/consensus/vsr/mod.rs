@@ -147,7 +147,7 @@ pub fn protocol() -> Suite {
                     .world(name)
                     .describe(summary)
                     .with_bug(bug)
-                    .within(has_majority),
+                    .within("TODO", has_majority),
             );
             if bug.reads_obsolete_messages() {
                 world.with_obsolete()

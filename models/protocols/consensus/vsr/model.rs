@@ -93,9 +93,9 @@ impl Bounds {
         }
         world
             .describe(&self.summary(can_crash))
-            .begins_after(self.prefix)
+            .begins_after("TODO", self.prefix)
             .crashes(can_crash, self.crashes)
-            .timers_fire_if(move |state, timer| match timer {
+            .timers_fire_if("TODO", move |state, timer| match timer {
                 Timer::Resend => self.heartbeats,
                 Timer::Timeout => state.volatile.view < self.last_view,
             })

@@ -219,10 +219,6 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
 /// since they may get the lease instead. Finally, n1, the node that the successor then calls, must
 /// not already hold the lease.
 fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
-    const IDLE: Client = Client {
-        next: 0,
-        waiting: None,
-    };
     let successor = bounds.clients.len();
     with_successor(name, bounds, Some(SUCCESSOR), make)
         .recovers_with(
@@ -241,7 +237,7 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
                         let second = snapshot.node(NodeId(1)).and_then(|node| node.up());
                         let second_holds =
                             second.is_some_and(|state| state.volatile.volatile.holding.is_some());
-                        others_are_done && last == [IDLE] && !second_holds
+                        others_are_done && last == [Client::IDLE] && !second_holds
                     })
             },
         )
@@ -253,7 +249,7 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
                     let holder = grant.and_then(|grant| snapshot.node(grant.to));
                     holder.is_some_and(|holder| holder.up().is_none())
                 });
-                holder_is_down && snapshot.clients.get(successor) == Some(&IDLE)
+                holder_is_down && snapshot.clients.get(successor) == Some(&Client::IDLE)
             },
         )
 }

@@ -167,6 +167,10 @@ impl NodeBounds {
 }
 
 impl Bound<Membership> for NodeBounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Membership>, timer: &Timer) -> bool {
         /// The size of the range of probe numbers that each incarnation uses. So a probe number
         /// modulo this size counts the probes since boot.

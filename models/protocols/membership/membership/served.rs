@@ -234,7 +234,7 @@ const DEPOSED: &[PrefixStep<Message, Timer>] = &[
 /// A world that begins after [`DEPOSED`], in which a client writes at each of the two workers.
 fn takeover(name: &str, bounds: Bounds) -> Model {
     without_pings(world(name, bounds, &Variant::correct))
-        .begins_after(DEPOSED)
+        .begins_after("TODO", DEPOSED)
         .never(PROBE)
         .never(RETRY)
         .never(KEEP_LEASE)
@@ -327,7 +327,7 @@ fn decided(name: &str, make: Make<'_, Membership>) -> Model {
         ..TWO
     };
     world(name, bounds, make)
-        .begins_after(DECIDED)
+        .begins_after("TODO", DECIDED)
         .except(BELIEVED_DEAD)
         .except(BOTH_RUN)
         .client_at(NodeId(0), [write(0)])
@@ -383,7 +383,7 @@ fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
         ..TWO
     };
     world(name, bounds, make)
-        .begins_after(UNANSWERED)
+        .begins_after("TODO", UNANSWERED)
         .recovers_with(
             KEEPS,
             Duration::from_secs(6),

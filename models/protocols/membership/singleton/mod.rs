@@ -276,12 +276,15 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
     World::new(name, machines, History::default())
         .client_at(NodeId(0), [sees(&[0, 1])])
         .client_at(NodeId(1), [sees(&[0, 1])])
-        .begins_after(&[
-            client_calls(0, N0),
-            client_calls(1, N1),
-            fire(N1, pattern!(Timer::Settle)),
-        ])
-        .fires_only_in_recovery(|timer| {
+        .begins_after(
+            "TODO",
+            &[
+                client_calls(0, N0),
+                client_calls(1, N1),
+                fire(N1, pattern!(Timer::Settle)),
+            ],
+        )
+        .fires_only_in_recovery("TODO", |timer| {
             matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease)
         })
         .never(RETRY)

@@ -141,15 +141,18 @@ impl Setting {
                 confirmations_max: self.confirmations_max,
                 announce_periods: 3,
             };
-            make(self.served.map_or(small, |served| served(me))).bounded(Bounds {
-                probes,
-                crash: if self.can_crash.contains(me) {
-                    self.crash
-                } else {
-                    Crash::Restart
+            make(self.served.map_or(small, |served| served(me))).bounded(
+                "TODO",
+                Bounds {
+                    probes,
+                    crash: if self.can_crash.contains(me) {
+                        self.crash
+                    } else {
+                        Crash::Restart
+                    },
+                    suspicion: self.suspicion,
                 },
-                suspicion: self.suspicion,
-            })
+            )
         };
         let probes = self
             .probes
@@ -200,11 +203,14 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
     [FRESH, OWNER, BELIEVED_DEAD, REVIVED]
         .into_iter()
         .fold(world(name, setting, make), World::except)
-        .begins_after(&[
-            fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
-            fire(N0, pattern!(Timer::Direct { .. })),
-            crash(N0),
-        ])
+        .begins_after(
+            "TODO",
+            &[
+                fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
+                fire(N0, pattern!(Timer::Direct { .. })),
+                crash(N0),
+            ],
+        )
         .never(TransitionKind::CRASH)
         .never(kind!(fire Timer::Suspicion))
 }
@@ -333,15 +339,18 @@ fn worlds_of_three() -> Vec<Check> {
                     "three members; the second may confirm a suspicion that the first has passed \
                      on",
                 )
-                .begins_after(&[
-                    fire(N0, pattern!(Timer::Probe { peer: N2, .. })),
-                    fire(N0, pattern!(Timer::Direct { .. })),
-                    fire(N0, pattern!(Timer::Indirect { .. })),
-                    fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
-                    deliver(N0, N1, pattern!(Message::Ping { .. })),
-                    deliver(N1, N0, pattern!(Message::Ack { .. })),
-                    fire(N1, pattern!(Timer::Probe { peer: N2, .. })),
-                ])
+                .begins_after(
+                    "TODO",
+                    &[
+                        fire(N0, pattern!(Timer::Probe { peer: N2, .. })),
+                        fire(N0, pattern!(Timer::Direct { .. })),
+                        fire(N0, pattern!(Timer::Indirect { .. })),
+                        fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
+                        deliver(N0, N1, pattern!(Message::Ping { .. })),
+                        deliver(N1, N0, pattern!(Message::Ack { .. })),
+                        fire(N1, pattern!(Timer::Probe { peer: N2, .. })),
+                    ],
+                )
                 .never(kind!(fire Timer::Probe))
                 .sometimes(observed("a suspicion is confirmed"), |seen| {
                     seen.ghost.any(|_, state| state.confirmations > 0)

@@ -92,7 +92,9 @@ fn without_deaths(world: Model) -> Model {
 }
 
 fn late_announcements(world: Model) -> Model {
-    world.fires_only_in_recovery(|it| matches!(it, Timer::Announce { .. } | Timer::Exchange { .. }))
+    world.fires_only_in_recovery("TODO", |it| {
+        matches!(it, Timer::Announce { .. } | Timer::Exchange { .. })
+    })
 }
 
 /// A world that checks progress under lasting cuts. The first of three members probes twice while
@@ -145,10 +147,13 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(|| {
             correct("served-two-helpers", FOUR)
                 .never(kind!(fire Timer::Probe))
-                .begins_after(&[
-                    fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
-                    fire(N0, pattern!(Timer::Direct { .. })),
-                ])
+                .begins_after(
+                    "TODO",
+                    &[
+                        fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
+                        fire(N0, pattern!(Timer::Direct { .. })),
+                    ],
+                )
                 .describe(
                     "four members as served; the first has asked two helpers to ping the second",
                 )

@@ -304,7 +304,7 @@ fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
     carrying_over(answering(replicas("byzantine-second-primary", TWO_VIEWS)))
         .byzantine_from(N1, narrow(messages))
         .client_at(N0, [Add(1)])
-        .begins_after(&executed_and_suspected(N2, N3))
+        .begins_after("TODO", &executed_and_suspected(N2, N3))
         .never(CALLS)
         .never(REQUESTS)
         .never(PRE_PREPARES)
@@ -316,7 +316,7 @@ fn forged_certificates(narrow: fn(Domains<Message>) -> Domains<Message>) -> Mode
     carrying_over(answering(replicas("forged-certificates", TWO_VIEWS)))
         .byzantine_from(N3, narrow(messages(N3, TWO_VIEWS, &[Read])))
         .client_at(N0, [Add(1)])
-        .begins_after(&executed_and_suspected(N1, N2))
+        .begins_after("TODO", &executed_and_suspected(N1, N2))
         .never(CALLS)
         .never(REQUESTS)
         .never(PRE_PREPARES)
@@ -346,17 +346,20 @@ fn gap() -> Model {
         .client_at(N0, [Add(1)])
         .client_at(N1, [Add(2)])
         .except("Add(1) [call 1] gets a reply")
-        .begins_after(&[
-            client_calls(0, N0),
-            client_calls(1, N1),
-            deliver(N1, N0, pattern!(Message::Request(_))),
-            second(N1),
-            second(N2),
-            prepare(N1, N2),
-            time_out(N0),
-            time_out(N1),
-            time_out(N2),
-        ])
+        .begins_after(
+            "TODO",
+            &[
+                client_calls(0, N0),
+                client_calls(1, N1),
+                deliver(N1, N0, pattern!(Message::Request(_))),
+                second(N1),
+                second(N2),
+                prepare(N1, N2),
+                time_out(N0),
+                time_out(N1),
+                time_out(N2),
+            ],
+        )
         .never(CALLS)
         .never(REQUESTS)
         .never(PRE_PREPARES)
@@ -400,7 +403,7 @@ fn fused_three_views() -> Model {
         .client_at(N0, [Add(1)])
         .client_at(N1, [Add(2)])
         .except("Add(1) [call 1] gets a reply")
-        .begins_after(&steps)
+        .begins_after("TODO", &steps)
         .only_observed()
         .fuse_invisible_steps()
         .never(CALLS)
@@ -420,7 +423,7 @@ fn silent_primary() -> Model {
 fn lasting_faults() -> Model {
     tolerating(answering(replicas("lasting-faults", ONE_VIEW)))
         .client_at(N0, [Add(1)])
-        .begins_after(&executed_at_n0(N1, N2))
+        .begins_after("TODO", &executed_at_n0(N1, N2))
         .never(CALLS)
         .describe("4 correct replicas, 1 call; progress while a replica is down or a cut lasts")
 }

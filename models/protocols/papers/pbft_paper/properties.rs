@@ -22,11 +22,14 @@ type Nodes<'a> = [&'a NodeState<MachineOf<Pbft>>];
 /// Four replicas within `bounds`, which must agree and refine the specification.
 pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
     let whole: Vec<_> = World::of(name, 4, Pbft).machines().cloned().collect();
-    let bounded = whole.iter().map(|it| it.clone().bounded(bounds)).collect();
+    let bounded = whole
+        .iter()
+        .map(|it| it.clone().bounded("TODO", bounds))
+        .collect();
     World::new(name, bounded, CallHistory::default())
         .recovery_machines(whole)
         .rests_on(&bounds.premise())
-        .fires_only_in_recovery(move |timer| match timer {
+        .fires_only_in_recovery("TODO", move |timer| match timer {
             Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
             Timer::RepeatViewChange => true,
             Timer::Suspect(_) => false,

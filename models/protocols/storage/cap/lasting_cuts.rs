@@ -74,12 +74,15 @@ fn rivals(make: Make<'_, Cap>) -> Model {
     cp(3, make)
         .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
         .client_at(NodeId(1), [call(Put("B"), 1, KEY)])
-        .begins_after(&[
-            client_calls(0, N0),
-            deliver(N0, N2, pattern!(Message::Query { .. })),
-            deliver(N2, N0, pattern!(Message::Answer { .. })),
-            deliver(N0, N1, pattern!(Message::Store { .. })),
-        ])
+        .begins_after(
+            "TODO",
+            &[
+                client_calls(0, N0),
+                deliver(N0, N2, pattern!(Message::Query { .. })),
+                deliver(N2, N0, pattern!(Message::Answer { .. })),
+                deliver(N0, N1, pattern!(Message::Store { .. })),
+            ],
+        )
 }
 
 /// True if no node has an earlier version than a node from which it can receive.
@@ -130,14 +133,17 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(|| {
             cp(5, &Variant::correct)
                 .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
-                .begins_after(&[
-                    client_calls(0, N1),
-                    deliver(N1, N0, pattern!(Message::Query { .. })),
-                    deliver(N1, N2, pattern!(Message::Query { .. })),
-                    deliver(N0, N1, pattern!(Message::Answer { .. })),
-                    deliver(N2, N1, pattern!(Message::Answer { .. })),
-                    deliver(N1, N2, pattern!(Message::Store { .. })),
-                ])
+                .begins_after(
+                    "TODO",
+                    &[
+                        client_calls(0, N1),
+                        deliver(N1, N0, pattern!(Message::Query { .. })),
+                        deliver(N1, N2, pattern!(Message::Query { .. })),
+                        deliver(N0, N1, pattern!(Message::Answer { .. })),
+                        deliver(N2, N1, pattern!(Message::Answer { .. })),
+                        deliver(N1, N2, pattern!(Message::Store { .. })),
+                    ],
+                )
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .never(kind!(fire Timer::Retry))
                 .never(kind!(call Call::Put))

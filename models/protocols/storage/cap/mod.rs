@@ -253,7 +253,7 @@ fn during_a_cut(property: &'static str, setting: Setting, scripts: Scripts) -> M
         let isolate = NodeSet::first(3).iter().map(Cut::Isolate);
         world(3, setting, scripts, Detail::Calls, &Variant::correct)
             .cuts(isolate.collect(), 1)
-            .within(|state| {
+            .within("TODO", |state| {
                 let is_idle = |client: &Client| client.next == 0 && client.waiting.is_none();
                 state.adversary.cut.is_some() || state.clients.iter().all(is_idle)
             })

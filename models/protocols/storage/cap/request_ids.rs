@@ -187,7 +187,7 @@ fn led_by_n0(
     make: Make<'_, Cap>,
 ) -> World<Variant<Cap>, History> {
     let first: &[(NodeId, CommandScript)] = &[(N0, &[Increment])];
-    at_nodes(2, 2, &[first, others].concat(), make).begins_after(super::FIRST_WRITE_DONE)
+    at_nodes(2, 2, &[first, others].concat(), make).begins_after("TODO", super::FIRST_WRITE_DONE)
 }
 
 /// n0 has executed two increments, of which the second has expired the record of the first. No
@@ -205,24 +205,27 @@ fn discarded_writes(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
     let second_answer = pattern!(Message::Answer { operation, .. } if operation.number == 1);
     let second_store = pattern!(Message::Store { operation, .. } if operation.number == 1);
     let second_stored = pattern!(Message::Stored { operation } if operation.number == 1);
-    at_nodes(3, 1, clients, make).begins_after(&[
-        client_calls(0, N0),
-        deliver(N0, N1, query),
-        deliver(N1, N0, answer),
-        client_calls(1, N0),
-        deliver(N0, N1, second_query),
-        deliver(N1, N0, second_answer),
-        client_calls(2, N1),
-        deliver(N1, N2, query),
-        deliver(N2, N1, answer),
-        deliver(N1, N2, pattern!(Message::Store { .. })),
-        deliver(N2, N1, pattern!(Message::Stored { .. })),
-        client_calls(3, N1),
-        deliver(N1, N2, second_query),
-        deliver(N2, N1, second_answer),
-        deliver(N1, N0, second_store),
-        deliver(N0, N1, second_stored),
-    ])
+    at_nodes(3, 1, clients, make).begins_after(
+        "TODO",
+        &[
+            client_calls(0, N0),
+            deliver(N0, N1, query),
+            deliver(N1, N0, answer),
+            client_calls(1, N0),
+            deliver(N0, N1, second_query),
+            deliver(N1, N0, second_answer),
+            client_calls(2, N1),
+            deliver(N1, N2, query),
+            deliver(N2, N1, answer),
+            deliver(N1, N2, pattern!(Message::Store { .. })),
+            deliver(N2, N1, pattern!(Message::Stored { .. })),
+            client_calls(3, N1),
+            deliver(N1, N2, second_query),
+            deliver(N2, N1, second_answer),
+            deliver(N1, N0, second_store),
+            deliver(N0, N1, second_stored),
+        ],
+    )
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -365,7 +368,7 @@ fn retry_bugs() -> Vec<Check> {
                 2,
                 &[&[Increment, Retry], &[PutOtherKey("a"), Put("A")]],
             )
-            .begins_after(super::FIRST_WRITE_DONE)
+            .begins_after("TODO", super::FIRST_WRITE_DONE)
             .named("cp-blind-puts")
             .describe(
                 "a new leader puts without a query, and drops the records of earlier commands",
@@ -390,7 +393,7 @@ fn retry_bugs() -> Vec<Check> {
         }),
         Check::violates(STAYS_NEW, || {
             new_commands(&with(Bug::IdsExpireInQueue))
-                .begins_after(&[0, 1, 2].map(|client| client_calls(client, N0)))
+                .begins_after("TODO", &[0, 1, 2].map(|client| client_calls(client, N0)))
                 .named("cp-ids-expire-in-queue")
                 .describe("a request id expires while its command waits for a majority")
         }),

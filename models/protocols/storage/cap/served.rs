@@ -170,7 +170,7 @@ fn cp_worlds() -> Vec<Check> {
             commands(3)
                 .client_at(NodeId(0), [increment(0)])
                 .client_at(NodeId(2), calls)
-                .begins_after(super::FIRST_WRITE_DONE)
+                .begins_after("TODO", super::FIRST_WRITE_DONE)
                 .never(kind!(fire Timer::Retry))
                 .named("served-cp-two-keys")
                 .describe(

@@ -42,7 +42,7 @@ fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
     // Both sets of properties include convergence, which must be added only once.
     let world = with_session_properties(world.except(CONVERGENCE));
-    let world = world.fires_only_in_recovery(|timer| *timer == Timer::Inquire);
+    let world = world.fires_only_in_recovery("TODO", |timer| *timer == Timer::Inquire);
     let world = always(world, REFUSALS, refuses_exactly);
     let world = always(world, INVALID, ignores_invalid_messages);
     always(world, TIMERS, has_its_timers).recovers_with(
@@ -63,7 +63,7 @@ fn correct(nodes: usize, clients: &[Script]) -> Model {
 /// Lets the `Inquire` timer fire during the search, and not only once faults end. Also drops the
 /// properties that need a second call.
 fn inquiring(world: Model) -> Model {
-    of_one_put(world).fires_only_in_recovery(|_| false)
+    of_one_put(world).fires_all_timers()
 }
 
 fn of_one_put(world: Model) -> Model {
@@ -79,11 +79,14 @@ pub(super) fn worlds() -> Vec<Check> {
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .except("a call waits for what its session has seen")
                 .never(kind!(call Call::Put))
-                .begins_after(&[
-                    client_calls(0, N0),
-                    deliver(N0, N1, pattern!(_)),
-                    client_calls(1, N1),
-                ]);
+                .begins_after(
+                    "TODO",
+                    &[
+                        client_calls(0, N0),
+                        deliver(N0, N1, pattern!(_)),
+                        client_calls(1, N1),
+                    ],
+                );
             under_cuts(world).named("served-cut").describe(
                 "as served: three nodes; a put and one that depends on it spread, and a cut lasts",
             )

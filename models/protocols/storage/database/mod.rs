@@ -189,6 +189,10 @@ pub(crate) fn collections(durable: &Durable) -> u32 {
 struct Attempts(u32);
 
 impl Bound<Database> for Attempts {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Database>, timer: &Timer) -> bool {
         *timer == Timer::Collect && collections(&state.durable) >= self.0
     }

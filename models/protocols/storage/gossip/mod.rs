@@ -95,6 +95,10 @@ impl Setting {
 struct Receiver(Setting, NodeId);
 
 impl Bound<Gossip> for Receiver {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, _: &State<Gossip>, timer: &Timer) -> bool {
         let mut peers = NodeSet::first(self.0.nodes)
             .difference(self.1.into())
@@ -238,7 +242,7 @@ fn one_contact(world: Model) -> Model {
 
 /// Postpones anti-entropy until the recovery, so that writes first travel only along the trees.
 fn late_exchanges(world: Model) -> Model {
-    world.fires_only_in_recovery(|timer| {
+    world.fires_only_in_recovery("TODO", |timer| {
         matches!(timer, Timer::Gossip(_) | Timer::Visit(_) | Timer::Overdue)
     })
 }
@@ -493,7 +497,7 @@ fn bugs() -> Vec<Check> {
         }),
         Check::violates(NO_RESURRECTION, || {
             one_contact(buggy(Bug::CollectsWithOne, THREE, &[&[Put("A"), Delete]]))
-                .fires_only_in_recovery(|timer| *timer == Timer::Sweep)
+                .fires_only_in_recovery("TODO", |timer| *timer == Timer::Sweep)
                 .named("collects-with-one")
                 .describe("a node removes a tombstone once one other node has it, not all")
         }),
@@ -641,7 +645,7 @@ fn obligations() -> Vec<Obligation> {
     vec![
         Obligation::obsolete("obsolete put and delete", || {
             correct(TWO, &[&[Put("A"), Delete]], 0)
-                .fires_only_in_recovery(|timer| *timer == Timer::Sweep)
+                .fires_only_in_recovery("TODO", |timer| *timer == Timer::Sweep)
         }),
         Obligation::obsolete("obsolete sweeps", || {
             one_contact(correct(TWO, &[&[Delete]], 0))

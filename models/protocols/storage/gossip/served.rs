@@ -160,7 +160,7 @@ fn world(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
     let world = properties::all(world, first.conflicts, scenario.scripts);
     let bypassed_max = if first.is_partial { 1 } else { usize::MAX };
     with_rules(world, RULES, inputs)
-        .fires_only_in_recovery(|timer| *timer == Timer::Overdue)
+        .fires_only_in_recovery("TODO", |timer| *timer == Timer::Overdue)
         .always(of_nodes(BOUNDED_VIEWS), move |nodes| {
             let mut states = nodes.iter().filter_map(|node| node.up());
             states.all(|state| state.volatile.bypassed.len() <= bypassed_max)
@@ -324,12 +324,12 @@ fn recovers_despite(world: Model, timers: u32, may_fail: &[u64]) -> Model {
 }
 
 fn only_writes(world: Model) -> Model {
-    world.fires_only_in_recovery(|_| true)
+    world.fires_only_in_recovery("TODO", |_| true)
 }
 
 fn without_sweeps(world: Model) -> Model {
     world
-        .fires_only_in_recovery(|it| {
+        .fires_only_in_recovery("TODO", |it| {
             matches!(
                 it,
                 Timer::Gossip(_) | Timer::Visit(_) | Timer::Sweep | Timer::Overdue
@@ -350,6 +350,10 @@ fn under_cuts(world: Model) -> Model {
 struct AdjacentPolls(NodeId);
 
 impl Bound<Gossip> for AdjacentPolls {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, _: &State<Gossip>, _: &Timer) -> bool {
         false
     }
@@ -368,7 +372,9 @@ fn polling(name: &str, scenario: Scenario, make: Make<'_, Gossip>) -> Model {
         make(gossip).within(bound)
     };
     world(name, scenario, &bounded)
-        .fires_only_in_recovery(|timer| !matches!(timer, Timer::Gossip(_) | Timer::Overdue))
+        .fires_only_in_recovery("TODO", |timer| {
+            !matches!(timer, Timer::Gossip(_) | Timer::Overdue)
+        })
         .except(COEXIST)
 }
 
@@ -397,7 +403,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     .zip(0..)
                     .map(|(op, id)| call(op, id)),
             )
-            .fires_only_in_recovery(|timer| *timer == Timer::Overdue)
+            .fires_only_in_recovery("TODO", |timer| *timer == Timer::Overdue)
             .crashes(NodeId(0), 1);
             // The rules for single steps are left out, because they need a peer.
             properties::all(world, gossip.conflicts, &[&[Put("A"), Get, Delete, Get]])
@@ -520,16 +526,19 @@ pub(super) fn worlds() -> Vec<Check> {
                     let mut nodes = state.running();
                     nodes.all(|(_, node)| node.volatile.sweep.stable > 0)
                 })
-                .begins_after(&[
-                    client_calls(0, N0),
-                    client_calls(1, N2),
-                    deliver(N0, N1, pattern!(Message::Push(..))),
-                    deliver(N2, N1, pattern!(Message::Push(..))),
-                    deliver(N0, N2, pattern!(Message::Push(..))),
-                    fire(N0, pattern!(Timer::Overdue)),
-                    fire(N1, pattern!(Timer::Overdue)),
-                    fire(N2, pattern!(Timer::Overdue)),
-                ])
+                .begins_after(
+                    "TODO",
+                    &[
+                        client_calls(0, N0),
+                        client_calls(1, N2),
+                        deliver(N0, N1, pattern!(Message::Push(..))),
+                        deliver(N2, N1, pattern!(Message::Push(..))),
+                        deliver(N0, N2, pattern!(Message::Push(..))),
+                        fire(N0, pattern!(Timer::Overdue)),
+                        fire(N1, pattern!(Timer::Overdue)),
+                        fire(N2, pattern!(Timer::Overdue)),
+                    ],
+                )
                 .describe(
                     "three members as served pass on each other's acknowledgements of a delete, \
                      while a concurrent put is still on its way",
@@ -600,15 +609,18 @@ pub(super) fn worlds() -> Vec<Check> {
             };
             without_sweeps(correct("served-partial", scenario, 1))
                 .never(kind!(call Call::Put))
-                .begins_after(&[
-                    client_calls(0, N0),
-                    client_calls(1, N3),
-                    deliver(N0, N1, pattern!(Message::Push(..))),
-                    deliver(N3, N1, pattern!(Message::Push(..))),
-                    deliver(N1, N3, pattern!(Message::Ack(..))),
-                    deliver(N1, N2, pattern!(Message::Push(..))),
-                    deliver(N3, N0, pattern!(Message::Push(..))),
-                ])
+                .begins_after(
+                    "TODO",
+                    &[
+                        client_calls(0, N0),
+                        client_calls(1, N3),
+                        deliver(N0, N1, pattern!(Message::Push(..))),
+                        deliver(N3, N1, pattern!(Message::Push(..))),
+                        deliver(N1, N3, pattern!(Message::Ack(..))),
+                        deliver(N1, N2, pattern!(Message::Push(..))),
+                        deliver(N3, N0, pattern!(Message::Push(..))),
+                    ],
+                )
                 .describe(
                     "four members with partial views, one crash; after two concurrent puts, a \
                      delete of one or both; exchanges and sweeps wait for the recovery",

@@ -184,7 +184,7 @@ fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
     } = place;
     let make = || {
         let setting = Setting::Leaderless { reads, writes };
-        let without_timeouts = |correct| Variant::correct(correct).bounded(NoTimeouts);
+        let without_timeouts = |correct| Variant::correct(correct).bounded("TODO", NoTimeouts);
         let world = of_sessions(setting, scripts, &without_timeouts);
         match fault {
             Fault::None => world,

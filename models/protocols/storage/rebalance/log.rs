@@ -57,6 +57,10 @@ const RACE: &[PrefixStep<Message, Timer>] = &[
 struct Ballots(u64);
 
 impl Bound<Rebalance> for Ballots {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Rebalance>, timer: &Timer) -> bool {
         let promised = state.durable.vote.promised;
         *timer == Timer::Ballot && promised.is_some_and(|(number, _)| self.0 <= number)
@@ -69,6 +73,10 @@ impl Bound<Rebalance> for Ballots {
 struct ReadyIsLost;
 
 impl Bound<Rebalance> for ReadyIsLost {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, _: &State<Rebalance>, _: &Timer) -> bool {
         false
     }
@@ -192,7 +200,7 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
     world(name, scenario, ballots, &|machine| {
         make(machine).within(ReadyIsLost)
     })
-    .begins_after(RACE)
+    .begins_after("TODO", RACE)
     .except(OVER)
     .never(kind!(call Call::Change))
     .never(kind!(deliver Message::Chunk))
@@ -208,7 +216,7 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
 fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
     let make = |machine: Rebalance| {
         if machine.database.me == SPARE {
-            make(machine).bounded(Dead)
+            make(machine).bounded("TODO", Dead)
         } else {
             make(machine)
         }

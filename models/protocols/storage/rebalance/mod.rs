@@ -337,7 +337,7 @@ fn changing<G: Ghost<Variant<Database>>>(
         .crashes(scenario.can_crash, scenario.crashes)
         // A poll only asks for messages that may arrive anyway, so polls are left out until faults
         // end.
-        .fires_only_in_recovery(|timer| *timer == Timer::Poll);
+        .fires_only_in_recovery("TODO", |timer| *timer == Timer::Poll);
     let changes = scenario.proposals().into_iter().zip(FIRST_CHANGE..);
     let mut changes = changes.map(|(proposal, call_id)| Call::Change { call_id, proposal });
     let mut scripts: Vec<Vec<Call>> = scripts

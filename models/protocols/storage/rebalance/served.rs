@@ -136,7 +136,7 @@ fn world<G: Ghost<Variant<Database>>>(
     let resting = settings(&world);
     let has_ended = scripts_ended(&world);
     world
-        .fires_only_in_recovery(move |timer| !fires(timer))
+        .fires_only_in_recovery("TODO", move |timer| !fires(timer))
         .always(of_nodes(TIMED), move |nodes| {
             properties::are_timed(&timed, nodes)
         })
@@ -768,7 +768,7 @@ fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model<transactions
     };
     let ghost = transactions::History::default();
     collecting(world(name, &deployment, clients, ghost, is_right, make))
-        .begins_after(CHOSEN_UNHEARD)
+        .begins_after("TODO", CHOSEN_UNHEARD)
         .always(observed(LINEARIZABLE), |seen| {
             seen.ghost.calls.is_linearizable
         })
@@ -952,12 +952,15 @@ fn restarts() -> Model<Ledger> {
     let clients = calls.map(|call| client(&[1], [call])).into();
     let world = ledgered("served-restarts", &deployment, clients, &Variant::correct);
     logged(probed(world))
-        .begins_after(&[
-            client_calls(0, N1),
-            client_calls(1, N1),
-            client_calls(2, N1),
-            client_calls(3, N1),
-        ])
+        .begins_after(
+            "TODO",
+            &[
+                client_calls(0, N1),
+                client_calls(1, N1),
+                client_calls(2, N1),
+                client_calls(3, N1),
+            ],
+        )
         .sometimes("a transaction is queued during the change", |state| {
             state.running().any(|(_, state)| {
                 let mut pending = state.volatile.database.pending.values();
@@ -1153,7 +1156,8 @@ pub(super) fn bugs() -> Vec<Check> {
         seeded(Bug::ConditionIgnored, AS_ONE_MAP, commands),
         seeded(Bug::DroppedUnfenced, KEPT, two_tombstones),
         seeded(Bug::CollectedChangeRepeated, LINEARIZABLE, |name, make| {
-            collected_change(name, make).begins_after(&[CHOSEN_UNHEARD, DELETE_CHOSEN].concat())
+            collected_change(name, make)
+                .begins_after("TODO", &[CHOSEN_UNHEARD, DELETE_CHOSEN].concat())
         }),
         seeded(Bug::NoDescent, CONVERGE, anti_entropy),
         seeded(Bug::FirstChunkOnly, VISIBLE, streams),

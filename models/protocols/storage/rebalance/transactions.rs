@@ -173,7 +173,7 @@ impl Contention {
 
     fn correct(self, name: &str) -> Model<History> {
         correct(name, self.scenario(), self.clients)
-            .begins_after(&self.prefix.concat())
+            .begins_after("TODO", &self.prefix.concat())
             // The change was already requested in the fixed run from which the world begins.
             .never(kind!(call Call::Change))
     }
@@ -181,7 +181,7 @@ impl Contention {
     fn buggy(self, name: &str, bug: Bug) -> Model<History> {
         let scenario = self.scenario();
         let world = scenario.reduce_bug(world(name, scenario, self.clients, &with(bug)), bug);
-        world.begins_after(&self.prefix.concat())
+        world.begins_after("TODO", &self.prefix.concat())
     }
 }
 

@@ -112,6 +112,10 @@ impl Plan {
 struct Unheard(NodeSet);
 
 impl<M: Machine> Bound<M> for Unheard {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, _: &State<M>, _: &M::Timer) -> bool {
         false
     }
@@ -164,7 +168,7 @@ fn world<M: Replica>(
     }
     world
         .crashes(NodeSet::from_iter([LOST]), 1)
-        .fires_only_in_recovery(|_| true)
+        .fires_only_in_recovery("TODO", |_| true)
         .drop_obsolete(
             |_, _| true,
             move |sent, node| {

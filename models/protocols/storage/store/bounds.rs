@@ -12,6 +12,10 @@ use quorate_storage::store::{Durable, Message, Role, Store, Term, Timer, Volatil
 pub(super) struct LastTerm(pub(super) Term);
 
 impl Bound<Store> for LastTerm {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Store>, timer: &Timer) -> bool {
         *timer == Timer::Election && self.0 <= state.durable.term
     }

@@ -29,6 +29,10 @@ struct Bounds {
 }
 
 impl Bound<Server> for Bounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
         match timer {
             Timer::Election => state.durable.term.0 != self.me || self.members <= self.me + 1,
@@ -58,11 +62,13 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
         }))
     };
     let bounded = all.iter().map(|node| {
-        server(node).bounded(InstantPreVotes).within(Bounds {
-            me: node.0,
-            members,
-            gives_up,
-        })
+        server(node)
+            .bounded("TODO", InstantPreVotes)
+            .within(Bounds {
+                me: node.0,
+                members,
+                gives_up,
+            })
     });
     let world = World::new("", bounded.collect(), History::new(all.len()))
         .refines(super::refinement::<Server>())
@@ -81,11 +87,14 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
         )
         .recovery_machines(all.iter().map(server).collect())
         .never(kind!(fire Timer::QuorumCheck))
-        .begins_after(&[
-            fire(N0, pattern!(Timer::Election)),
-            deliver(N0, N1, pattern!(Message::RequestVote { .. })),
-            deliver(N1, N0, pattern!(Message::Vote { .. })),
-        ]);
+        .begins_after(
+            "TODO",
+            &[
+                fire(N0, pattern!(Timer::Election)),
+                deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+                deliver(N1, N0, pattern!(Message::Vote { .. })),
+            ],
+        );
     let idle = [
         kind!(fire Timer::Heartbeat),
         kind!(fire Timer::Resend),

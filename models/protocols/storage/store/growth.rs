@@ -25,6 +25,10 @@ struct Bounds {
 }
 
 impl Bound<Server> for Bounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
         let term = state.durable.term;
         match timer {
@@ -49,7 +53,7 @@ fn world() -> Model {
         .recovers_with(SHRINK, Duration::from_secs(15), has_shrunk, |recovery| {
             recovery.without_history().without_calls()
         })
-        .begins_after(&ELECTION)
+        .begins_after("TODO", &ELECTION)
         .never(kind!(fire Timer::Heartbeat))
 }
 

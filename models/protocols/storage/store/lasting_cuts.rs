@@ -45,6 +45,10 @@ struct Bounds {
 }
 
 impl Bound<Server> for Bounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
         match timer {
             Timer::Election => match (self.me, state.durable.term) {
@@ -182,7 +186,7 @@ const ELECTION_OF_FIVE: [PrefixStep<Message, Timer>; 24] = [
 fn with_a_put() -> Model {
     world(3, Adversary::FailsQuorumChecks)
         .client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
-        .begins_after(&[&ELECTION[..], &N2_FOLLOWS].concat())
+        .begins_after("TODO", &[&ELECTION[..], &N2_FOLLOWS].concat())
 }
 
 const N2_FOLLOWS: [PrefixStep<Message, Timer>; 3] = [
@@ -194,7 +198,7 @@ const N2_FOLLOWS: [PrefixStep<Message, Timer>; 3] = [
 /// A world in which n1 may time out and campaign for the second term.
 fn with_a_campaign() -> Model {
     world(3, Adversary::TimesOutN1)
-        .begins_after(&ELECTION)
+        .begins_after("TODO", &ELECTION)
         .never(kind!(fire Timer::QuorumCheck))
 }
 
@@ -235,7 +239,7 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(|| {
             world(5, Adversary::FiresNoTimer)
                 .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
-                .begins_after(&ELECTION_OF_FIVE)
+                .begins_after("TODO", &ELECTION_OF_FIVE)
                 .sometimes(observed(DECIDED), |seen| !seen.ghost.decided.is_empty())
                 .never(kind!(fire Timer::Election))
                 .never(kind!(fire Timer::QuorumCheck))

@@ -241,7 +241,7 @@ fn correct(cluster: Cluster, scripts: &[Script]) -> Model {
 
 fn crash_stop(correct: Store) -> Variant<Store> {
     let me = correct.me;
-    Variant::correct(correct).bounded(CrashStop(me))
+    Variant::correct(correct).bounded("TODO", CrashStop(me))
 }
 
 fn make(bug: Bug) -> impl Fn(Store) -> Variant<Store> {

@@ -42,7 +42,7 @@ fn new_commands(waiting: usize, make: Make<'_, Store>) -> Model {
     };
     world(cluster, &[&[Increment], &[Increment], &[Increment]], make)
         .always(observed(STAYS_NEW), |seen| !seen.ghost.clients.forgotten)
-        .begins_after(&prefix)
+        .begins_after("TODO", &prefix)
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]

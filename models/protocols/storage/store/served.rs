@@ -71,6 +71,10 @@ struct Bounds {
 }
 
 impl Bound<Server> for Bounds {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
         let term = state.durable.term.0;
         match timer {
@@ -100,7 +104,7 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
         }))
     };
     let machines = all.iter().map(|me| {
-        let server = server(me).bounded(InstantPreVotes);
+        let server = server(me).bounded("TODO", InstantPreVotes);
         server.within(Bounds { me, cluster })
     });
     let world = World::new("", machines.collect(), History::new(all.len()))
@@ -164,7 +168,7 @@ const N1_MISSES_A_PUT: [PrefixStep<Message, Timer>; 9] = [
 /// A world of correct members that begins after the election of n0, and gives up no call.
 fn led(cluster: Cluster) -> Model {
     let world = world(cluster, &Variant::correct)
-        .begins_after(&ELECTION)
+        .begins_after("TODO", &ELECTION)
         .never(kind!(fire Timer::Resend))
         .never(kind!(fire Timer::GiveUp));
     if cluster.terms > 1 {
@@ -255,7 +259,7 @@ fn worlds_of_three() -> Vec<Check> {
             led(Cluster { terms: 2, ..THREE })
                 .client_at(NodeId(0), script(0, &[Put("A"), Put("B")], &mut (0..)))
                 .client_at(NodeId(1), script(1, &[Put("C")], &mut (10..)))
-                .begins_after(&[&ELECTION[..], &N1_MISSES_A_PUT].concat())
+                .begins_after("TODO", &[&ELECTION[..], &N1_MISSES_A_PUT].concat())
                 .never(kind!(fire Timer::Election))
                 .named("served-stale-leader")
                 .describe(

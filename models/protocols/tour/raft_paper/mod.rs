@@ -142,9 +142,9 @@ impl Bounds {
         let all = NodeSet::first(self.servers);
         let mut world = World::of(name, self.servers, Raft)
             .describe(&self.summary())
-            .begins_after(self.beginning)
+            .begins_after("TODO", self.beginning)
             .crashes(all, self.crashes)
-            .timers_fire_if(move |state, timer| match timer {
+            .timers_fire_if("TODO", move |state, timer| match timer {
                 Timer::Election => state.durable.current_term < self.terms,
                 Timer::Heartbeat => self.heartbeats,
             })

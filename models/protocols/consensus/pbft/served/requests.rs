@@ -139,11 +139,11 @@ fn sending(
 ) -> Model {
     let scenario = after_three_clients(bug);
     let clients = [
-        Variant::correct(scaled(OUTSIDER, 4)).bounded(ByzantineClient { requests_max }),
+        Variant::correct(scaled(OUTSIDER, 4)).bounded("TODO", ByzantineClient { requests_max }),
         Variant::correct(scaled(ADVERSARY, 4)),
     ];
     let bounded = scenario.bounded(NodeSet::EMPTY).into_iter();
-    let bounded = bounded.map(|replica| replica.bounded(MessagesLost));
+    let bounded = bounded.map(|replica| replica.bounded("TODO", MessagesLost));
     let unbounded = scenario.nodes.iter().map(|node| scenario.audited(node));
     let to_client = |request| (OUTSIDER, Message::Request(request));
     let picks = Forgeries {

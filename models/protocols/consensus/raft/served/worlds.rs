@@ -196,7 +196,7 @@ fn lagging_in(
         .client_at(N0, calls(0, &[Put("A")]))
         .client_at(N0, calls(1, &[Put("B"), Increment]))
         .crashes(N2, 1)
-        .begins_after(&[&FIRST_COMMIT[..], &commits].concat());
+        .begins_after("TODO", &[&FIRST_COMMIT[..], &commits].concat());
     let world = with_catching_up(world, catches_up);
     showing(world, &[INSTALLED, RESTARTED])
 }
@@ -239,7 +239,7 @@ pub(super) fn shrinking(name: &str, make: Make<'_, Server>) -> Model {
     let world = scenario
         .world(name, make)
         .client_at(N0, changes(&[Remove(N2), Remove(N1), Remove(N0)]))
-        .begins_after(&FIRST_COMMIT);
+        .begins_after("TODO", &FIRST_COMMIT);
     showing(with_refusals(world), &[CHANGED])
 }
 
@@ -253,7 +253,7 @@ fn transferring(name: &str) -> Model {
     let world = with_duties(scenario.world(name, CORRECT))
         .client_at(N0, calls(0, &[Put("A")]))
         .client_at(N0, [transfer(1)])
-        .begins_after(&FIRST_COMMIT);
+        .begins_after("TODO", &FIRST_COMMIT);
     showing(with_catching_up(world, BEFORE_ANY_TIMEOUT), &[TRANSFERRED])
 }
 
@@ -269,7 +269,7 @@ pub(super) fn inheriting(name: &str, make: Make<'_, Server>) -> Model {
         .world(name, make)
         .client_at(N1, calls(0, &[Put("A")]))
         .always(of_nodes(ONE_ENTRY), has_no_repeated_command)
-        .begins_after(&FIRST_COMMIT)
+        .begins_after("TODO", &FIRST_COMMIT)
 }
 
 /// Steps that follow [`FIRST_COMMIT`]: node 3 is added as a learner, and gets the whole log.
@@ -296,7 +296,7 @@ pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
     let world = scenario
         .world(name, make)
         .client_at(0..2, changes(&[AddLearner(learner), Promote(learner)]))
-        .begins_after(&[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
+        .begins_after("TODO", &[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
     showing(world, &[CHANGED])
 }
 
@@ -312,7 +312,7 @@ pub(super) fn promoting_under_writes(name: &str, make: Make<'_, Server>) -> Mode
         .world(name, make)
         .client_at(N0, changes(&[AddLearner(N1), Promote(N1)]))
         .client_at(N0, calls(0, &[Put("A"), Put("B")]))
-        .begins_after(&[fire(N0, ELECTION_TIMER)]);
+        .begins_after("TODO", &[fire(N0, ELECTION_TIMER)]);
     showing(with_steady_writes(with_refusals(world)), &[CHANGED])
 }
 
@@ -431,7 +431,7 @@ fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
     let world = reading(scenario.world(name, make))
         .client_at(N1, calls(0, &[Increment, Retry]))
         .client(calls(1, &[Get, Get]))
-        .begins_after(&FIRST_COMMIT);
+        .begins_after("TODO", &FIRST_COMMIT);
     with_catching_up(with_prompt_answers(world), BEFORE_ANY_TIMEOUT)
 }
 
@@ -449,7 +449,7 @@ pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     let prefix = [&[fire(N1, ELECTION_TIMER)], &FIRST_COMMIT[..]].concat();
     with_quorum_checks(with_duties(scenario.world(name, make)))
         .client_at(N0, calls(0, &[Get]))
-        .begins_after(&prefix)
+        .begins_after("TODO", &prefix)
 }
 
 /// Node 0 is deposed without knowing it, and removes a follower of the new leader.
@@ -464,7 +464,10 @@ pub(super) fn without_quorum_checks(name: &str, make: Make<'_, Server>) -> Model
     scenario
         .world(name, make)
         .client_at(N0, changes(&[Remove(N2)]))
-        .begins_after(&[&FIRST_COMMIT[..], &POLL_OF_N1, &SECOND_ELECTION].concat())
+        .begins_after(
+            "TODO",
+            &[&FIRST_COMMIT[..], &POLL_OF_N1, &SECOND_ELECTION].concat(),
+        )
         // `TIMERS` expects a leader to have the timer of the quorum check.
         .except(TIMERS)
 }
@@ -480,7 +483,7 @@ pub(super) fn cut_while_writing(name: &str, make: Make<'_, Server>) -> Model {
     let world = QUIET_LEADER
         .world(name, make)
         .client_at(N1, calls(0, &[Put("A")]))
-        .begins_after(&FIRST_COMMIT);
+        .begins_after("TODO", &FIRST_COMMIT);
     with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
 }
 
@@ -490,7 +493,9 @@ fn cut_while_electing(name: &str) -> Model {
         lossy_links: APART,
         ..QUIET
     };
-    let world = scenario.world(name, CORRECT).begins_after(&FIRST_COMMIT);
+    let world = scenario
+        .world(name, CORRECT)
+        .begins_after("TODO", &FIRST_COMMIT);
     with_lasting_cuts(world, NodeSet::first(3))
 }
 
@@ -507,7 +512,7 @@ fn cut_with_leases(name: &str) -> Model {
     let prefix = [&[fire(N1, ELECTION_TIMER)], &FIRST_COMMIT[..]].concat();
     let world = reading(scenario.world(name, CORRECT))
         .client_at(N1, calls(0, &[Get]))
-        .begins_after(&prefix);
+        .begins_after("TODO", &prefix);
     with_freed_calls(with_lasting_cuts(world, NodeSet::first(3)))
 }
 
@@ -534,7 +539,7 @@ fn cut_among_five(name: &str) -> Model {
     let world = scenario
         .world(name, CORRECT)
         .client_at(N0, calls(0, &[Put("A")]))
-        .begins_after(&election);
+        .begins_after("TODO", &election);
     with_lasting_cuts(world, NodeSet::first(5))
 }
 
@@ -547,7 +552,7 @@ fn cut_while_removing(name: &str, removed: NodeId) -> Model {
     let world = scenario
         .world(name, CORRECT)
         .client_at(N0, changes(&[Remove(removed)]))
-        .begins_after(&[&FIRST_COMMIT[..], &POLL_OF_N1].concat());
+        .begins_after("TODO", &[&FIRST_COMMIT[..], &POLL_OF_N1].concat());
     let last_voters = NodeSet::first(3).difference(removed.into());
     showing(with_lasting_cuts(world, last_voters), &[CHANGED])
 }
@@ -563,7 +568,7 @@ fn cut_while_promoting(name: &str) -> Model {
     let world = scenario
         .world(name, CORRECT)
         .client_at(N0, changes(&[AddLearner(learner), Promote(learner)]))
-        .begins_after(&[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
+        .begins_after("TODO", &[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat());
     with_lasting_cuts(world, NodeSet::first(4))
 }
 
@@ -585,7 +590,7 @@ pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
     let world = scenario
         .world(name, make)
         .client_at(N0, operator)
-        .begins_after(&[&FIRST_COMMIT[..], &last_answer].concat());
+        .begins_after("TODO", &[&FIRST_COMMIT[..], &last_answer].concat());
     showing(with_dead_node(world, N2), &[CHANGED])
 }
 
@@ -611,7 +616,7 @@ fn dead_learner(name: &str) -> Model {
     let world = scenario
         .world(name, CORRECT)
         .client_at(N0, changes(&[AddLearner(N1), Promote(N1)]))
-        .begins_after(&addition);
+        .begins_after("TODO", &addition);
     with_dead_node(world, N1)
 }
 
@@ -646,7 +651,7 @@ fn leases(name: &str) -> TimedModel {
         .timed_world(name, CORRECT)
         .client_at(N2, calls(0, &[Put("A")]))
         .client_at(N0, calls(1, &[Get]))
-        .begins_after(&prefix.concat())
+        .begins_after("TODO", &prefix.concat())
 }
 
 /// A world with every feature: like [`growing`], but with leases and clocks.
@@ -668,7 +673,7 @@ fn growing_with_leases(name: &str) -> TimedModel {
         .timed_world(name, CORRECT)
         .client_at(N0, script.concat())
         .crashes(N1, 1)
-        .begins_after(&prefix.concat());
+        .begins_after("TODO", &prefix.concat());
     showing(world, &[INSTALLED, CHANGED, TRANSFERRED, RESTARTED])
 }
 
@@ -728,7 +733,7 @@ fn three_members() -> Vec<Check> {
             let world = without(QUIET_TIMERS, QUIET.world("served-crash", CORRECT))
                 .client(calls(0, &[Put("A")]))
                 .crashes(0..3, 1)
-                .begins_after(&FIRST_COMMIT);
+                .begins_after("TODO", &FIRST_COMMIT);
             showing(world, &[RESTARTED]).describe(
                 "the same from the first commit, without the read; any member crashes once",
             )
@@ -859,7 +864,7 @@ fn fewer_members() -> Vec<Check> {
             .client_at(N0, calls(0, &[Put("A"), Get]))
             .client_at(N0, calls(1, &[Get]))
             .client_at(N0, calls(2, &[Get]))
-            .begins_after(&FIRST_COMMIT);
+            .begins_after("TODO", &FIRST_COMMIT);
             let world = with_catching_up(
                 with_refusals(with_prompt_answers(world)),
                 BEFORE_ANY_TIMEOUT,
@@ -980,7 +985,7 @@ fn deep_worlds() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(|| {
             let world = two_terms("served-crash-and-read", QUIET).crashes(0..3, 1);
-            showing(world.begins_after(&FIRST_COMMIT), &[RESTARTED]).describe(
+            showing(world.begins_after("TODO", &FIRST_COMMIT), &[RESTARTED]).describe(
                 "as served-two-terms, from the first commit, with one crash of any member",
             )
         }),

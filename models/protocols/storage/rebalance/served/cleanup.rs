@@ -170,7 +170,7 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model<transac
     some_disk(world, "the orphan is committed", |durable| {
         durable.database.table.has_value("x")
     })
-    .begins_after(GIVEN_UP)
+    .begins_after("TODO", GIVEN_UP)
     .always(observed(LINEARIZABLE), |seen| {
         seen.ghost.calls.is_linearizable
     })

@@ -142,7 +142,7 @@ pub(super) fn proposed_twice(name: &str, make: Make<'_, Rebalance>) -> Model<His
         client(&[1], [serial_read("a")]),
     ];
     competing(name, &deployment, clients, make)
-        .begins_after(PROPOSED_TWICE)
+        .begins_after("TODO", PROPOSED_TWICE)
         .sometimes("the first proposal is chosen", |snapshot| {
             let mut disks = snapshot.durable_states();
             disks.any(|(_, it)| it.database.table.cell("a").stamp() == Some(stamp(10)))

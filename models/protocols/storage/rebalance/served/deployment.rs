@@ -206,7 +206,7 @@ impl Deployment {
                 me,
                 deployment: self.clone(),
             };
-            make(scaled).within(host.clone()).bounded(host)
+            make(scaled).within(host.clone()).bounded("TODO", host)
         };
         self.nodes().iter().map(machine).collect()
     }
@@ -221,6 +221,10 @@ struct Host {
 }
 
 impl Bound<Rebalance> for Host {
+    fn describe(&self) -> String {
+        "TODO".to_owned()
+    }
+
     fn is_beyond(&self, state: &State<Rebalance>, timer: &Timer) -> bool {
         let is_collection = *timer == Timer::Database(database::Timer::Collect);
         (is_collection && collections(&state.durable.database) >= COLLECTIONS_MAX)

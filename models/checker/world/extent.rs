@@ -1,0 +1,199 @@
+//! The bounds of a world, in words. A verdict is true only within them, so it names them all.
+//!
+//! The checker describes what it can see, such as the numbers of nodes, calls and faults. Whatever
+//! else withholds an input, fixes a beginning or scripts a disk takes its description from the
+//! world's author, as an argument that cannot be left out.
+
+use std::cell::RefCell;
+
+use quorate_machine::{NodeId, NodeSet};
+
+use crate::world::AnyWorld;
+use crate::world::input::{NodeInput, Outcomes};
+use crate::world::network::Network;
+use crate::world::node::{Detail, DiskModel};
+use crate::world::property::{Kind, Property};
+
+thread_local! {
+    /// While this is `Some`, each bounded machine that boots adds the descriptions of its bounds.
+    static ANNOUNCED: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
+}
+
+/// Tells [`AnyWorld::bounds`] about a bound of the machine that is booting. A bounded machine may
+/// be nested in a wrapper of any type, where the checker cannot look for it. But it must be booted.
+pub(crate) fn announce(words: &str) {
+    ANNOUNCED.with_borrow_mut(|announced| {
+        if let Some(announced) = announced {
+            announced.push(words.to_owned());
+        }
+    });
+}
+
+/// A number with its noun, as in "1 call" and "2 calls".
+fn counted(count: usize, one: &str, several: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { several })
+}
+
+impl AnyWorld {
+    /// Every bound of this world, each as a clause: its size, its faults, and then its
+    /// [restrictions](Self::restrictions).
+    pub fn bounds(&self) -> Vec<String> {
+        let mut bounds = vec![self.describe_size(), self.describe_faults()];
+        bounds.extend(self.describe_contacts());
+        bounds.extend(self.restrictions());
+        if !self.reruns.is_empty() {
+            bounds.push("a refused call is retried at most once until faults end".to_owned());
+        }
+        let recovers = |it: &Property| matches!(it.kind, Kind::Recovers { .. });
+        if self.properties.iter().any(recovers) {
+            bounds.push("progress is checked on one fair schedule from each state".to_owned());
+            for name in &self.only_within_bounds {
+                bounds.push(format!("{name:?} is not judged along that schedule"));
+            }
+        }
+        bounds
+    }
+
+    /// The bounds that take runs away from a world of this size: a fixed beginning, inputs that are
+    /// withheld, scripted disks, a boundary and an assumption.
+    pub fn restrictions(&self) -> Vec<String> {
+        let mut restrictions = Vec::new();
+        if !self.prefix.is_empty() {
+            let steps = counted(self.prefix.len(), "fixed step", "fixed steps");
+            restrictions.push(format!(
+                "the search begins after {steps}: {}",
+                self.beginning
+            ));
+        }
+        restrictions.extend(self.bounds_of_machines());
+        restrictions.extend(self.declared_bounds.iter().cloned());
+        if let Some(late) = &self.late {
+            let recovers = |it: &Property| matches!(it.kind, Kind::Recovers { .. });
+            let until = if self.properties.iter().any(recovers) {
+                "until faults end"
+            } else {
+                "throughout"
+            };
+            restrictions.push(format!("timers held back {until}: {}", late.words));
+        }
+        if let Some(words) = &self.boundary_words {
+            restrictions.push(format!("the search stays where {words}"));
+        }
+        if let Some(assumption) = &self.assumption {
+            restrictions.push(format!("it is assumed that {}", assumption.words));
+        }
+        restrictions
+    }
+
+    /// True if a recovery may take a step that the search does not take.
+    pub(super) fn withholds_steps(&self) -> bool {
+        self.late.is_some()
+            || self.recovery_machines.is_some()
+            || self.boundary.is_some()
+            || self.faults.network.has_queues()
+            || !self.declared_bounds.is_empty()
+            || !self.bounds_of_machines().is_empty()
+    }
+
+    fn describe_size(&self) -> String {
+        let nodes = counted(self.len(), "node", "nodes");
+        if self.scripts.is_empty() {
+            return format!("{nodes} and no client");
+        }
+        let clients = counted(self.scripts.len(), "client", "clients");
+        let calls = counted(self.scripts.iter().flatten().count(), "call", "calls");
+        format!("{nodes}, and {clients} with {calls}")
+    }
+
+    fn describe_faults(&self) -> String {
+        let faults = &self.faults;
+        let mut parts = Vec::new();
+        if faults.crashes > 0 {
+            let crashes = counted(faults.crashes as usize, "crash", "crashes");
+            let mut part = format!("at most {crashes}");
+            if faults.can_crash != NodeSet::first(self.len()) {
+                part += &format!(" of {}", faults.can_crash);
+            }
+            if faults.disk != DiskModel::Honest {
+                part += " with lost writes";
+            }
+            parts.push(part);
+        }
+        if faults.cut_budget > 0 {
+            let cuts = counted(faults.cut_budget as usize, "cut", "cuts");
+            let shapes = counted(faults.cuts.len(), "shape", "shapes");
+            parts.push(format!("at most {cuts}, out of {shapes}"));
+        }
+        if !faults.byzantine.is_empty() {
+            parts.push(format!("Byzantine {}", faults.byzantine));
+        }
+        if faults.crashes == 0 {
+            parts.push("no crash".to_owned());
+        }
+        if faults.network == Network::Repeating {
+            parts.push("any message may be lost, repeated or late".to_owned());
+        }
+        parts.join(", ")
+    }
+
+    /// A clause for each client that may not call every correct node.
+    fn describe_contacts(&self) -> Vec<String> {
+        let contacts: Vec<NodeSet> = (0..self.scripts.len())
+            .map(|client| self.contacts_of(client))
+            .collect();
+        let is_restricted = |nodes: NodeSet| nodes != self.correct_nodes();
+        if let [first, rest @ ..] = &contacts[..]
+            && is_restricted(*first)
+            && rest.iter().all(|nodes| nodes == first)
+        {
+            return vec![format!("calls go only to {first}")];
+        }
+        let restricted = contacts
+            .iter()
+            .enumerate()
+            .filter(|it| is_restricted(*it.1));
+        restricted
+            .map(|(client, nodes)| format!("client {client} calls only {nodes}"))
+            .collect()
+    }
+
+    /// The bounds inside the machines. A bound that only some nodes have names those nodes.
+    fn bounds_of_machines(&self) -> Vec<String> {
+        let mut bounds: Vec<(String, NodeSet)> = Vec::new();
+        for node in self.correct_nodes().iter() {
+            for words in self.announced_by(node) {
+                match bounds.iter_mut().find(|(known, _)| *known == words) {
+                    Some((_, nodes)) => *nodes = nodes.union(node.into()),
+                    None => bounds.push((words, node.into())),
+                }
+            }
+        }
+        let describe = |(words, nodes): (String, NodeSet)| {
+            if nodes == self.correct_nodes() {
+                words
+            } else {
+                format!("at {nodes}, {words}")
+            }
+        };
+        bounds.into_iter().map(describe).collect()
+    }
+
+    fn announced_by(&self, node: NodeId) -> Vec<String> {
+        let Some(machine) = self.machine(node) else {
+            return Vec::new();
+        };
+        ANNOUNCED.set(Some(Vec::new()));
+        let boot = NodeInput::Boot { lost: 0 };
+        // Not through the cache of steps, which would skip the boot.
+        let empty = machine.unbooted();
+        machine.step(
+            DiskModel::Honest,
+            node,
+            &empty,
+            &boot,
+            Outcomes::Fair,
+            Detail::Quick,
+        );
+        ANNOUNCED.take().unwrap_or_default()
+    }
+}
