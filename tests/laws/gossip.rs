@@ -14,7 +14,7 @@ use quorate_protocols::storage::gossip::{
 use quorate_protocols::values::clock::{Dot, Vector, Version};
 use quorate_protocols::values::group::Group;
 
-use crate::harness::{any_move, events_in, give, node, outputs_of};
+use crate::harness::{any_move, events_in, give, node, outputs_of, pick};
 
 fn machine(members: usize, conflicts: Conflicts) -> Gossip {
     Gossip {
@@ -109,6 +109,112 @@ fn a_write_is_later_than_what_its_client_read_elsewhere() {
     let node = NodeId(0);
     let counter = 42;
     assert_eq!(*dot, Dot { node, counter });
+}
+
+#[test]
+fn a_write_replaces_exactly_the_values_that_its_client_has_read() {
+    let mut cluster = Cluster::new(&machine(2, Conflicts::Siblings), 2);
+    let mut write_and_read = |value, context| {
+        let write = put(0, "x", value, Overwrites::Read(context));
+        cluster.give(0, Input::Call(write));
+        let key = "x".to_owned();
+        match cluster
+            .give(0, Input::Call(Call::Get { call_id: 1, key }))
+            .pop()
+        {
+            Some(Event::Got {
+                values, context, ..
+            }) => (values, context),
+            other => panic!("{other:?}"),
+        }
+    };
+    let (_, context) = write_and_read("A", Vector::new());
+    assert_eq!(write_and_read("B", Vector::new()).0, ["A", "B"]);
+    assert_eq!(write_and_read("C", context).0, ["B", "C"]);
+}
+
+#[test]
+fn a_push_that_no_member_can_have_sent_is_ignored() {
+    let (me, peer, outsider) = (NodeId(0), NodeId(1), NodeId(9));
+    let update = |key: &str, node, past: &[(NodeId, u64)]| {
+        let version = Version {
+            dot: Dot { node, counter: 5 },
+            past: past.iter().copied().collect(),
+            value: Some("A".to_owned()),
+        };
+        Update {
+            origin: peer,
+            after: 0,
+            upto: 5,
+            cells: vec![(key.to_owned(), Cell::try_from(vec![version]).unwrap())],
+        }
+    };
+    let changes_the_node = |from, update| {
+        let mut cluster = Cluster::new(&machine(3, Conflicts::Siblings), 1);
+        let before = cluster.nodes[0].1.clone();
+        let message = Message::Push(update);
+        cluster.give(0, Input::Message { from, message });
+        cluster.nodes[0].1 != before
+    };
+    let valid = || update("x", peer, &[]);
+    assert!(changes_the_node(peer, valid()));
+    for (from, invalid) in [
+        (me, valid()),
+        (outsider, valid()),
+        (peer, update("x", outsider, &[])),
+        (peer, update("x", peer, &[(outsider, 1)])),
+        (peer, update("x", peer, &[(me, 6)])),
+        (peer, update(&"k".repeat(KEY_BYTES_MAX + 1), peer, &[])),
+        (
+            peer,
+            Update {
+                origin: outsider,
+                ..valid()
+            },
+        ),
+        (
+            peer,
+            Update {
+                after: 6,
+                ..valid()
+            },
+        ),
+    ] {
+        assert!(
+            !changes_the_node(from, invalid.clone()),
+            "{from}: {invalid:?}"
+        );
+    }
+}
+
+/// A timer that each write restarted would never fire under a steady load.
+#[test]
+fn steady_writes_postpone_no_timer() {
+    let machine = machine(4, Conflicts::Siblings);
+    let delete = |call_id: CallId| {
+        Input::Call(Call::Delete {
+            call_id,
+            key: call_id.to_string(),
+            overwrites: Overwrites::Local,
+        })
+    };
+    let push_after_gap = |after: u64| Input::Message {
+        from: NodeId(1),
+        message: Message::Push(Update {
+            origin: NodeId(1),
+            after,
+            upto: after + 1,
+            cells: Vec::new(),
+        }),
+    };
+    let inputs = (1..4).flat_map(|round| [delete(round), push_after_gap(round)]);
+    let started = pick!(outputs_of(&machine, inputs), Output::SetTimer(timer) => timer);
+    assert!(started.contains(&Timer::Sweep) && started.contains(&Timer::Repair(NodeId(1))));
+    assert_eq!(
+        BTreeSet::from_iter(&started).len(),
+        started.len(),
+        "{started:?}"
+    );
 }
 
 #[test]
@@ -223,6 +329,9 @@ impl Cluster {
 
     fn assert_only_anti_entropy_continues(&self) {
         assert_eq!(self.timers.len(), self.nodes.len(), "{:?}", self.timers);
+        for (_, State { volatile, .. }) in &self.nodes {
+            assert!(volatile.unacknowledged.is_empty() && volatile.repairs.is_empty());
+        }
     }
 
     /// Delivers all messages to the first nodes. Returns their lengths.
@@ -276,6 +385,49 @@ fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
         (4, ..200)
     ));
     assert_eq!(exchange(Vec::new()).0, 1);
+}
+
+#[test]
+fn a_write_takes_one_push_for_each_other_member() {
+    let machine = Gossip::new(NodeId(0), Group::first(43));
+    let mut cluster = Cluster::new(&machine, 43);
+    cluster.give(42, Input::Call(put(0, "x", "A", Overwrites::Local)));
+    let messages = cluster.settle(43).len();
+    assert!(
+        cluster
+            .nodes
+            .iter()
+            .all(|it| it.1.durable.values("x") == ["A"])
+    );
+    // Only a member that has children in the tree acknowledges a push.
+    assert!(
+        messages <= 42 + 43 / usize::from(machine.radix),
+        "{messages}"
+    );
+    cluster.assert_only_anti_entropy_continues();
+}
+
+/// Two keys may sort at the same time of an origin, if the context of one names the write of the
+/// other. The next batch begins after that time, so a batch that ended between them would lose one.
+#[test]
+fn one_exchange_carries_all_keys_in_the_smallest_batches() {
+    let machine = Gossip {
+        is_eager: false,
+        batch_max: 1,
+        block_size: 1,
+        ..machine(3, Conflicts::Siblings)
+    };
+    let mut cluster = Cluster::new(&machine, 3);
+    let read = Overwrites::Read([(NodeId(2), 1)].into_iter().collect());
+    cluster.give(2, Input::Call(put(0, "b", "B", Overwrites::Local)));
+    cluster.give(2, Input::Call(put(0, "c", "C", Overwrites::Local)));
+    cluster.give(1, Input::Call(put(0, "a", "A", read)));
+    for (at, peer) in [(1, 2), (0, 1)] {
+        cluster.give(at, Input::Timer(Timer::Gossip(NodeId(peer))));
+        cluster.settle(3);
+    }
+    assert_eq!(cluster.nodes[0].1.durable.cells.len(), 3);
+    assert_eq!(cluster.nodes[0].1.durable, cluster.nodes[1].1.durable);
 }
 
 /// One random step of [`converges`].

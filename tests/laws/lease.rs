@@ -1,8 +1,8 @@
 //! Leases and fencing: the laws of every machine, margins, and the replies of one node.
 
-use quorate_machine::{Input, Machine, NodeId, NodeSet, Output};
+use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, boot};
 use quorate_protocols::membership::lease::{
-    Call, Epoch, Event, Lease, Message, Outcome, RequestId, Timer, VALUE_BYTES_MAX,
+    Call, Durable, Epoch, Event, Lease, Message, Outcome, RequestId, Timer, VALUE_BYTES_MAX,
 };
 
 use crate::prelude::*;
@@ -117,6 +117,93 @@ fn a_fenced_holder_holds_no_longer() {
             Outcome::NotHolding
         ]
     );
+}
+
+#[test]
+fn a_holder_holds_no_longer_once_its_term_is_over() {
+    let value = String::new();
+    let given = [
+        call(Call::Write { call_id: 1, value }),
+        Input::Timer(Timer::Stop(1)),
+        call(Call::Renew { call_id: 2 }),
+    ];
+    assert_eq!(
+        outcomes_of_holder(given)[1..],
+        [Outcome::Unknown, Outcome::NotHolding]
+    );
+}
+
+#[test]
+fn a_call_to_acquire_gives_up_after_its_last_attempt() {
+    let denied = |number| {
+        let request = request(number);
+        message(AUTHORITY, Message::Denied { request })
+    };
+    let given = [
+        call(Call::Acquire { call_id: 0 }),
+        denied(1),
+        Input::Timer(Timer::Reacquire),
+        denied(2),
+    ];
+    assert_eq!(outcomes(&outputs_of(&node(0), given[..3].to_vec())), []);
+    assert_eq!(outcomes(&outputs_of(&node(0), given)), [Outcome::GaveUp]);
+}
+
+/// A lost message costs a short wait, and not the lease.
+#[test]
+fn an_unanswered_message_is_sent_again_and_again() {
+    let granted = Message::Granted {
+        request: request(1),
+        epoch: Epoch(7),
+    };
+    let acquire = call(Call::Acquire { call_id: 0 });
+    let holding = [acquire.clone(), message(AUTHORITY, granted)];
+    let value = String::new();
+    for (before, input) in [
+        (&[][..], acquire),
+        (&holding[..], call(Call::Renew { call_id: 1 })),
+        (&holding[..], call(Call::Write { call_id: 1, value })),
+    ] {
+        let machine = node(0);
+        let mut state = boot(&machine, Durable::default()).state;
+        for input in before {
+            give(&machine, &mut state, input.clone());
+        }
+        let sent_for = |input| {
+            let outputs = give(&machine, &mut state, input);
+            assert!(outputs.contains(&Output::SetTimer(Timer::Retry)));
+            pick!(outputs, Output::Send { to, message } => (to, message))
+        };
+        let [first, again] = [input, Input::Timer(Timer::Retry)].map(sent_for);
+        assert_eq!(first, again);
+    }
+}
+
+#[test]
+fn messages_of_a_node_without_a_role_are_ignored() {
+    let outsider = NodeId(9);
+    let (request, epoch) = (request(1), Epoch(7));
+    let renews = None;
+    let ask = message(outsider, Message::Request { request, renews });
+    assert_eq!(outputs_of(&node(2), [ask]), []);
+    let write = Message::Write {
+        epoch,
+        number: 1,
+        value: String::new(),
+    };
+    assert_eq!(outputs_of(&node(3), [message(outsider, write)]), []);
+    let acquiring = [
+        call(Call::Acquire { call_id: 0 }),
+        message(outsider, Message::Granted { request, epoch }),
+    ];
+    assert_eq!(outcomes(&outputs_of(&node(0), acquiring)), []);
+    let value = String::new();
+    let writing = [
+        call(Call::Write { call_id: 1, value }),
+        message(outsider, Message::Written { epoch, number: 1 }),
+        message(outsider, Message::Fenced { epoch }),
+    ];
+    assert_eq!(outcomes_of_holder(writing), [Outcome::Acquired(epoch)]);
 }
 
 #[test]

@@ -168,6 +168,16 @@ fn the_authority_and_the_resource_take_no_part_in_swim() {
 }
 
 #[test]
+fn a_worker_takes_no_news_of_swim_from_the_authority() {
+    let mut node = Simulated::new(1);
+    let states = [(NodeId(0), MemberState::new(Status::Dead, 0))].into();
+    let message = Message::Swim(swim::Message::Leave { states });
+    let from = AUTHORITY;
+    node.handle(Input::Message { from, message });
+    assert_eq!(node.seen(), NodeSet::first(3));
+}
+
+#[test]
 fn a_write_is_refused_at_a_node_that_does_not_run() {
     let mut node = Simulated::new(1);
     let call_id = 7;

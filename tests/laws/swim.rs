@@ -9,9 +9,9 @@ use proptest::prelude::*;
 use quorate_checker::laws::{self, Move};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, State, Step, boot, step};
 use quorate_protocols::membership::swim::{
-    Call, Durable, Event, MemberState, MemberStates, Message, Status, Swim, Timer,
+    Call, Durable, Event, MemberState, MemberStates, Message, RELAYS_MAX, Status, Swim, Timer,
 };
-use quorate_protocols::values::group::Group;
+use quorate_protocols::values::group::{Group, MEMBERS_MAX};
 
 fn machine(me: u64, members: usize) -> Swim {
     Swim {
@@ -194,6 +194,33 @@ fn a_request_is_relayed_once_and_so_is_its_answer() {
     );
     assert_eq!(receivers(member.receive(2, ack.clone())), [1]);
     assert_eq!(receivers(member.receive(2, ack)), [0_u64; 0]);
+}
+
+#[test]
+fn a_helper_remembers_the_requests_of_a_bounded_number_of_members() {
+    let mut member = Member::new(machine(0, 200));
+    for from in 2..200 {
+        let request = Message::PingRequest {
+            target: NodeId(1),
+            number: 1,
+            states: MemberStates::new(),
+        };
+        assert_eq!(member.receive(from, request).sent().len(), 1);
+        assert!(member.state.volatile.relays.len() <= RELAYS_MAX);
+    }
+}
+
+#[test]
+fn a_view_takes_no_id_beyond_the_limit_and_no_news_from_one() {
+    let mut member = Member::new(machine(0, 2));
+    let before = member.state.clone();
+    member.receive(1, message_about(MEMBERS_MAX, at(Status::Alive, 0)));
+    for from in [0, MEMBERS_MAX] {
+        member.receive(from, message_about(1, at(Status::Dead, 0)));
+    }
+    assert_eq!(member.state, before);
+    member.receive(1, message_about(MEMBERS_MAX - 1, at(Status::Alive, 0)));
+    assert!(member.member_state(MEMBERS_MAX - 1).is_some());
 }
 
 /// §4.1: the number of updates on a message is bounded, and so is the number of messages with an

@@ -12,4 +12,4 @@ pub mod singleton;
 pub mod split_brain;
 pub mod swim;
 
-use quorate_common_models::{prelude, trials};
+use quorate_common_models::prelude;

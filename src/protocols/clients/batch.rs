@@ -25,9 +25,9 @@
 //!   changes. *calls return*: once faults end, every call at a live batcher returns. *pages are
 //!   full*: a page has as many items as the log, the call and the limits allow. *refusals have
 //!   their reason*: a call is refused exactly as [`Refusal`] says. *full batches do not linger*
-//!   while the server has capacity. *nothing is left over*: a node has only the timers that its
-//!   work needs, and the server keeps the outcomes of one batch for each batcher. A batcher that
-//!   reaches the server *serves while a cut lasts* elsewhere.
+//!   while the server has capacity. *nothing is left over*: the server keeps the outcomes of one
+//!   batch for each batcher. A batcher that reaches the server *serves while a cut lasts*
+//!   elsewhere.
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its
 //!   incarnation. A batcher that crashes forgets its calls, whose outcome is then unknown. An
 //!   application that repeats such a call needs request ids

@@ -26,11 +26,10 @@
 //!   [`Cache::waiting_max`] requests have overtaken it. *calls return*. *answers fit their calls*:
 //!   a call is answered at most once, a put succeeds only if it was stored, and a call is refused
 //!   exactly if its node is not a cache or has too many calls in progress. *hits do not wait*: no
-//!   get waits for the store while a value within its lifetime would serve it. *timers match the
-//!   work*: a cache counts ticks while it holds anything, and no timer or fetch outlasts the calls
-//!   that need it. *ticks are not postponed* by calls, however many of them miss the cache. A cache
-//!   that reaches the store *serves while a cut lasts* elsewhere. A cache that does not reach the
-//!   store still ends its calls, and *cached values are freed*.
+//!   get waits for the store while a value within its lifetime would serve it. *ticks are not
+//!   postponed* by calls, however many of them miss the cache. A cache that reaches the store
+//!   *serves while a cut lasts* elsewhere. A cache that does not reach the store still ends its
+//!   calls, and *cached values are freed*.
 //! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation.
 //!   Ticks are counted on the cache's clock alone, so clocks need not agree. But time for which a
 //!   cache is frozen together with its clock does not count towards the age of a value.
@@ -47,8 +46,8 @@
 //! |---|---|
 //! | cached values, also of absent keys | an invalidation, or the age of [`KEPT_TICKS`]: *cached values are freed* |
 //! | calls in progress | at most [`Cache::waiting_max`]; the answer or a timeout: *calls return* |
-//! | fetches | end with the last call that waits for them: *timers match the work* |
-//! | invalidations at the store | all confirmations or a timeout: *timers match the work* |
+//! | fetches | end with the last call that waits for them: *cached values are freed* |
+//! | invalidations at the store | all confirmations or a timeout: *cached values are freed* |
 //! | the ids of recent puts, on the store's disk | at most [`Cache::waiting_max`] for each cache |
 
 use alloc::string::String;

@@ -21,16 +21,12 @@
 //!   has a larger token* than all before it. *accepted tokens never decrease*: the resource never
 //!   accepts a smaller token than one it has accepted. *holders do not interleave*: once a later
 //!   holder has written, no write of an earlier one is accepted. *only stale tokens are refused*:
-//!   the resource refuses a write only if it has accepted a larger token. *a lease passes on*: once
-//!   faults end, if only one node asks for the lease, that node gets it, whichever node held it
-//!   before, crashed or not. *calls return*: once faults end, every call at a live node returns.
-//!   *serves while a cut lasts*: under any partition, all calls and leases end, and a node that
-//!   still reaches the authority in both directions then gets the lease.
-//!
-//! Further properties constrain each single step. *outcomes are truthful*: each call is answered
-//! once, as [`Outcome`] says. *requests are repeated until answered*. *grants and writes follow the
-//! specification* of [`Message`], and messages from nodes that are not holders are ignored. *timers
-//! match the state*: a timer is set exactly while a node waits.
+//!   the resource refuses a write only if it has accepted a larger token. *acknowledged writes were
+//!   accepted* by the resource. *a lease passes on*: once faults end, if only one node asks for the
+//!   lease, that node gets it, whichever node held it before, crashed or not. *calls return*: once
+//!   faults end, every call at a live node returns. *serves while a cut lasts*: under any
+//!   partition, all calls and leases end, and a node that still reaches the authority in both
+//!   directions then gets the lease.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
 //!   Byzantine. Only *one holder at a time* depends on clocks: while the authority's clock counts a
 //!   term `T`, a holder's counts at least `T` less the allowed drift, and a timer fires no later
@@ -38,7 +34,7 @@
 //! - **Leaves out.** Releasing a lease before its term is over; reads of the resource; a replicated
 //!   authority, which would be a replicated log with the messages of this machine as its commands.
 //! - **Limits of the check.** The worlds have two holders. *one holder at a time* is checked with a
-//!   term of three ticks and a drift of one. For the deployed term, the worlds check only that the
+//!   term of three ticks and a drift of one. For the deployed term, a test checks only that the
 //!   timer of a holder ends earlier than that of the authority, by at least the drift.
 //!
 //! # What is stored, and what frees it

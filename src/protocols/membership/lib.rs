@@ -26,15 +26,14 @@
 //!   believes. *the service has the view of SWIM*: the service gets each new view in the step in
 //!   which SWIM's view changes. *the service runs again*: once faults end and every node is up, one
 //!   worker runs and holds the lease, whichever nodes had crashed or were believed dead. With the
-//!   settings of [`Membership::new`], *the majority runs the service*: once its view has settled, a
-//!   worker runs the service if and only if it is the first in line on a side that has more
-//!   than half of the candidates, or exactly half including the first candidate. Workers that give
-//!   way count towards that majority, but are never chosen. *serves while a cut lasts*: while one
-//!   link is down in one direction or both, or one worker cannot receive, cannot send or is
-//!   isolated, a worker of the majority runs the service and keeps it. *a pending write is freed*,
-//!   even if no worker reaches the resource. *a healthy cluster is stable*: without a fault, the
-//!   first lease is renewed and no worker is suspected. *only workers take part in SWIM*. *a
-//!   successor keeps the service* when the worker that gave way to it returns.
+//!   settings of [`Membership::new`], once its view has settled, a worker runs the service if and
+//!   only if it is the first in line on a side that has more than half of the candidates, or
+//!   exactly half including the first candidate. Workers that give way count towards that majority,
+//!   but are never chosen. *serves while a cut lasts*: while one link is down in one direction or
+//!   both, or one worker cannot receive, cannot send or is isolated, a worker of the majority runs
+//!   the service and keeps it. *a pending write is freed*, even if no worker reaches the resource.
+//!   *a healthy cluster is stable*: without a fault, the first lease is renewed and no worker is
+//!   suspected. *a successor keeps the service* when the worker that gave way to it returns.
 //! - **Assumes.** The assumptions of the parts. The first two guarantees assume only that disks
 //!   keep what they acknowledged.
 //! - **Leaves out.** Workers that join later, and workers that leave permanently: a dead worker
@@ -43,10 +42,10 @@
 //!   to run, and the lease then admits only one of them. Replicas of the authority and of the
 //!   resource: the service runs nowhere while no worker of the majority reaches both.
 //! - **Limits of the check.** The worlds `membership/served-*` have the settings of
-//!   [`Membership::new`] and two or three workers. At most one probe fails in them, and the worlds
-//!   with three workers begin after that failure. No world has a worker that is not a candidate.
-//!   Only in `membership/served-giving-way` do workers ping the authority and the resource before
-//!   faults have ended. Only the simulator has slow workers, and workers that keep restarting.
+//!   [`Membership::new`] and two or three workers. At most one probe fails in them, and those with
+//!   three workers begin after fixed steps. No world has a worker that is not a candidate. Only in
+//!   `membership/served-giving-way` do workers ping the authority and the resource before faults
+//!   have ended. Only the simulator has slow workers, and workers that keep restarting.
 //!
 //! # What is stored, and what frees it
 //!

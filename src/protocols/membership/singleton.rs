@@ -24,12 +24,10 @@
 //!   only one node. *accepted tokens never decrease*. *no service after stepping aside*: a node
 //!   that has decided not to run accepts no writes of its application from then on. *the service
 //!   runs again*: once the detectors see every node, the first in line runs, whatever they reported
-//!   before and whichever node crashed. *a survivor takes over* from a node that stays down. *roles
-//!   follow the view*: a node runs only if it is the first in line on a side that its [`Strategy`]
-//!   keeps active, not counting the nodes that give way. *only a running node asks for the lease*,
-//!   and it asks until it has used up [`Singleton::requests_max`]. *serves while a cut lasts*: with
-//!   pings, a node that does not reach the authority or the resource in both directions gives way
-//!   to a node that does, and the service then stays where it is.
+//!   before and whichever node crashed. *a survivor takes over* from a node that stays down.
+//!   *serves while a cut lasts*: with pings, a node that does not reach the authority or the
+//!   resource in both directions gives way to a node that does, and the service then stays where it
+//!   is.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
 //!   Byzantine. Nothing is assumed of time or of the detectors, except that for *the service runs
 //!   again* the detectors are right eventually.

@@ -50,13 +50,6 @@
 //!   directions, directly or through a third, come to believe each other alive and keep doing so.
 //!   They believe that a member which cannot receive, cannot send or is isolated is dead. *updates
 //!   and suspicions are freed*.
-//!
-//! Further properties constrain each single step. *views follow the evidence*: a view changes only
-//! as received states, failed probes and expired suspicions require. *probes go round*: each
-//! neighbour is pinged once per round, with as many helpers as are configured and available. *each
-//! message has its reason*: requests are answered, and other messages are sent only when a timer
-//! fires. *updates are passed on*, each on [`Swim::update_pings`] pings. *timers match the state*:
-//! a timer is set exactly while the member waits for something.
 //! - **Assumes.** Members are numbered from 0 to 999, and are not Byzantine. A disk keeps what it
 //!   acknowledged. Safety assumes nothing of the network or of time. Live members remain marked
 //!   alive only if answers arrive before the timers fire.

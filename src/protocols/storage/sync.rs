@@ -14,9 +14,8 @@
 //!   version*. *no resurrection*: a key that a replica knows to be deleted does not return, unless
 //!   it is written again. *acknowledged writes stay*: the replica that acknowledged a write has it,
 //!   or one that supersedes it. *one digest, one map*: replicas whose roots have the same digest
-//!   are equal. *the tree is that of the map*: a replica's tree depends only on its entries, not on
-//!   their history. *converges while a cut lasts*: replicas become equal if they are joined by a
-//!   path of peers whose links work in both directions.
+//!   are equal. *converges while a cut lasts*: replicas become equal if they are joined by a path
+//!   of peers whose links work in both directions.
 //! - **Assumes.** Disks keep what they acknowledged. The hash function is collision-resistant and
 //!   spreads keys evenly: more than [`BUCKET_MAX`] keys that hash to the same one of the 2^64
 //!   positions are not reconciled.
@@ -28,7 +27,7 @@
 //! | item | what frees or bounds it |
 //! |---|---|
 //! | tombstones, on disk | nothing: at most one for each key. A replica knows only its peers, so it cannot tell when all replicas have a tombstone |
-//! | the tree | one leaf for each entry: *the tree is that of the map* |
+//! | the tree | one leaf for each entry |
 //!
 //! A comparison keeps no state.
 

@@ -197,8 +197,11 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             correct("three-clients", 3)
                 .describe("a server and three clients; requests time out in recoveries only")
-                .fires_only_in_recovery("TODO", |timer| matches!(timer, Timer::Lost(_)))
-        }),
+                .fires_only_in_recovery("the timeouts of requests", |timer| {
+                    matches!(timer, Timer::Lost(_))
+                })
+        })
+        .deep(),
         Check::holds(|| {
             correct("crash", 2)
                 .describe("a server and two clients; one crash of any node")

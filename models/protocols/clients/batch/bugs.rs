@@ -47,8 +47,8 @@ pub(super) enum Bug {
     RefusesWhileInFlight,
     /// A batcher delays a full batch as if it were waiting for more items.
     FullBatchLingers,
-    /// A batcher keeps its retry timer after the answer.
-    RetryNeverCancelled,
+    /// The server keeps the outcomes that a batcher has acknowledged.
+    KeepsAllOutcomes,
 }
 
 impl Modification<Batch> for Bug {
@@ -108,7 +108,7 @@ impl Modification<Batch> for Bug {
     fn modify_output(
         &self,
         _: &Batch,
-        _: &State<Batch>,
+        before: &State<Batch>,
         state: &mut State<Batch>,
         mut outputs: Vec<Output<Batch>>,
     ) -> Vec<Output<Batch>> {
@@ -118,8 +118,12 @@ impl Modification<Batch> for Bug {
                 outputs.retain(|output| *output != Output::SetTimer(Timer::Linger));
             }
             Self::NoRetry => outputs.retain(|output| *output != Output::SetTimer(Timer::Retry)),
-            Self::RetryNeverCancelled => {
-                outputs.retain(|output| *output != Output::CancelTimer(Timer::Retry));
+            Self::KeepsAllOutcomes => {
+                for (node, old) in &before.durable.batchers {
+                    if let Some(record) = state.durable.batchers.get_mut(node) {
+                        record.outcomes.merge_left(&old.outcomes);
+                    }
+                }
             }
             Self::ShortPages => {
                 for output in &mut outputs {

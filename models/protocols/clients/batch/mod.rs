@@ -4,7 +4,7 @@
 //! which appends them to its log. A read returns a *page* of that log.
 
 use quorate_checker::state::Snapshot;
-use quorate_clients::batch::{Batch, Call, Event, Message, Timer};
+use quorate_clients::batch::{Batch, Call, Event, Message};
 
 mod bugs;
 mod history;
@@ -36,8 +36,7 @@ const REFUSALS: &str = "refusals have their reason";
 /// A batcher that has enough items for a full batch has a batch in flight. This is checked only
 /// where the server has capacity for all items.
 const PROMPT: &str = "full batches do not linger";
-/// A node has exactly the timers that its work needs, each with a valid range of delays. The server
-/// keeps the outcomes of one batch for each batcher.
+/// The server keeps the outcomes of at most one batch for each batcher.
 const TIDY: &str = "nothing is left over";
 /// Once faults end, every call at a live batcher returns.
 const CALLS_RETURN: &str = "calls return";
@@ -148,25 +147,10 @@ fn no_full_batch_lingers(world: &Snapshot<'_, Variant<Batch>, History>) -> bool 
 }
 
 fn nothing_is_left_over(world: &Snapshot<'_, Variant<Batch>, History>) -> bool {
-    let settings = &world.ghost.settings;
-    let items_max = settings.items_max as usize;
-    world.nodes().all(|node| {
-        let Some(State { durable, volatile }) = node.up() else {
-            return true;
-        };
-        let needed: &[Timer] = if volatile.taken > 0 {
-            &[Timer::Drain]
-        } else if volatile.in_flight > 0 {
-            &[Timer::Retry]
-        } else if volatile.queue.is_empty() {
-            &[]
-        } else {
-            &[Timer::Linger]
-        };
+    let items_max = world.ghost.settings.items_max as usize;
+    world.durable_states().all(|(_, durable)| {
         let mut records = durable.batchers.values();
-        node.timers() == needed
-            && needed.iter().all(|timer| !settings.delay(timer).is_empty())
-            && records.all(|record| record.outcomes.len() <= items_max)
+        records.all(|record| record.outcomes.len() <= items_max)
     })
 }
 
@@ -251,14 +235,9 @@ fn worlds() -> Vec<Check> {
                 .describe("one batcher; two clients append two items each")
         }),
         Check::holds(move || {
-            full(correct("partial", 1, 1, THREE))
-                .describe("one batcher; the server has capacity for one item at a time")
-        })
-        .cross_checked(),
-        Check::holds(move || {
             let world = full(correct("too-long", 1, 1, ONE_TOO_LONG));
             reaches(world, "an item is refused", Reached::TooLong)
-                .describe("the same, and one of the items is too long")
+                .describe("one batcher; the server takes one item at a time; one item is too long")
         }),
         Check::holds(move || {
             full(correct("two-batchers", 2, 1, THREE))

@@ -147,6 +147,7 @@ fn misfits() -> Model {
         .drop_obsolete(|_, _| true, is_obsolete)
         .client_at(NodeId(1), [read(100, 0, 9)])
         .byzantine(NodeSet::from_iter([FAULTY, STRANGER]), Misfits)
+        .bounded_by("the Byzantine nodes forge only six messages, all malformed or misdirected")
         .never(TransitionKind::FORGE);
     reaches(
         world,
@@ -239,12 +240,12 @@ pub(super) fn bugs() -> Vec<Check> {
         }),
         Check::violates(SERVES, || {
             let world = super::world("no-retry-under-a-cut", 2, 9, ONE, &with(Bug::NoRetry));
-            under_cuts(world.except(TIDY).except(super::CALLS_RETURN))
+            under_cuts(world.except(super::CALLS_RETURN))
                 .describe("a batcher that still reaches the server does not repeat a lost batch")
         }),
         Check::violates(TIDY, || {
-            buggy(Bug::RetryNeverCancelled, 9, ONE)
-                .describe("a batcher keeps its retry timer after the answer")
+            buggy(Bug::KeepsAllOutcomes, 9, &[&["a", "b", "c"]])
+                .describe("the server keeps the outcome of every item forever")
         }),
     ]
 }

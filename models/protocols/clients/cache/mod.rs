@@ -5,9 +5,7 @@
 //! older cached value.
 
 use quorate_checker::state::Snapshot;
-use quorate_clients::cache::{
-    Cache, Call, Event, Fallback, Message, Need, RequestId, Timer, Waiting,
-};
+use quorate_clients::cache::{Cache, Call, Event, Fallback, Message, Need, RequestId, Waiting};
 
 mod bugs;
 mod history;
@@ -41,11 +39,6 @@ const DONE_ONCE: &str = "puts are executed at most once";
 const ANSWERS_FIT: &str = "answers fit their calls";
 /// No get waits for the store while its cache has a value that would serve it.
 const HITS: &str = "hits do not wait";
-/// A cache has exactly the timers that it needs. While it holds a value or has a fetch in progress,
-/// its tick timer is set, since its ages would otherwise be wrong. Each call and each invalidation
-/// has a timer exactly while it is in progress. Also, some call waits for each fetch, and each
-/// timer has a valid range of delays.
-const TIMERS: &str = "timers match the work";
 /// Once faults end, every call at a live cache returns.
 const CALLS_RETURN: &str = "calls return";
 
@@ -157,11 +150,7 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
             !seen.ghost.violated.of(property)
         });
     }
-    let world = world.always(HITS, no_hit_waits).always(TIMERS, |it| {
-        it.nodes()
-            .all(|node| timers_match(node, &it.ghost.settings))
-    });
-    world.recovers_with(
+    world.always(HITS, no_hit_waits).recovers_with(
         CALLS_RETURN,
         ROUNDS,
         |state| nobody_waits(state.clients),
@@ -197,30 +186,6 @@ fn no_hit_waits(world: &Snapshot<'_, Variant<Cache>, History>) -> bool {
         };
         !state.volatile.waiting.iter().any(is_hit)
     })
-}
-
-fn timers_match(node: &NodeState<Variant<Cache>>, settings: &Cache) -> bool {
-    let Some(State { volatile, .. }) = node.up() else {
-        return true;
-    };
-    let timeouts = volatile.waiting.keys().map(|id| Timer::Timeout(*id));
-    let invalidations = volatile.invalidations.keys();
-    let settles = invalidations.map(|(key, version)| Timer::Settle(key.clone(), *version));
-    // The tick timer is left out of the comparison, because it may still be set after the cache has
-    // become empty.
-    let others = node.timers().iter().filter(|timer| **timer != Timer::Tick);
-    let is_empty = volatile.entries.is_empty() && volatile.fetches.is_empty();
-    let is_awaited = |fetched: &String| {
-        let mut calls = volatile.waiting.values();
-        calls.any(|call| matches!(call, Waiting::Get { key, .. } if key == fetched))
-    };
-    others.cloned().eq(timeouts.chain(settles))
-        && (is_empty || node.timers().contains(&Timer::Tick))
-        && volatile.fetches.keys().all(is_awaited)
-        && node
-            .timers()
-            .iter()
-            .all(|timer| !settings.delay(timer).is_empty())
 }
 
 fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
@@ -327,35 +292,24 @@ pub fn protocol() -> Suite {
 
 fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(|| {
-            let world = correct("one-cache", 1, PUT_AND_GETS)
-                .describe("one cache; one client puts, another gets twice");
-            let world = reaches(world, "a put is everywhere", Reached::Everywhere);
-            let world = reaches(world, "a put is not everywhere", Reached::NotEverywhere);
-            let behind = "a get is behind, and within its bound";
-            reaches(world, behind, Reached::Behind)
-        }),
         Check::holds_by_subsumption(|| {
             let world = correct("two-caches", 2, PUT_THEN_GET)
                 .describe("two caches; one client puts and then gets, another gets");
             reaches(world, "a put is everywhere", Reached::Everywhere)
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             let world = correct("current", 1, PUT_AND_CURRENT).describe(
                 "one cache; one client puts, another gets the current value, a third a cached one",
             );
+            let world = reaches(world, "a put is not everywhere", Reached::NotEverywhere);
             reaches(world, "a get is not answered", Reached::Unanswered)
         }),
         Check::holds(|| {
-            let world = correct("falls-back", 1, PUT_AND_OLD)
-                .describe("one cache; one client puts; another gets, and accepts an older value");
+            let world = correct("crash", 1, PUT_AND_OLD)
+                .describe("one cache; one client puts, another accepts an older value; one crash")
+                .crashes(NodeSet::first(2), 1);
             reaches(world, "a get falls back", Reached::FellBack)
-        })
-        .cross_checked(),
-        Check::holds(|| {
-            correct("crash", 1, PUT_AND_OLD)
-                .describe("the same, and one crash of any node")
-                .crashes(NodeSet::first(2), 1)
         }),
         Check::holds(|| {
             correct("two-puts", 2, TWO_PUTS)

@@ -9,7 +9,7 @@ use super::bugs::Bug;
 use super::history::Reached;
 use super::{
     ANSWERS_FIT, GET, GET_AND_FRESH, GET_CURRENT, HITS, KEY, Model, Operation, PUT, PUT_ALONE,
-    PUT_AND_GETS, STORE, Scripts, TIMERS, buggy, obsolete_at_receiver, obsolete_at_sender, reaches,
+    PUT_AND_GETS, STORE, Scripts, buggy, obsolete_at_receiver, obsolete_at_sender, reaches,
     value_of, world_of,
 };
 use crate::prelude::*;
@@ -58,7 +58,7 @@ fn ages() -> Model {
 /// ages only while it is in the cache.
 fn fallback() -> Model {
     let world = served("served-fallback", 1, GET_AND_FRESH)
-        .timers_fire_if("TODO", |state, timer| {
+        .timers_fire_if("no tick passes during a fetch", |state, timer| {
             *timer != Timer::Tick || state.volatile.fetches.is_empty()
         })
         .sometimes("a value is kept as long as allowed", |world| {
@@ -119,6 +119,7 @@ fn stranger() -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .contacts(NodeId(1).into())
         .byzantine_any_of(NodeId(3), forged)
+        .bounded_by("the stranger forges only one put, one answer to a put and one to a fetch")
         .never(TransitionKind::FORGE)
 }
 
@@ -251,8 +252,8 @@ pub(super) fn bugs() -> Vec<Check> {
             under_cuts("keeps-expired-values", &with(Bug::KeepsExpiredValues))
                 .describe("a value stays in the cache when it is too old for every fallback")
         }),
-        Check::violates(TIMERS, || {
-            buggy(Bug::TicksOnce, PUT_AND_GETS)
+        Check::violates(FREED, || {
+            under_cuts("ticks-once", &with(Bug::TicksOnce))
                 .describe("a cache stops counting ticks after the first, so nothing ages any more")
         }),
     ]

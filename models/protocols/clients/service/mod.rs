@@ -462,7 +462,8 @@ fn worlds() -> Vec<Check> {
                     callers.any(|caller| caller.breaker != Breaker::Closed)
                 });
             reaches(world, "a call is shed", Reached::Shed)
-        }),
+        })
+        .deep(),
     ]
 }
 

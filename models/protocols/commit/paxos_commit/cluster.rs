@@ -206,7 +206,7 @@ struct LastRound(u64);
 
 impl Bound<PaxosCommit> for LastRound {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        format!("no ballot begins after round {}", self.0)
     }
 
     fn is_beyond(&self, state: &State<PaxosCommit>, timer: &Timer) -> bool {

@@ -121,27 +121,20 @@ fn worlds() -> Vec<Check> {
                 .describe("the same, and one crash of any node")
         }),
         Check::holds_by_subsumption(|| {
-            correct("cut", PAIR, &[&[Transact("A")]])
-                .describe("the same without the crash, and one partition of any shape")
-                .cuts(Cut::all(3), 1)
-        }),
-        Check::holds_by_subsumption(|| {
             correct("crash-and-cut", PAIR.with_crashes(1), &[&[Transact("A")]])
                 .describe("the same, with one crash and one partition")
                 .cuts(Cut::all(3), 1)
-        }),
-        Check::holds(|| {
-            correct("two-rounds", PAIR.with_rounds(2), &[&[Transact("A")]])
-                .describe("the same without faults, and ballots of two rounds")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(
                 "two-rounds-crash",
                 PAIR.with_rounds(2).with_crashes(1),
                 &[&[Transact("A")]],
             )
-            .describe("the same, and one crash of any node")
-        }),
+            .describe("the same with one crash and no partition, and ballots of two rounds")
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(
                 "two-transactions",
@@ -149,7 +142,8 @@ fn worlds() -> Vec<Check> {
                 &[&[Transact("A")], &[Transact("B")]],
             )
             .describe("two participants and one acceptor; two conflicting transactions")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(
                 "two-in-a-row",
@@ -174,7 +168,10 @@ fn lasting_cuts() -> Vec<Check> {
     vec![
         Check::holds(|| {
             with_lasting_cuts(correct("lasting-cuts", PAIR, &[&[Transact("A")]]))
-                .begins_after("TODO", &VOTED[..3])
+                .begins_after(
+                    "both participants vote yes, and n1 accepts the vote of n0",
+                    &VOTED[..3],
+                )
                 .never(kind!(call Call::Begin))
                 .never(kind!(deliver Message::Prepare))
                 .describe(
@@ -192,7 +189,10 @@ fn lasting_cuts() -> Vec<Check> {
                 cluster,
                 &[&[Transact("A")]],
             ))
-            .begins_after("TODO", &VOTED)
+            .begins_after(
+                "both participants vote yes, and accept the vote of each other",
+                &VOTED,
+            )
             .never(kind!(call Call::Begin))
             .never(kind!(deliver Message::Prepare))
             .only(&[AC1, AC2, RECOVERY, UNDER_CUTS, REFINES])
@@ -211,15 +211,18 @@ fn large_worlds() -> Vec<Check> {
         Check::holds_by_subsumption(|| {
             correct("all-apart", LONE.with_crashes(1), &[&[Transact("A")]])
                 .describe("a participant, a coordinator and three acceptors; one crash of any node")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct("coordinator-apart", THREE, &[&[Transact("A")]])
                 .describe("two participants and a coordinator, all acceptors; one transaction")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct("three-participants", ALL, &[&[Transact("A")]])
                 .describe("three participants, all acceptors; one transaction")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             stopped("crash-stop", PAIR.with_crashes(1), 1)
                 .describe("two participants and a third node, all acceptors; one permanent crash")
@@ -227,7 +230,8 @@ fn large_worlds() -> Vec<Check> {
         Check::holds_by_subsumption(|| {
             stopped("crash-stop-two", LONE.with_crashes(2), 1)
                 .describe("a participant, a coordinator and three acceptors; two permanent crashes")
-        }),
+        })
+        .deep(),
     ]
 }
 

@@ -102,7 +102,7 @@ pub(super) fn stopping(
 ) -> Model {
     let make: Make<'_, PaxosCommit> = &|correct| {
         make(correct).bounded(
-            "TODO",
+            "a crash is permanent",
             CrashStop::<PaxosCommit>(|durable| &mut durable.incarnation),
         )
     };

@@ -3,7 +3,7 @@
 
 use quorate_checker::property::Recovery;
 use quorate_commit::two_phase_commit::{
-    Branches, Call, Commit, Event, Message, Outcome, Timeouts, Timer, Writes,
+    Branches, Call, Commit, Event, Outcome, Timeouts, Timer, Writes,
 };
 
 mod abstraction;
@@ -276,7 +276,7 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model 
 fn crash_stop(name: &str) -> Model {
     world(name, THREE, &[&[Transact("A")]], 1, &|correct| {
         Variant::correct(correct).bounded(
-            "TODO",
+            "a crash is permanent",
             CrashStop::<Commit>(|durable| &mut durable.incarnation),
         )
     })
@@ -326,12 +326,6 @@ fn single_transactions() -> Vec<Check> {
                 .eventually(TERMINATION, everything_is_settled)
         })
         .cross_checked(),
-        Check::holds(|| {
-            correct("cut", THREE, &[&[Transact("A")]], 0)
-                .describe("the same without the crash, and one partition of any shape")
-                .eventually(TERMINATION, everything_is_settled)
-                .cuts(Cut::all(4), 1)
-        }),
         Check::holds_by_subsumption(|| {
             correct("crash-and-cut", THREE, &[&[Transact("A")]], 1)
                 .describe("the same, with one crash and one partition")
@@ -359,38 +353,14 @@ fn conflicts_and_lasting_cuts() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct(
-                "two-transactions",
-                TWO_OF_TWO,
-                &[&[Transact("A")], &[Transact("B")]],
-                0,
-            )
-            .describe("two participants, any of them the coordinator; two conflicting transactions")
-            // A participant would ask the coordinator, whose decision is in the network
-            // already.
-            .never(kind!(deliver Message::Inquire))
-        })
-        .cross_checked(),
-        Check::holds(|| {
-            correct(
                 "two-transactions-crash",
                 TWO_OF_TWO,
                 &[&[Transact("A")], &[Transact("B")]],
                 1,
             )
-            .describe("the same, and one crash of any node")
+            .describe("two participants, either the coordinator; two transactions; one crash")
         })
         .cross_checked(),
-        Check::holds_by_subsumption(|| {
-            correct(
-                "two-of-three",
-                THREE_OF_THREE,
-                &[&[Transact("A")], &[Transact("B")]],
-                0,
-            )
-            .describe(
-                "three participants, any of them the coordinator; two conflicting transactions",
-            )
-        }),
         Check::holds_by_subsumption(|| {
             correct(
                 "two-of-three-crash",
@@ -398,8 +368,9 @@ fn conflicts_and_lasting_cuts() -> Vec<Check> {
                 &[&[Transact("A")], &[Transact("B")]],
                 1,
             )
-            .describe("the same, and one crash of any node")
-        }),
+            .describe("three participants, any the coordinator; two transactions; one crash")
+        })
+        .deep(),
         Check::holds(|| {
             with_lasting_cuts(correct("lasting-cuts", TWO, &[&[Transact("A")]], 1)).describe(
                 "two participants and a coordinator; one transaction, one crash; then a cut lasts",

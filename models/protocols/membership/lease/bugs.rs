@@ -38,6 +38,8 @@ pub(super) enum Bug {
     FenceForgotten,
     /// The resource accepts each token once.
     FenceTooStrict,
+    /// The holder accepts the answer to an earlier write as the answer to its latest one.
+    AcceptsStaleAcknowledgement,
     /// The authority never ends a lease.
     NeverExpires,
     /// A denied node does not ask again.
@@ -152,6 +154,10 @@ impl Bug {
                 let acquiring = state.volatile.acquiring.as_ref();
                 let last = acquiring.and_then(|acquiring| acquiring.number);
                 request.number = last.unwrap_or(request.number);
+            }
+            (Self::AcceptsStaleAcknowledgement, Message::Written { number, .. }) => {
+                let holding = state.volatile.holding.as_ref();
+                *number = holding.map_or(*number, |holding| holding.writes);
             }
             (Self::NoFence, Message::Write { .. }) => resource.epoch = Epoch(0),
             (Self::FenceTooStrict, Message::Write { epoch, .. }) if *epoch == resource.epoch => {

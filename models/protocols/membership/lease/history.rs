@@ -2,7 +2,7 @@
 //! the drift of the clocks. A *term* is the time for which a lease is granted.
 
 use quorate_checker::timed::TimedEvent;
-use quorate_membership::lease::{Call, Epoch, Event, Lease, Outcome, RequestId, Timer};
+use quorate_membership::lease::{Call, Epoch, Event, Outcome, RequestId, Timer};
 
 use super::{AUTHORITY, TERM, TimedLease};
 use crate::prelude::*;
@@ -44,6 +44,8 @@ pub(super) struct History {
     writer: Option<Writer>,
     /// The writers before the last one.
     earlier_writers: BTreeSet<Writer>,
+    /// The nodes with an accepted write that they have not reported as written.
+    unreported: NodeSet,
     /// A holder's clock has lost more than `drift` ticks in a term that both the holder and the
     /// authority timed.
     pub(super) drifted: bool,
@@ -61,6 +63,8 @@ pub(super) struct History {
     pub(super) refused: bool,
     /// A write was refused although no larger token was accepted before.
     pub(super) refused_wrongly: bool,
+    /// A write was reported as written although the resource had not accepted it.
+    pub(super) lost_write: bool,
     /// The successor has acquired the lease.
     pub(super) succeeded: bool,
     /// A lease was extended.
@@ -96,6 +100,7 @@ impl fmt::Debug for History {
             (self.interleaved, "holders interleaved"),
             (self.refused, "a write was refused"),
             (self.refused_wrongly, "a write was refused wrongly"),
+            (self.lost_write, "an acknowledged write was not accepted"),
             (self.succeeded, "the successor has acquired"),
         ] {
             if is {
@@ -118,6 +123,7 @@ impl History {
             accepted: Epoch(0),
             writer: None,
             earlier_writers: BTreeSet::new(),
+            unreported: NodeSet::EMPTY,
             drifted: false,
             overlapped: false,
             overlapped_by_drift: false,
@@ -126,6 +132,7 @@ impl History {
             interleaved: false,
             refused: false,
             refused_wrongly: false,
+            lost_write: false,
             succeeded: false,
             extended: false,
         }
@@ -185,6 +192,7 @@ impl History {
 
     fn on_accepted(&mut self, writer: Writer) {
         let (node, epoch) = writer;
+        self.unreported.insert(node);
         self.fell |= epoch < self.accepted;
         self.accepted = self.accepted.max(epoch);
         let is_another = self.writer.is_some_and(|(last, _)| last != node);
@@ -228,27 +236,12 @@ impl History {
             Event::Done { call_id, outcome } => {
                 let is_successor = self.successor == Some(*call_id);
                 self.succeeded |= is_successor && matches!(outcome, Outcome::Acquired(_));
+                if *outcome == Outcome::Written {
+                    self.lost_write |= !self.unreported.contains(node);
+                    self.unreported = self.unreported.difference(node.into());
+                }
             }
         }
-    }
-}
-
-/// Lets the worlds without clocks use the same history.
-impl Ghost<Variant<Lease>> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        <Self as Ghost<TimedLease>>::call_id(call)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        <Self as Ghost<TimedLease>>::finished(&TimedEvent::Event(event.clone()))
-    }
-
-    fn on_event(&mut self, node: NodeId, event: &Event) {
-        self.on_lease_event(node, event);
-    }
-
-    fn on_crash(&mut self, node: NodeId) {
-        <Self as Ghost<TimedLease>>::on_crash(self, node);
     }
 }
 

@@ -13,12 +13,10 @@ use quorate_membership::lease::{Call, Event, Lease, Timer};
 
 mod bugs;
 mod history;
-mod rules;
 mod script;
 
 use bugs::Bug;
 use history::History;
-pub(crate) use rules::timers_of;
 
 use crate::prelude::*;
 use script::Op::{Acquire, Renew, Write};
@@ -34,6 +32,8 @@ const NEVER_FALL: &str = "accepted tokens never decrease";
 const NO_INTERLEAVING: &str = "holders do not interleave";
 /// The resource refuses a write only if it has accepted a larger token.
 const ONLY_DEPOSED: &str = "only stale tokens are refused";
+/// A write is reported as written only if the resource has accepted it.
+const STORED: &str = "acknowledged writes were accepted";
 /// Once faults end, a node gets the lease if no other node asks for it, even if the previous holder
 /// has crashed.
 const PASSES_ON: &str = "a lease passes on";
@@ -202,6 +202,7 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         .always(observed(NEVER_FALL), |seen| !seen.ghost.fell)
         .always(observed(NO_INTERLEAVING), |seen| !seen.ghost.interleaved)
         .always(observed(ONLY_DEPOSED), |seen| !seen.ghost.refused_wrongly)
+        .always(observed(STORED), |seen| !seen.ghost.lost_write)
         .sometimes(observed("two leases write"), |seen| {
             seen.ghost.has_two_writers()
         })
@@ -257,8 +258,8 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
 /// A world of one client, in which any cut may begin and last.
 fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
-    world(name, bounds(&[&[Acquire, Renew, Write]], 1, 0), make)
-        .only(&[ONE_HOLDER, LARGER, PASSES_ON, CALLS_RETURN])
+    world(name, bounds(&[&[Acquire, Write, Renew, Write]], 1, 0), make)
+        .only(&[ONE_HOLDER, LARGER, STORED, PASSES_ON, CALLS_RETURN])
         .tolerates_cuts(
             SERVES,
             ROUNDS,
@@ -283,8 +284,8 @@ pub fn protocol() -> Suite {
     Suite {
         name: "lease",
         summary: "leases and fencing: one holder while clocks are good, one writer always",
-        worlds: worlds().into_iter().chain(rules::worlds()).collect(),
-        bugs: [bugs(), rules::bugs(), weakened()]
+        worlds: worlds(),
+        bugs: [safety_bugs(), liveness_bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -304,8 +305,8 @@ fn worlds() -> Vec<Check> {
             lasting_cuts("lasting-cuts", &Variant::correct)
                 .never(kind!(fire Timer::Retry))
                 .describe(
-                    "one client acquires, renews and writes; at any point one link or one node is \
-                     cut permanently",
+                    "one client acquires, writes, renews and writes again; at any point one link \
+                     or one node is cut permanently",
                 )
         }),
         Check::holds(|| {
@@ -331,21 +332,24 @@ fn worlds() -> Vec<Check> {
                 "one client acquires, renews and writes, another acquires and writes; one crash of \
                  any node",
             )
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(
                 "attempts",
                 bounds(&[&[Acquire, Write], &[Acquire, Write]], 2, 0),
             )
             .describe("two clients acquire and write; a denied node asks once more")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(
                 "two-crashes",
                 bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 2),
             )
             .describe("two clients acquire and write; two crashes of any nodes")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             succession("succession", bounds(&[&[Acquire]], 2, 1), &Variant::correct)
                 .never(kind!(fire Timer::Retry))
@@ -370,12 +374,6 @@ const ACQUIRE: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 0);
 const ACQUIRE_CRASH: Bounds = bounds(&[&[Acquire], &[Acquire]], 1, 1);
 const WRITE: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 0);
 const WRITE_CRASH: Bounds = bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 1);
-
-fn bugs() -> Vec<Check> {
-    let mut all = safety_bugs();
-    all.extend(liveness_bugs());
-    all
-}
 
 fn safety_bugs() -> Vec<Check> {
     vec![
@@ -426,6 +424,11 @@ fn safety_bugs() -> Vec<Check> {
         Check::violates(NEVER_FALL, || {
             buggy(Bug::FenceForgotten, WRITE_CRASH)
                 .describe("a restarted resource has lost the largest accepted token")
+        }),
+        Check::violates(STORED, || {
+            let two_writes = bounds(&[&[Acquire, Write, Write]], 1, 0);
+            buggy(Bug::AcceptsStaleAcknowledgement, two_writes)
+                .describe("the answer to the first write counts for the second")
         }),
         Check::violates(ONLY_DEPOSED, || {
             let two_writes = bounds(&[&[Acquire, Write, Write]], 1, 0);

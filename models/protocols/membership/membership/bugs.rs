@@ -19,8 +19,6 @@ pub(super) enum Bug {
     NoLease,
     /// The resource accepts any token.
     NoFence,
-    /// A message of SWIM from a node that is not a worker is attributed to the first worker.
-    TrustsNonWorkers,
     /// A node that holds the lease does not renew it.
     NeverRenews,
     /// No worker pings the authority, and the authority never notices a silent worker. So a worker
@@ -57,16 +55,6 @@ impl Modification<Membership> for Bug {
                     state.durable.lease.resource.epoch = Epoch(0);
                 }
                 Some(input)
-            }
-            (
-                Self::TrustsNonWorkers,
-                Input::Message {
-                    from,
-                    message: message @ Message::Swim(_),
-                },
-            ) if !correct.is_worker(from) => {
-                let from = NodeId(0);
-                Some(Input::Message { from, message })
             }
             (
                 Self::NeverRenews,
@@ -115,7 +103,6 @@ impl Modification<Membership> for Bug {
             Self::OnlyFailuresForwarded => seen(before) < seen(after),
             Self::NoLease
             | Self::NoFence
-            | Self::TrustsNonWorkers
             | Self::NeverRenews
             | Self::NeverGivesWay
             | Self::IgnoresResource

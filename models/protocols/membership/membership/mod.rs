@@ -168,7 +168,22 @@ impl NodeBounds {
 
 impl Bound<Membership> for NodeBounds {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        let probes = match self.probes {
+            0 => "no probe begins".to_owned(),
+            count => format!("probes end at number {count} of each boot"),
+        };
+        let pings = match self.pings {
+            [] => "no worker pings the authority or times out there".to_owned(),
+            counts => format!(
+                "the workers send {counts:?} pings of which only the last may arrive, only n0 \
+                 times out at the authority"
+            ),
+        };
+        format!(
+            "{probes}, a worker's timer asks for the lease only up to request {}, {pings}, and no \
+             worker inquires about a dead one",
+            self.requests
+        )
     }
 
     fn is_beyond(&self, state: &State<Membership>, timer: &Timer) -> bool {
@@ -406,13 +421,8 @@ fn worlds() -> Vec<Check> {
             writing("crash", bounds)
                 .never(KEEP_LEASE)
                 .describe("the same, and one crash of any node")
-        }),
-        Check::holds(|| {
-            recovering("recovery", WITHOUT_WRITES, &Variant::correct)
-                .never(RETRY)
-                .never(KEEP_LEASE)
-                .describe("two workers, the second of which probes once; no client writes")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(move || {
             let bounds = Bounds {
                 can_crash,
@@ -421,7 +431,7 @@ fn worlds() -> Vec<Check> {
             recovering("recovery-crash", bounds, &Variant::correct)
                 .never(RETRY)
                 .never(KEEP_LEASE)
-                .describe("the same, and one crash of any node")
+                .describe("the same without writes; messages in flight may reach the recovery")
         }),
     ]
 }

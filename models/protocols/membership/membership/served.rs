@@ -8,22 +8,15 @@
 //! state, to check progress.
 
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, deliver, fire, pattern};
-use quorate_membership::singleton::{self, Links, Role};
-use quorate_membership::split_brain::Roster;
-use quorate_membership::swim::{self, MemberState, Status};
+use quorate_membership::singleton::{self, Role};
+use quorate_membership::swim::{self, MemberState};
 use quorate_membership::{Call, Event, Membership, Message, Timer, lease};
 
 use super::bugs::Bug;
-use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, live_workers};
+use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, world};
 use crate::prelude::*;
-use crate::singleton::{SERVES, first_in_line, has_its_timers, linked_workers, role_in};
-use crate::trials::steps::{Inputs, Rule, VariantState, with_rules};
+use crate::singleton::{SERVES, linked_workers};
 
-/// Once SWIM's view has been stable for the settling time, the worker that is first in line in a
-/// majority runs the service, and no other worker does. Only leases move the line.
-const MAJORITY: &str = "the majority runs the service";
-/// The authority and the resource neither appear in SWIM's views nor receive SWIM's messages.
-const WORKERS_ONLY: &str = "only workers take part in SWIM";
 /// Without a fault, the lowest worker renews its first lease forever, and nobody is suspected.
 const STABLE: &str = "a healthy cluster is stable";
 /// A worker that has taken over renews its lease forever, although a lower worker is able again.
@@ -44,19 +37,6 @@ const PING: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Ping
 /// The authority then tells the other workers to run the service without that worker.
 const SILENCE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Silence);
 
-type Step<'a> = crate::trials::steps::Step<'a, Membership>;
-
-const RULES: &[Rule<Membership>] = &[
-    Rule {
-        name: MAJORITY,
-        holds: majority_runs,
-    },
-    Rule {
-        name: WORKERS_ONLY,
-        holds: only_workers_take_part,
-    },
-];
-
 /// Two workers that probe only in the recovery. If they are separated, only the first can stay
 /// active.
 const TWO: Bounds = Bounds {
@@ -74,101 +54,6 @@ const THREE: Bounds = Bounds {
     ..TWO
 };
 
-/// The inputs on which the rules are also checked in each state: a call to read the view, and a
-/// message from each node which says that the first worker is dead.
-fn extra_inputs(
-    node: &Membership,
-    _: &VariantState<Membership>,
-) -> Vec<Input<Variant<Membership>>> {
-    let mut inputs = vec![Input::Call(Call::Members { call_id: 0 })];
-    for from in (0..=node.singleton.lease.resource.0).map(NodeId) {
-        let states = [(NodeId(0), MemberState::new(Status::Dead, 7))].into();
-        let message = Message::Swim(swim::Message::Leave { states });
-        inputs.push(Input::Message { from, message });
-    }
-    inputs
-}
-
-/// The front of the authority's line after a step.
-fn expected_front(step: &Step<'_>) -> NodeId {
-    let front = step.before.volatile.singleton.links.front;
-    let grant = step.before.durable.lease.authority.grant.as_ref();
-    let of_lease = step.events.iter().find_map(|event| match event {
-        Event::Singleton(singleton::Event::Lease(event)) => Some(event),
-        Event::Singleton(_) | Event::Swim(_) => None,
-    });
-    match (grant, of_lease) {
-        (Some(lost), Some(lease::Event::Expired { .. } | lease::Event::Leased { .. })) => {
-            NodeId(lost.to.0 + 1)
-        }
-        (None, Some(lease::Event::Leased { to, .. })) if to.0 + 1 != front.0 => *to,
-        _ => front,
-    }
-}
-
-fn majority_runs(step: &Step<'_>) -> bool {
-    let singleton = &step.machine.singleton;
-    let after = &step.after.volatile;
-    let up = singleton.lease.holders;
-    if !up.contains(singleton.lease.me) {
-        // The service can move only if the authority ends each term, even after a restart.
-        let expire = Timer::Singleton(singleton::Timer::Lease(lease::Timer::Expire));
-        let grant = step.after.durable.lease.authority.grant.as_ref();
-        let mut timers = BTreeSet::from_iter(grant.map(|_| expire));
-        let mut expected = singleton::Volatile::default();
-        if singleton.lease.me == singleton.lease.authority {
-            // The authority watches each worker that it does not pass over already.
-            expected.links.passed_over = after.singleton.links.passed_over;
-            expected.links.front = expected_front(step);
-            let watched = up.difference(expected.links.passed_over).iter();
-            timers.extend(watched.map(|it| Timer::Singleton(singleton::Timer::Silence(it))));
-        }
-        return after.singleton == expected && step.timers == timers;
-    }
-    let settle = Timer::Singleton(singleton::Timer::Settle);
-    let seen = live_workers(&after.swim);
-    let reports = seen.iter().map(|node| (node, seen)).collect();
-    let roster = Roster {
-        up,
-        ..Roster::default()
-    };
-    let of_service = step.timers.iter().filter_map(|timer| match timer {
-        Timer::Singleton(timer) => Some(timer.clone()),
-        Timer::Swim(_) => None,
-    });
-    let mut of_service: BTreeSet<singleton::Timer> = of_service.collect();
-    let keeps_pinging = of_service.remove(&singleton::Timer::Ping);
-    let is_settled = !step.timers.contains(&settle);
-    let before = &step.before.volatile;
-    let links = &after.singleton.links;
-    let is_chosen = |links: &Links| first_in_line(seen, links) == Some(singleton.lease.me);
-    let has_changed = seen != live_workers(&before.swim)
-        || is_chosen(links) != is_chosen(&before.singleton.links);
-    let role = role_in(singleton, roster, &reports, links);
-    // A view that does not change must not postpone the decision.
-    step.started.contains(&settle) == has_changed
-        && (!is_settled || after.singleton.role == role)
-        && keeps_pinging
-        && has_its_timers(&after.singleton, &of_service)
-}
-
-fn only_workers_take_part(step: &Step<'_>) -> bool {
-    let lease = &step.machine.singleton.lease;
-    match &step.input {
-        Input::Call(Call::Members { call_id }) => {
-            let call_id = *call_id;
-            let states = step.before.volatile.swim.view.clone();
-            states.is_empty() != lease.holders.contains(lease.me)
-                && step.events == [Event::Swim(swim::Event::Members { call_id, states })]
-        }
-        Input::Message {
-            from,
-            message: Message::Swim(_),
-        } => NodeSet::from_iter([*from, lease.me]).is_subset(lease.holders) || step.has_no_effect(),
-        Input::Call(Call::Write { .. }) | Input::Message { .. } | Input::Timer(_) => true,
-    }
-}
-
 /// True if the first worker has renewed the first lease for several terms and has kept
 /// probing, and no worker has ever been suspected.
 fn is_stable(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
@@ -181,16 +66,6 @@ fn is_stable(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
             && holding.is_some_and(|it| it.epoch == lease::Epoch(1) && 10 <= it.number)
     });
     has_renewed && nodes.all(|node| node.swim.view.values().all(is_unsuspected))
-}
-
-/// A world with all properties.
-fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
-    let inputs = Inputs {
-        has_messages: false,
-        extra: extra_inputs,
-        follow_ups: |_| Vec::new(),
-    };
-    with_rules(super::world(name, bounds, make), RULES, inputs)
 }
 
 /// Declares that pings are sent only in recoveries.
@@ -234,7 +109,10 @@ const DEPOSED: &[PrefixStep<Message, Timer>] = &[
 /// A world that begins after [`DEPOSED`], in which a client writes at each of the two workers.
 fn takeover(name: &str, bounds: Bounds) -> Model {
     without_pings(world(name, bounds, &Variant::correct))
-        .begins_after("TODO", DEPOSED)
+        .begins_after(
+            "n0 acquires the lease, and a failed probe makes n1 believe n0 dead",
+            DEPOSED,
+        )
         .never(PROBE)
         .never(RETRY)
         .never(KEEP_LEASE)
@@ -327,7 +205,10 @@ fn decided(name: &str, make: Make<'_, Membership>) -> Model {
         ..TWO
     };
     world(name, bounds, make)
-        .begins_after("TODO", DECIDED)
+        .begins_after(
+            "all three workers decide on their roles, and n0 asks for the lease",
+            DECIDED,
+        )
         .except(BELIEVED_DEAD)
         .except(BOTH_RUN)
         .client_at(NodeId(0), [write(0)])
@@ -383,7 +264,11 @@ fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
         ..TWO
     };
     world(name, bounds, make)
-        .begins_after("TODO", UNANSWERED)
+        .begins_after(
+            "n0 acquires the lease, five of its pings go unanswered, and the authority tells n1 to \
+             take over",
+            UNANSWERED,
+        )
         .recovers_with(
             KEEPS,
             Duration::from_secs(6),
@@ -471,14 +356,6 @@ pub(super) fn worlds() -> Vec<Check> {
 
 pub(super) fn bugs() -> Vec<Check> {
     vec![
-        Check::violates(MAJORITY, || {
-            world("death-not-settled", TWO, &with(Bug::ViewsNotForwarded))
-                .describe("a death in SWIM's view leads to no new decision")
-        }),
-        Check::violates(WORKERS_ONLY, || {
-            world("trusts-non-workers", TWO, &with(Bug::TrustsNonWorkers))
-                .describe("a worker takes news of SWIM from the authority")
-        }),
         Check::violates(SERVES, || {
             let world = decided("never-gives-way", &with(Bug::NeverGivesWay));
             serves_despite_cuts(world, vec![Cut::Link(NodeId(0), NodeId(3))])

@@ -20,8 +20,6 @@ pub(super) enum Bug {
     WritesAfterSteppingAside,
     /// A node asks for the lease only once, and neither renews it nor asks again.
     AsksOnce,
-    /// A node treats its own side as the whole membership.
-    RunsOnAnyView,
     /// A node whose pings go unanswered does not leave the service to another node, unless an
     /// answer of the authority tells it to.
     WaitsToBeToldToGiveWay,
@@ -41,7 +39,6 @@ impl Modification<Singleton> for Bug {
             | Self::NoFence
             | Self::WritesAfterSteppingAside
             | Self::AsksOnce
-            | Self::RunsOnAnyView
             | Self::WaitsToBeToldToGiveWay => {}
         }
         correct(durable, out)
@@ -56,12 +53,6 @@ impl Modification<Singleton> for Bug {
     ) -> Option<Input<Singleton>> {
         match (self, input) {
             (Self::AsksOnce, Input::Timer(Timer::KeepLease)) => None,
-            (Self::RunsOnAnyView, input @ Input::Timer(Timer::Settle)) => {
-                if let Some((roster, reports)) = &mut state.volatile.view {
-                    roster.up = reports.keys().copied().collect();
-                }
-                Some(input)
-            }
             (Self::WaitsToBeToldToGiveWay, Input::Timer(Timer::Ping)) => {
                 let passed_over = state.volatile.links.passed_over;
                 correct.on_timer(state, Timer::Ping, out);

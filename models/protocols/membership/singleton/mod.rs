@@ -11,20 +11,16 @@ use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
 use quorate_membership::Membership;
 use quorate_membership::lease::{self, Lease, Outcome};
 use quorate_membership::singleton::{Call, Event, REQUESTS_UNBOUNDED, Role, Singleton, Timer};
-use quorate_membership::split_brain::{Alone, Roster, Strategy};
+use quorate_membership::split_brain::{Roster, Strategy};
 use quorate_values::group::Group;
 
 mod bugs;
 mod history;
-mod rules;
 
 use bugs::Bug;
 pub use history::History;
-use rules::{ASKS, ROLES, RULES};
-pub(crate) use rules::{first_in_line, has_its_timers, role_in};
 
 use crate::prelude::*;
-use crate::trials::steps::{Inputs, with_rules};
 pub(crate) use bugs::hold_without_lease;
 
 /// All accepted writes with the same token come from the same node.
@@ -115,6 +111,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
     let machines = |requests| nodes.iter().map(|me| node(me, requests)).collect();
     let mut world = World::new(name, machines(1), History::default())
         .recovery_machines(machines(REQUESTS_UNBOUNDED))
+        .bounded_by("a node acquires or renews the lease only once after each decision")
         .contacts(workers)
         .crashes(nodes, bounds.crashes)
         .client([sees(&[0])])
@@ -176,64 +173,6 @@ fn healing(name: &str, make: Make<'_, Singleton>) -> Model {
         .sometimes(observed("both are to run"), |seen| seen.ghost.both_run())
 }
 
-/// A world of four workers, in which the rules for single steps are checked. The first worker's
-/// detector reports all other workers, and later none of them. After each of these views, the
-/// worker may ask for the lease twice.
-///
-/// The [rules](rules::extra_inputs) try every other view in each state.
-fn four_workers(name: &str, strategy: &Strategy, make: Make<'_, Singleton>) -> Model {
-    let workers = NodeSet::first(4);
-    let machines = |requests_max| {
-        let node = |me| {
-            let mut singleton = Membership::new(me, &Group::first(6)).singleton;
-            singleton.strategy = strategy.clone();
-            singleton.requests_max = requests_max;
-            singleton.ping_ms = None;
-            // Attempts multiply the states, so only one world allows a second attempt.
-            if *strategy == Strategy::DownAll {
-                singleton.lease.attempts = 2;
-            }
-            make(singleton)
-        };
-        NodeSet::first(6).iter().map(node).collect()
-    };
-    let view = |seen: NodeSet| Call::ViewChanged {
-        roster: Roster {
-            up: workers,
-            ..Roster::default()
-        },
-        reports: seen.iter().map(|node| (node, seen)).collect(),
-    };
-    let first = NodeSet::first(1);
-    let inputs = Inputs {
-        has_messages: false,
-        extra: rules::extra_inputs,
-        follow_ups: rules::follow_ups,
-    };
-    with_rules(
-        World::new(name, machines(2), History::default()),
-        RULES,
-        inputs,
-    )
-    .recovery_machines(machines(REQUESTS_UNBOUNDED))
-    .never(RETRY)
-    .client_at(first, [view(workers), view(first)])
-    .recovers_with(
-        RUNS_AGAIN,
-        ROUNDS,
-        |_| true,
-        |recovery| {
-            let recovery = recovery.without_history().without_calls();
-            // Detectors may be wrong, so a worker that they see may be down.
-            recovery.despite(1, workers.difference(first)).then_reaches(
-                workers,
-                view(workers),
-                |nodes| runs(nodes[0]),
-            )
-        },
-    )
-}
-
 /// The workers that reach the authority and the resource in both directions during a cut.
 pub(crate) fn linked_workers(cut: &Cut, lease: &Lease) -> NodeSet {
     let is_linked = |worker: &NodeId| {
@@ -253,20 +192,23 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
     let lease = settings(NodeId(0)).lease;
     let mut cuts = Cut::partial(nodes);
     cuts.retain(|cut| !linked_workers(cut, &lease).is_empty());
-    let is_served = {
-        let lease = lease.clone();
-        move |state: &Snapshot<'_, Variant<Singleton>, History>, cut: &Cut| {
-            let authority = state.node(lease.authority).and_then(NodeState::up);
-            let linked = linked_workers(cut, &lease);
-            let chosen = authority.and_then(|it| first_in_line(linked, &it.volatile.links));
-            chosen.and_then(|id| state.node(id)).is_some_and(runs)
-        }
-    };
     let last_token = |state: &Snapshot<'_, Variant<Singleton>, History>| {
         state
             .durable_states()
             .map(|(_, durable)| durable.authority.epoch)
             .max()
+    };
+    let is_served = {
+        let lease = lease.clone();
+        move |state: &Snapshot<'_, Variant<Singleton>, History>, cut: &Cut| {
+            let linked = linked_workers(cut, &lease);
+            state.running().any(|(id, node)| {
+                let token = node.volatile.lease.holding.as_ref().map(|it| it.epoch);
+                linked.contains(id)
+                    && node.volatile.role == Role::Runs
+                    && token == last_token(state)
+            })
+        }
     };
     let call_id = 100;
     let outcome = Outcome::Written;
@@ -277,16 +219,17 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
         .client_at(NodeId(0), [sees(&[0, 1])])
         .client_at(NodeId(1), [sees(&[0, 1])])
         .begins_after(
-            "TODO",
+            "both workers see each other, and n1 decides not to run",
             &[
                 client_calls(0, N0),
                 client_calls(1, N1),
                 fire(N1, pattern!(Timer::Settle)),
             ],
         )
-        .fires_only_in_recovery("TODO", |timer| {
-            matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease)
-        })
+        .fires_only_in_recovery(
+            "pings, their timeouts, and further requests for the lease",
+            |timer| matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease),
+        )
         .never(RETRY)
         .never(kind!(call Call::ViewChanged))
         .recovers_with(
@@ -308,43 +251,12 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
         })
 }
 
-/// One world for each strategy of deciding which side of a partition stays active.
-fn strategy_worlds() -> Vec<Check> {
-    let world = |name, strategy, summary| {
-        four_workers(name, &strategy, &Variant::correct).describe(summary)
-    };
-    let oldest = |alone| Strategy::KeepOldest(vec![NodeId(1)], alone);
-    vec![
-        Check::holds(move || {
-            let summary = "any view of four workers; a minority asks for the lease second";
-            world("lease-majority", Strategy::LeaseMajority, summary)
-        }),
-        Check::holds(move || {
-            let summary = "any view of four workers; the majority stays active";
-            world("keep-majority", Strategy::KeepMajority, summary)
-        }),
-        Check::holds(move || {
-            let summary = "any view of four workers; a side of three stays active";
-            world("static-quorum", Strategy::StaticQuorum(3), summary)
-        }),
-        Check::holds(move || {
-            let summary =
-                "any view of four workers; the side of the oldest stays active, unless it is alone";
-            world("keep-oldest", oldest(Alone::Leaves), summary)
-        }),
-        Check::holds(move || {
-            let summary = "any view of four workers; no side stays active without all of them";
-            world("down-all", Strategy::DownAll, summary)
-        }),
-    ]
-}
-
 /// The singleton service, its worlds and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "singleton",
         summary: "a singleton service: one writer per epoch, whatever its detectors believe",
-        worlds: worlds().into_iter().chain(strategy_worlds()).collect(),
+        worlds: worlds(),
         bugs: bugs(),
         obligations: Vec::new(),
     }
@@ -438,16 +350,6 @@ fn bugs() -> Vec<Check> {
             lasting_cuts("waits-to-be-told-to-give-way", &make).describe(
                 "a node that does not hear the authority keeps asking, and so keeps the lease",
             )
-        }),
-        Check::violates(ROLES, || {
-            let make = with(Bug::RunsOnAnyView);
-            four_workers("runs-on-any-view", &Strategy::KeepMajority, &make)
-                .describe("the lowest node of every side runs the service")
-        }),
-        Check::violates(ASKS, || {
-            let make = with(Bug::AsksOnce);
-            four_workers("timer-asks-nothing", &Strategy::LeaseMajority, &make)
-                .describe("the timer of a running node makes no request")
         }),
         Check::violates(ONE_WRITER, || {
             world("lying-disk", TWICE, &Variant::correct)

@@ -114,6 +114,20 @@ fn with_margin(margin_ms: u64) -> Bounds {
 }
 
 impl Bounds {
+    /// The bounds in words. The checker sees only one node, and so cannot describe them itself.
+    fn describe(&self) -> String {
+        format!(
+            "the one node simulates a cluster of {} with a common clock, where messages arrive at \
+             once unless their link is cut (cuts: {} out of {} shapes, crashes: {}, changes of \
+             members: {})",
+            self.nodes,
+            self.cuts_max,
+            self.cuts.len(),
+            self.crashes_max,
+            self.changes.len()
+        )
+    }
+
     /// Allows one crash of any node.
     fn crashing(self) -> Self {
         Self {
@@ -124,6 +138,7 @@ impl Bounds {
 }
 
 fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
+    let simulated = bounds.describe();
     let strategy = bounds.strategy;
     let node = |me| {
         make(SplitBrain {
@@ -147,6 +162,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         model: model.clone(),
     };
     let world = World::new(name, vec![machine], History::default())
+        .bounded_by(&simulated)
         .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
         .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)
         .recovers(STAYS_ACTIVE, ROUNDS_WHILE_CUT, move |snapshot| {
@@ -240,10 +256,6 @@ fn correct(name: &str, bounds: Bounds) -> Model {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            correct("two", majority(2, 6))
-                .describe("two nodes, of which the lower one stays active; six cuts of any shape")
-        }),
-        Check::holds(|| {
             correct("two-crash", majority(2, 2).crashing()).describe(
                 "two nodes, of which the lower one stays active; two cuts of any shape, \
                  and one crash",
@@ -254,7 +266,8 @@ fn worlds() -> Vec<Check> {
             correct("needed-margin", with_margin(NEEDED_MS)).describe(
                 "two nodes, with the least margin that they need; eight cuts of any shape",
             )
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             correct("three", majority(3, 1))
                 .describe("three nodes, of which a majority stays active; one cut of any shape")
@@ -274,14 +287,16 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             correct("three-quorum", bounds(3, Strategy::StaticQuorum(2), 1))
                 .describe("three nodes, of which two are a quorum; one cut of any shape")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             let seniority = [2, 0, 1].map(NodeId).to_vec();
             let oldest = Strategy::KeepOldest(seniority, Alone::Stays);
             correct("three-oldest", bounds(3, oldest, 1)).describe(
                 "three nodes, of which the oldest one's side stays active; one cut of any shape",
             )
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             correct("joins", changing(Stage::Joining))
                 .describe("two members, and a third that joins; one cut of any shape")
@@ -289,7 +304,8 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             correct("leaves", changing(Stage::Leaving))
                 .describe("three members, one of which leaves; one cut of any shape")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             correct("joins-crash", changing(Stage::Joining).crashing()).describe(
                 "two members, and a third that joins; one cut of any shape, and one crash",
@@ -339,7 +355,10 @@ fn bugs_of_sides() -> Vec<Check> {
                 .describe("a new member counts at once, although other nodes do not know of it yet")
         }),
         Check::violates(ONE_SIDE, || {
-            let joins = changing(Stage::Joining).crashing();
+            let joins = Bounds {
+                cuts: vec![Cut::Link(NodeId(0), NodeId(1))],
+                ..changing(Stage::Joining).crashing()
+            };
             buggy(Bug::MembersForgotten, joins)
                 .describe("a restarted node has only its initial members")
         }),

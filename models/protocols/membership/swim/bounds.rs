@@ -15,6 +15,30 @@ pub(super) struct Bounds {
     pub(super) probes: u64,
     pub(super) crash: Crash,
     pub(super) suspicion: Suspicion,
+    /// True if every message to the member is lost.
+    pub(super) is_cut_off: bool,
+}
+
+impl Bounds {
+    /// The bounds in words, for the verdict.
+    pub(super) fn describe(self) -> String {
+        let mut words = match self.probes {
+            0 => "no probe or inquiry begins".to_owned(),
+            count => format!("probes end at number {count} of each boot, and no inquiry begins"),
+        };
+        if self.suspicion == Suspicion::Stays {
+            words += ", and no suspicion times out";
+        }
+        if self.is_cut_off {
+            words += ", and no message arrives";
+        }
+        words += match self.crash {
+            Crash::Restart => "",
+            Crash::Stop => ", and a crash is permanent",
+            Crash::EmptyDisk => ", and a crash empties the disk, and no message of n1 arrives",
+        };
+        words
+    }
 }
 
 /// The fate of a suspicion that is not refuted.
@@ -85,6 +109,7 @@ impl Modification<Swim> for Bounds {
             Input::Timer(_) | Input::Call(_) | Input::Message { .. } => false,
         };
         match input {
+            Input::Message { .. } if self.is_cut_off => None,
             Input::Message { from, .. } if self.crash == Crash::EmptyDisk && from.0 == 1 => None,
             Input::Timer(timer) if is_beyond => {
                 out.set_timer(timer);

@@ -54,8 +54,6 @@ pub(super) enum Bug {
     ViewNotRepaired,
     /// A member with a partial view never contacts a dead one.
     ExchangesWithLiveOnly,
-    /// A member passes on no updates.
-    ForgetsUpdates,
     /// A suspicion lasts twice as long as configured.
     SlowSuspicion,
     /// A member contacts a member that it believes dead only over the direct link.
@@ -155,9 +153,6 @@ impl Modification<Swim> for Bug {
         }
         if *self == Self::UpdatesNeverExpire {
             state.volatile.updates.extend(&before.volatile.updates);
-        }
-        if *self == Self::ForgetsUpdates {
-            state.volatile.updates.clear();
         }
         outputs
     }

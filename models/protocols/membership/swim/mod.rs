@@ -17,7 +17,6 @@ mod bugs;
 mod history;
 mod obsolete;
 mod properties;
-mod rules;
 mod served;
 
 use bounds::{Bounds, Crash, Suspicion};
@@ -48,6 +47,8 @@ struct Setting {
     health_max: u8,
     confirmations_max: u8,
     suspicion: Suspicion,
+    /// True if all messages are lost until the recovery, so that even many members have few states.
+    is_cut_off: bool,
     /// If set, builds each member's machine with the settings of a real deployment. The protocol's
     /// parameters above are then ignored.
     served: Option<fn(NodeId) -> Swim>,
@@ -69,6 +70,7 @@ const THREE: Setting = Setting {
     health_max: 0,
     confirmations_max: 0,
     suspicion: Suspicion::TimesOut,
+    is_cut_off: false,
     served: None,
     may_fail: None,
     timers_max: 120,
@@ -141,18 +143,18 @@ impl Setting {
                 confirmations_max: self.confirmations_max,
                 announce_periods: 3,
             };
-            make(self.served.map_or(small, |served| served(me))).bounded(
-                "TODO",
-                Bounds {
-                    probes,
-                    crash: if self.can_crash.contains(me) {
-                        self.crash
-                    } else {
-                        Crash::Restart
-                    },
-                    suspicion: self.suspicion,
+            let bounds = Bounds {
+                probes,
+                crash: if self.can_crash.contains(me) {
+                    self.crash
+                } else {
+                    Crash::Restart
                 },
-            )
+                suspicion: self.suspicion,
+                is_cut_off: self.is_cut_off,
+            };
+            let swim = self.served.map_or(small, |served| served(me));
+            make(swim).bounded(&bounds.describe(), bounds)
         };
         let probes = self
             .probes
@@ -204,7 +206,7 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
         .into_iter()
         .fold(world(name, setting, make), World::except)
         .begins_after(
-            "TODO",
+            "n0 asks n2 to ping n1, and then crashes",
             &[
                 fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
                 fire(N0, pattern!(Timer::Direct { .. })),
@@ -275,7 +277,8 @@ fn worlds_of_three() -> Vec<Check> {
                 .except(REVIVED)
                 .except(RUNS_AND_BELIEVED_DEAD)
                 .never(kind!(fire Timer::Suspicion))
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             let setting = Setting {
                 probes: [2, 0, 0],
@@ -283,10 +286,10 @@ fn worlds_of_three() -> Vec<Check> {
             };
             correct("two-probes", setting).describe("three members, one of which probes twice")
         }),
-        Check::holds_by_subsumption(|| {
-            with_spread(with_two_symmetric(correct("cut", TWO_PROBE)))
-                .describe("three members, two of which probe once each; the third is isolated once")
-                .cuts(vec![Cut::Isolate(NodeId(2))], 1)
+        Check::holds(|| {
+            correct("cut", ONE_PROBES)
+                .describe("three members, one of which probes once; any one cut")
+                .cuts(Cut::all(3), 1)
         }),
         Check::holds_by_subsumption(move || {
             let setting = Setting {
@@ -334,13 +337,13 @@ fn worlds_of_three() -> Vec<Check> {
                 confirmations_max: 1,
                 ..THREE
             };
-            served::with_steps(correct("confirmed", setting))
+            correct("confirmed", setting)
                 .describe(
                     "three members; the second may confirm a suspicion that the first has passed \
                      on",
                 )
                 .begins_after(
-                    "TODO",
+                    "n0 suspects n2 and tells n1, which begins a probe of n2",
                     &[
                         fire(N0, pattern!(Timer::Probe { peer: N2, .. })),
                         fire(N0, pattern!(Timer::Direct { .. })),
@@ -360,18 +363,6 @@ fn worlds_of_three() -> Vec<Check> {
             lost_disk("lost-disk", &Variant::correct)
                 .describe("three members; one that needs a helper returns with an empty disk")
         }),
-        Check::holds(|| {
-            let setting = Setting { joins: true, ..TWO };
-            served::with_steps(correct("two-join", setting))
-                .describe("one member, and a second that joins through it; each probes once")
-        }),
-        Check::holds(|| {
-            with_calls(correct("leave", ONE_PROBES)).describe(
-                "three members, one of which probes once; a client reads a view, and one member \
-                 leaves",
-            )
-        })
-        .cross_checked(),
     ]
 }
 
@@ -391,10 +382,6 @@ fn worlds_of_two() -> Vec<Check> {
                 .describe("two members that probe three times each")
                 .symmetric(TWO.all())
         }),
-        Check::holds(|| {
-            correct("unconfirmed", UNCONFIRMED)
-                .describe("two members that wait for confirmations in vain; one probes twice")
-        }),
         // The members are not declared symmetric. A view is merged in the order of ids, so the ids
         // determine whether a probe timer is set before or after local health declines.
         Check::holds(|| {
@@ -410,21 +397,10 @@ fn worlds_of_two() -> Vec<Check> {
 }
 
 fn partial_worlds() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            correct("partial", PARTIAL)
-                .describe("three members with one neighbour each; one probes once")
-        }),
-        Check::holds(|| {
-            correct("partial-cut", PARTIAL)
-                .cuts(Cut::all(3), 1)
-                .describe("the same, and any one cut")
-        }),
-        Check::holds(|| {
-            correct("partial-crash-stop", PARTIAL_STOP)
-                .describe("the same without a cut; any one member may crash permanently")
-        }),
-    ]
+    vec![Check::holds(|| {
+        correct("partial-crash-stop", PARTIAL_STOP)
+            .describe("three members with one neighbour each; one probes, and any one may stop")
+    })]
 }
 
 fn partial_bugs() -> Vec<Check> {

@@ -101,6 +101,7 @@ fn recovers(
     let unbounded = Setting {
         probes: [u64::MAX; 3],
         suspicion: Suspicion::TimesOut,
+        is_cut_off: false,
         ..setting
     };
     // The first member must not fail if another member joins through it. No member may fail in the

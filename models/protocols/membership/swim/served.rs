@@ -1,8 +1,8 @@
 //! The worlds whose members come from [`Swim::new`], as the workers of `quorate serve` do.
 //!
-//! Only sizes are scaled down to keep the worlds small. The number of members is such a size: a
-//! world of a few members may take the settings of a larger group, with local health, confirmations
-//! and partial views.
+//! Sizes are scaled down to keep the worlds small. The number of members is such a size: a world of
+//! a few members may take the settings of a larger group, with local health, confirmations and
+//! partial views. Each world also limits the number of probes, and its verdict names all bounds.
 
 use quorate_checker::prefix::{N0, N1, fire, pattern};
 use quorate_membership::swim::{Message, Swim, Timer};
@@ -13,10 +13,8 @@ use super::properties::{
     BELIEVED_DEAD, FREED, IN_TIME, REFUTED, REVIVED, RIGHT, RUNS_AND_BELIEVED_DEAD,
     detects_in_time, with_lasting_cuts,
 };
-use super::rules::{self, EVIDENCE, REPLIES, ROUND_ROBIN, RULES, TIMERS, UPDATES};
-use super::{Model, ONE_PROBES, Setting, with_calls};
+use super::{Model, ONE_PROBES, Setting, buggy, correct, with_calls, world};
 use crate::prelude::*;
-use crate::trials::steps::{CutOff, Inputs, with_rules};
 
 /// Three members with nothing scaled down, of which the first probes once.
 const THREE: Setting = Setting {
@@ -63,27 +61,13 @@ const PARTIAL: Setting = Setting {
     ..TEN
 };
 
-/// Adds the rules of single steps.
-pub(super) fn with_steps(world: Model) -> Model {
-    let inputs = Inputs {
-        has_messages: true,
-        extra: rules::extra_inputs,
-        follow_ups: rules::follow_ups,
+/// A world in which the search loses all messages, so that no member refutes before the recovery.
+fn cut_off(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
+    let setting = Setting {
+        is_cut_off: true,
+        ..setting
     };
-    with_rules(world, RULES, inputs)
-}
-
-fn correct(name: &str, setting: Setting) -> Model {
-    with_steps(super::correct(name, setting))
-}
-
-/// A world in which the search loses all messages, so that it has few states even with many
-/// members. Messages arrive only in the fault-free runs that check progress.
-fn cut_off(name: &str, setting: Setting) -> Model {
-    let make = |swim| Variant::correct(swim).within(CutOff);
-    with_steps(super::world(name, setting, &make))
-        .except(REFUTED)
-        .except(REVIVED)
+    world(name, setting, make).except(REFUTED).except(REVIVED)
 }
 
 fn without_deaths(world: Model) -> Model {
@@ -92,7 +76,7 @@ fn without_deaths(world: Model) -> Model {
 }
 
 fn late_announcements(world: Model) -> Model {
-    world.fires_only_in_recovery("TODO", |it| {
+    world.fires_only_in_recovery("announcements, and exchanges of whole views", |it| {
         matches!(it, Timer::Announce { .. } | Timer::Exchange { .. })
     })
 }
@@ -110,10 +94,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Swim>) -> Model {
         timers_max: 240,
         ..THREE
     };
-    let make = |swim| make(swim).within(CutOff);
-    with_lasting_cuts(super::world(name, setting, &make))
-        .except(REFUTED)
-        .except(REVIVED)
+    with_lasting_cuts(cut_off(name, setting, make))
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
@@ -148,7 +129,7 @@ pub(super) fn worlds() -> Vec<Check> {
             correct("served-two-helpers", FOUR)
                 .never(kind!(fire Timer::Probe))
                 .begins_after(
-                    "TODO",
+                    "n0 pings n1 in vain, and asks two helpers",
                     &[
                         fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
                         fire(N0, pattern!(Timer::Direct { .. })),
@@ -203,7 +184,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 probes: [2, 0, 0],
                 ..PARTIAL
             };
-            late_announcements(cut_off("served-partial", setting))
+            late_announcements(cut_off("served-partial", setting, &Variant::correct))
                 .never(kind!(deliver Message::Ping))
                 .never(kind!(deliver Message::PingRequest))
                 .describe(
@@ -228,32 +209,8 @@ pub(super) fn worlds() -> Vec<Check> {
     ]
 }
 
-fn buggy(bug: Bug, name: &str) -> Model {
-    with_steps(super::buggy(bug, name, THREE))
-}
-
 pub(super) fn bugs() -> Vec<Check> {
     vec![
-        Check::violates(EVIDENCE, || {
-            buggy(Bug::NoRefutation, "accusation-ignored")
-                .describe("a member ignores a suspicion of itself")
-        }),
-        Check::violates(ROUND_ROBIN, || {
-            buggy(Bug::NoIndirectProbe, "helpers-not-asked")
-                .describe("a probe ends without its helpers")
-        }),
-        Check::violates(REPLIES, || {
-            buggy(Bug::DeadNeverContacted, "announcement-not-sent")
-                .describe("the timer of an announcement sends nothing")
-        }),
-        Check::violates(UPDATES, || {
-            buggy(Bug::ForgetsUpdates, "forgets-updates")
-                .describe("a member keeps what it learns to itself")
-        }),
-        Check::violates(TIMERS, || {
-            buggy(Bug::NeverConfirmed, "suspicion-without-timer")
-                .describe("a suspect stays without a timer")
-        }),
         Check::violates(RIGHT, || {
             lasting_cuts("never-inquires", &with(Bug::NeverInquires))
                 .describe("a member stays dead in the view of one that has no link to it")
@@ -263,7 +220,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 .describe("an update is piggybacked without end")
         }),
         Check::violates(IN_TIME, || {
-            detects_in_time(buggy(Bug::SlowSuspicion, "slow-suspicion"))
+            detects_in_time(buggy(Bug::SlowSuspicion, "slow-suspicion", THREE))
                 .describe("a suspicion lasts twice as long as configured")
         }),
     ]

@@ -8,8 +8,7 @@
 use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_storage::gossip::{
-    Batch, Call, Cell, Durable, Event, Gossip, Index, Message, Timer, VALUE_BYTES_MAX, Value,
-    Volatile,
+    Batch, Cell, Durable, Event, Gossip, Index, Message, Timer, Value, Volatile,
 };
 use quorate_values::clock::{Dot, Vector, Version};
 
@@ -41,9 +40,6 @@ pub(super) enum Bug {
     HidesStrays,
     NoVisits,
     BypassesAll,
-    CutsLongValues,
-    TrustsOutsiders,
-    NoForwarding,
     SweepsByTreeAlone,
     ServesOwnWritesOnly,
     TrustsTallies,
@@ -74,12 +70,6 @@ impl Modification<Gossip> for Bug {
         match input {
             Input::Message { from, message } => {
                 self.modify_message(correct, state, from, message, out)
-            }
-            Input::Call(mut call) if *self == Self::CutsLongValues => {
-                if let Call::Put { value, .. } = &mut call {
-                    value.truncate(VALUE_BYTES_MAX);
-                }
-                Some(Input::Call(call))
             }
             Input::Timer(Timer::Repair(_)) if *self == Self::NoLazyRepair => None,
             Input::Timer(Timer::Bypass(..)) if *self == Self::NoBypass => None,
@@ -128,19 +118,6 @@ impl Modification<Gossip> for Bug {
                 let answers = correct.members.ids().len() < 2 * known;
                 outputs.retain(|output| answers || !matches!(output, Output::Event(_)));
             }
-            Self::NoForwarding
-                if before.durable.seen.get(correct.me) == state.durable.seen.get(correct.me) =>
-            {
-                outputs.retain(|it| {
-                    !matches!(
-                        it,
-                        Output::Send {
-                            message: Message::Push(_),
-                            ..
-                        }
-                    )
-                });
-            }
             Self::ForgetsLosers => edit(&mut state.durable, |it| it.past = Vector::new()),
             Self::CountsOwnWrites => {
                 let mut own = before.durable.seen.get(correct.me);
@@ -188,10 +165,6 @@ impl Bug {
             (Self::TakesBatchForAll, Message::Delta(_, batch))
             | (Self::ForwardsLastBatch, Message::Delta(_, batch @ Batch::Last)) => {
                 *batch = Batch::Only;
-            }
-            (Self::TrustsOutsiders, Message::Push(update)) if !correct.members.contains(from) => {
-                let from = update.origin;
-                return Some(Input::Message { from, message });
             }
             (Self::SkipsGaps, Message::Push(update)) => update.after = 0,
             (Self::FirstBlockOnly, Message::Digest(digest)) if digest.block > 0 => return None,

@@ -25,7 +25,6 @@ mod bugs;
 mod history;
 mod obsolete;
 mod properties;
-mod rules;
 mod script;
 mod served;
 
@@ -96,7 +95,11 @@ struct Receiver(Setting, NodeId);
 
 impl Bound<Gossip> for Receiver {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        let me = self.1;
+        let peers = NodeSet::first(self.0.nodes).difference(me.into());
+        let heard: NodeSet = peers.iter().filter(|it| (self.0.meets)(*it, me)).collect();
+        let met: NodeSet = peers.iter().filter(|it| (self.0.meets)(me, *it)).collect();
+        format!("exchanges begin only with {met}, and are accepted only from {heard}")
     }
 
     fn is_beyond(&self, _: &State<Gossip>, timer: &Timer) -> bool {
@@ -203,8 +206,19 @@ fn call(op: Op, call_id: CallId) -> Call {
 /// A world with all properties.
 fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model {
     let conflicts = setting.conflicts;
-    let machine = |me| make(setting.machine(me)).within(Receiver(setting, me));
-    let machines = NodeSet::first(setting.nodes).iter().map(machine).collect();
+    let all = NodeSet::first(setting.nodes);
+    let all_meet = all
+        .iter()
+        .all(|from| all.iter().all(|to| (setting.meets)(from, to)));
+    let machine = |me| {
+        let machine = make(setting.machine(me));
+        if all_meet {
+            machine
+        } else {
+            machine.within(Receiver(setting, me))
+        }
+    };
+    let machines = all.iter().map(machine).collect();
     let mut world = World::new("", machines, History::new(conflicts));
     let mut call_ids = 0..;
     for script in scripts {
@@ -242,7 +256,7 @@ fn one_contact(world: Model) -> Model {
 
 /// Postpones anti-entropy until the recovery, so that writes first travel only along the trees.
 fn late_exchanges(world: Model) -> Model {
-    world.fires_only_in_recovery("TODO", |timer| {
+    world.fires_only_in_recovery("exchanges, visits and polls", |timer| {
         matches!(timer, Timer::Gossip(_) | Timer::Visit(_) | Timer::Overdue)
     })
 }
@@ -273,16 +287,6 @@ pub fn protocol() -> Suite {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            one_contact(correct(THREE, &[&[Put("A")]], 0))
-                .named("three")
-                .describe("three nodes that push; a client puts at the first")
-        }),
-        Check::holds(|| {
-            one_contact(correct(THREE, &[&[Delete]], 0))
-                .named("three-delete")
-                .describe("three nodes that push; a client deletes at the first")
-        }),
-        Check::holds(|| {
             one_contact(correct(THREE, &[&[Put("A")]], 1))
                 .named("three-crash")
                 .describe("three nodes that push, one crash; a client puts at the first")
@@ -299,16 +303,12 @@ fn worlds() -> Vec<Check> {
                 .named("three-writers")
                 .describe("three nodes that push; two clients put at the first two")
         }),
-        Check::holds(|| {
-            correct(STAR, &[&[Put("A")], &[Put("B")]], 0)
-                .named("star")
-                .describe("three nodes in a star of push and pull; two puts")
-        }),
         Check::holds_by_subsumption(|| {
             correct(STAR, &[&[Put("A")], &[Delete]], 0)
                 .named("star-delete")
                 .describe("three nodes in a star of push and pull; one put, one delete")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(STAR, &[&[Put("A")], &[Put("B")]], 1)
                 .named("star-crash")
@@ -330,21 +330,10 @@ fn worlds() -> Vec<Check> {
                 .named("crash")
                 .describe("two nodes that push, one crash; a client puts, deletes and gets")
         }),
-        Check::holds(|| {
-            correct(TWO, &[&[Put("A"), Delete]], 0)
-                .cuts(Cut::all(2), 1)
-                .named("cut")
-                .describe("two nodes that push, one cut; a client puts and deletes")
-        }),
         Check::holds_by_subsumption(|| {
             correct(PULL, &[&[Put("A"), Delete], &[Put("B")]], 0)
                 .named("pull")
                 .describe("two nodes that pull; two clients put, one deletes")
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(PUSH_PULL, &[&[Put("A"), Delete]], 0)
-                .named("push-pull")
-                .describe("two nodes that push and pull; a client puts and deletes")
         }),
         Check::holds_by_subsumption(|| {
             correct(
@@ -415,12 +404,8 @@ fn worlds() -> Vec<Check> {
             late_exchanges(correct(TREE_AND_EXCHANGE, &[&[Put("A")], &[Put("B")]], 0))
                 .named("tree-writers")
                 .describe("four nodes in a tree; two puts at any nodes")
-        }),
-        Check::holds(|| {
-            late_exchanges(one_contact(correct(TREE_AND_EXCHANGE, &[&[Delete]], 0)))
-                .named("tree-delete")
-                .describe("four nodes that sweep a tombstone over three hops")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             let setting = Setting {
                 conflicts: Conflicts::Siblings,
@@ -439,12 +424,6 @@ fn worlds() -> Vec<Check> {
             partial(correct(PARTIAL, &[&[Put("A")]], 0))
                 .named("partial")
                 .describe("six nodes with views of three, of which any four may die; one put")
-        }),
-        Check::holds(|| {
-            partial(correct(PARTIAL, &[&[Put("A")]], 0))
-                .cuts(Cut::all(6), 1)
-                .named("partial-cut")
-                .describe("six nodes with views of three, any one cut; one put")
         }),
     ]
 }
@@ -497,7 +476,7 @@ fn bugs() -> Vec<Check> {
         }),
         Check::violates(NO_RESURRECTION, || {
             one_contact(buggy(Bug::CollectsWithOne, THREE, &[&[Put("A"), Delete]]))
-                .fires_only_in_recovery("TODO", |timer| *timer == Timer::Sweep)
+                .fires_only_in_recovery("sweeps", |timer| *timer == Timer::Sweep)
                 .named("collects-with-one")
                 .describe("a node removes a tombstone once one other node has it, not all")
         }),
@@ -645,7 +624,7 @@ fn obligations() -> Vec<Obligation> {
     vec![
         Obligation::obsolete("obsolete put and delete", || {
             correct(TWO, &[&[Put("A"), Delete]], 0)
-                .fires_only_in_recovery("TODO", |timer| *timer == Timer::Sweep)
+                .fires_only_in_recovery("sweeps", |timer| *timer == Timer::Sweep)
         }),
         Obligation::obsolete("obsolete sweeps", || {
             one_contact(correct(TWO, &[&[Delete]], 0))

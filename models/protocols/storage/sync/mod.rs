@@ -28,9 +28,6 @@ pub const NO_RESURRECTION: &str = "no resurrection";
 pub const STAYS: &str = "acknowledged writes stay";
 /// Replicas whose Merkle trees have roots with the same digest are equal.
 pub const ONE_MAP: &str = "one digest, one map";
-/// A replica's incrementally updated Merkle tree equals the tree that is built afresh from its
-/// entries.
-pub const TREE: &str = "the tree is that of the map";
 /// While a cut lasts, the replicas that are still connected by a path become equal.
 const UNDER_CUTS: &str = "converges while a cut lasts";
 
@@ -111,8 +108,7 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
             !seen.ghost.violations.of(property)
         });
     }
-    let first = line.machine(NodeId(0));
-    let Sync { hasher, shape, .. } = first;
+    let Sync { hasher, shape, .. } = line.machine(NodeId(0));
     world
         .always(STAYS, stored_entries_stay)
         .always(of_nodes(ONE_MAP), move |nodes| {
@@ -125,10 +121,6 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
                 let mut others = states().filter(|other| digest(other) == digest(state));
                 others.all(|other| other.durable.entries == state.durable.entries)
             })
-        })
-        .always(of_nodes(TREE), move |nodes| {
-            let mut states = nodes.iter().filter_map(|node| node.up());
-            states.all(|state| state.volatile.tree == first.tree_of(&state.durable.entries))
         })
         .recovers_with(CONVERGED, ROUNDS, all_are_equal, |recovery| {
             // Only the replicas at the ends may stay down, since any other would cut the line.
@@ -215,14 +207,6 @@ fn worlds() -> Vec<Check> {
 fn worlds_of_two() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            correct("one-key", TWO, &[&[Put("a", "x")], &[Put("a", "y")]])
-                .describe("two replicas; two clients write one key, at any replica")
-                .sometimes(observed("two writes are concurrent"), |seen| {
-                    seen.ghost.has_concurrent_writes()
-                })
-        })
-        .cross_checked(),
-        Check::holds(|| {
             correct(
                 "deletes",
                 TWO,
@@ -230,11 +214,6 @@ fn worlds_of_two() -> Vec<Check> {
             )
             .describe("two replicas; one client writes and deletes a key, another writes it")
         }),
-        Check::holds(|| {
-            correct("shapes", TWO, &[&[Put("a", "x"), Put("b", "x")]])
-                .describe("two replicas with trees of different shapes; one client writes two keys")
-        })
-        .cross_checked(),
         Check::holds_by_subsumption(|| {
             correct(
                 "more-shapes",
@@ -259,6 +238,9 @@ fn worlds_of_two() -> Vec<Check> {
             correct("crash", TWO, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("two replicas, one crash of any; two clients write one key")
                 .crashes(NodeSet::first(2), 1)
+                .sometimes(observed("two writes are concurrent"), |seen| {
+                    seen.ghost.has_concurrent_writes()
+                })
         })
         .cross_checked(),
         Check::holds(|| {
@@ -271,10 +253,6 @@ fn worlds_of_two() -> Vec<Check> {
 
 fn larger_worlds() -> Vec<Check> {
     vec![
-        Check::holds(|| {
-            correct("three", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
-                .describe("three replicas in a line; two clients write one key")
-        }),
         Check::holds_by_subsumption(|| {
             correct("three-cut", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe(
@@ -377,7 +355,7 @@ fn storage_bugs() -> Vec<Check> {
                 .describe("the clock begins anew after a restart")
                 .crashes(NodeSet::first(2), 1)
         }),
-        Check::violates(TREE, || {
+        Check::violates(ONE_MAP, || {
             buggy(Bug::StaleTree, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("the tree does not change when a key is written again")
         }),

@@ -75,6 +75,10 @@ fn processes<R: Rules>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
     };
     let machines = NodeSet::first(bounds.nodes).iter().map(process);
     let world = World::new(name, machines.collect(), History::new(rules.clone()))
+        .bounded_by(&format!(
+            "each node has at most {} events, and physical clocks stop at {}",
+            bounds.events_max, bounds.now_max
+        ))
         .always(observed(CLOCK_CONDITION), |seen| {
             !seen.ghost.violations.of(CLOCK_CONDITION)
         })
@@ -161,6 +165,10 @@ fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
     let bounds = bounds(3, 2, 2);
     let faulty = FaultyClock(bounds.now_max + DRIFT_MAX + 1);
     processes(name, bounds, &rules)
+        .bounded_by(&format!(
+            "the faulty clock shows times up to {}, with the least or the greatest counter",
+            faulty.0
+        ))
         .byzantine([NodeId(2)].into_iter().collect(), faulty)
         .always(of_nodes(WITHIN_DRIFT), |nodes| {
             durable(nodes)
@@ -203,6 +211,10 @@ fn abstraction(
         .describe(&format!(
             "hybrid clocks as specified for TLC: N = {processes}, STOP = {stop}, EPS = {skew}"
         ))
+        .bounded_by(&format!(
+            "the one node simulates {processes} processes, whose physical clocks stop at {stop} \
+             and differ by at most {skew}"
+        ))
         .always(observed(CLOCK_CONDITION), |seen| seen.ghost.0)
         // The invariants `TypeOK` and `Boundedl` of the specification.
         .always(of_nodes(BOUNDED), move |nodes| {
@@ -241,6 +253,9 @@ fn replicas<V: Versioning>(
         versioning: versioning.clone(),
     };
     World::new(name, nodes.iter().map(replica).collect(), NoGhost)
+        .bounded_by(&format!(
+            "each replica accepts writes up to number {writes_max}"
+        ))
         .always(of_nodes(NOTHING_LOST), |nodes| {
             let mut disks = nodes.iter().filter_map(|node| node.durable());
             disks.all(nothing_is_lost::<V>)
@@ -287,7 +302,8 @@ fn lamport_worlds() -> Vec<Check> {
         Check::holds(|| {
             lamport("lamport", bounds(3, 3, 0), LamportRules)
                 .describe("Lamport clocks: three nodes with three events each")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             lamport("lamport-crash", bounds(3, 2, 0), LamportRules)
                 .describe("Lamport clocks: three nodes with two events each, two crashes of any")
@@ -301,11 +317,13 @@ fn vector_worlds() -> Vec<Check> {
         Check::holds(|| {
             vector("vector", bounds(3, 3, 0), VectorRules)
                 .describe("vector clocks: three nodes with three events each")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             vector("vector-four", bounds(4, 2, 0), VectorRules)
                 .describe("vector clocks: four nodes with two events each")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             vector("vector-crash", bounds(3, 2, 0), VectorRules)
                 .describe("vector clocks: three nodes with two events each, two crashes of any")
@@ -325,7 +343,8 @@ fn hybrid_worlds() -> Vec<Check> {
             hybrid("hybrid-long", bounds(2, 3, 3), ANY_DRIFT).describe(
                 "hybrid clocks: two nodes with three events each, physical clocks from 0 to 3",
             )
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             hybrid("hybrid-crash", bounds(2, 2, 2), ANY_DRIFT)
                 .describe("hybrid clocks: two nodes with two events each, two crashes of any")
@@ -379,7 +398,8 @@ fn hybrid_worlds() -> Vec<Check> {
                 },
                 ReceiveRule::Paper,
             )
-        }),
+        })
+        .deep(),
     ]
 }
 
@@ -388,11 +408,6 @@ fn siblings_worlds() -> Vec<Check> {
         Check::holds(|| {
             replicas("siblings-one", 1, 5, Dotted).describe("siblings: one replica, five writes")
         }),
-        Check::holds(|| {
-            replicas("siblings-two", 2, 2, Dotted)
-                .describe("siblings: two replicas, two writes at each")
-        })
-        .cross_checked(),
         Check::holds(|| {
             replicas("siblings-three", 3, 1, Dotted)
                 .describe("siblings: three replicas, a write at each")

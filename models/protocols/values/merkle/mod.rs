@@ -95,6 +95,7 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
 fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) -> Followers {
     let size = entries.len() as u64;
     followers(name, entries, clients, rules)
+        .bounded_by(&format!("the log ends after {size} entries"))
         // Publishing again only repeats answers that are already in the network.
         .never(kind!(fire follower::Timer::Publish))
         .always(observed(NEVER_ACCUSED), |seen| !seen.ghost.has_accused)
@@ -139,6 +140,10 @@ fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) ->
             [LOG].into_iter().collect(),
             ForkingLog::new(size_max, clients),
         )
+        .bounded_by(&format!(
+            "the log forges only heads and proofs of lists of up to {size_max} entries, each \
+             \"a\" or \"b\""
+        ))
         .recovers_with(
             FORK_FOUND,
             rounds,
@@ -146,7 +151,7 @@ fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) ->
             |recovery| {
                 recovery
                     .without_history()
-                    .despite(clients - 2, nodes_of(clients))
+                    .despite(clients.saturating_sub(2), nodes_of(clients))
             },
         )
         .sometimes("two clients were shown a fork", has_hidden_fork)
@@ -171,6 +176,9 @@ fn has_hidden_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
 fn accused(name: &str, forged_max: usize) -> Followers {
     honest(name, 2, &["a", "b", "a"], FollowerRules::Correct)
         .byzantine([NodeId(2)].into_iter().collect(), Accuser { forged_max })
+        .bounded_by(&format!(
+            "the Byzantine client sends only signed heads, and heads of up to {forged_max} entries"
+        ))
 }
 
 /// A world of a client that reads twice from a Byzantine log, which may give any answer.
@@ -200,7 +208,11 @@ fn reading_from(
         violations: Violations::default(),
     };
     let mut world = World::new(name, vec![reader.clone(), reader], read)
-        .byzantine([LOG].into_iter().collect(), log);
+        .byzantine([LOG].into_iter().collect(), log)
+        .bounded_by(&format!(
+            "the client reads twice, and the log forges only from lists of up to {size_max} \
+             entries out of {letters:?}, with one defect in a proof"
+        ));
     for property in [IN_PLACE, ONE_FORM, ONE_LIST] {
         world = world.always(observed(property), move |seen| {
             !seen.ghost.violations.of(property)
@@ -261,21 +273,26 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             forking("fork-long", 3, 2, CORRECT)
                 .describe("a log that shows each of two clients any list of at most three entries")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             forking("fork-three", 2, 3, CORRECT)
                 .describe("a log that shows each of three clients any list of at most two entries")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             forking("fork-crash", 2, 2, CORRECT)
                 .describe("a log that forks, two clients, and two crashes of any of them")
                 .crashes(1..3, 2)
         }),
         Check::holds(|| {
-            reading("read", &LETTERS, 4, Tree::Correct).describe(
-                "a client that reads twice from a log of four entries which answers anything",
-            )
+            reading("read", &LETTERS, 3, Tree::Correct)
+                .describe("a client that reads twice from a log of three entries which lies")
         }),
+        Check::holds(|| {
+            reading("read-long", &LETTERS, 4, Tree::Correct).describe("the same with four entries")
+        })
+        .deep(),
     ]
 }
 
@@ -296,7 +313,7 @@ fn follower_bugs() -> Vec<Check> {
         }),
         Check::violates(APPEND_ONLY, || {
             let rules = FollowerRules::OlderRootUnchecked;
-            forking("older-root-unchecked", 4, 2, rules)
+            forking("older-root-unchecked", 4, 1, rules)
                 .describe("a client does not check that the proof begins with its own root")
         }),
         Check::violates(APPEND_ONLY, move || {
