@@ -13,6 +13,8 @@ use quorate_protocols::values::kv::{Records, Reply};
 use super::kv::strategies::{self, records, request_id};
 use crate::prelude::*;
 
+mod invalid;
+
 struct Simulated {
     machine: Cap,
     state: State<Cap>,

@@ -185,6 +185,75 @@ fn an_update_with_a_lost_cause_of_the_own_node_is_not_held_back() {
     assert!(!events.iter().any(is_delivery));
 }
 
+#[test]
+fn invalid_messages_are_ignored() {
+    let machine = machine(0);
+    let state = boot(&machine, Durable::default()).state;
+    let ignores = |from, message| is_ignored(&machine, &state, NodeId(from), message);
+    let sized = |key_bytes, value_bytes| {
+        Message::Update(Update {
+            key: "k".repeat(key_bytes),
+            ..update(1, [(1, 1)], &"v".repeat(value_bytes))
+        })
+    };
+    let stamped = |counts: &[(u64, u64)]| Message::Update(update(1, counts.iter().copied(), "A"));
+    let relay = |member, counts: &[(u64, u64)]| Message::Relay {
+        member: NodeId(member),
+        delivered: vector(counts.iter().copied()),
+    };
+    assert!(!ignores(1, sized(KEY_BYTES_MAX, VALUE_BYTES_MAX)));
+    assert!(!ignores(1, stamped(&[(1, COUNT_MAX)])));
+    assert!(ignores(0, sized(1, 1)), "the sender is the node itself");
+    assert!(ignores(9, sized(1, 1)), "the sender is no member");
+    for invalid in [
+        sized(KEY_BYTES_MAX + 1, 1),
+        sized(1, VALUE_BYTES_MAX + 1),
+        stamped(&[]),
+        stamped(&[(1, 1), (9, 1)]),
+        stamped(&[(1, COUNT_MAX + 1)]),
+        stamped(&[(0, 1), (1, 1)]),
+        Message::Acknowledge(vector([(1, 1), (9, 1)])),
+        Message::Acknowledge(vector([(1, COUNT_MAX + 1)])),
+        relay(0, &[(1, 1)]),
+        relay(9, &[(1, 1)]),
+        relay(1, &[(1, 1), (9, 1)]),
+    ] {
+        assert!(ignores(1, invalid.clone()), "{invalid:?}");
+    }
+}
+
+/// No check can tell these updates from valid ones. Two of them have the same dot, and the one with
+/// the latest dot has a lower rank than both.
+#[test]
+fn forged_stamps_deliver_each_dot_once() {
+    let own = (0..3).map(|call_id| put(call_id, Vector::new(), "A"));
+    let forged = [
+        update(1, [(1, 3)], "B"),
+        update(1, [(0, 2), (1, 2)], "B"),
+        update(1, [(0, 3), (1, 2)], "B"),
+        update(1, [(1, 1)], "B"),
+    ];
+    let events = events_of(own.chain(forged.map(|update| from(1, update))));
+    let delivered = pick!(events, Event::Delivered(update) => update.version.dot().counter);
+    assert_eq!(delivered, [1, 2, 3]);
+}
+
+#[test]
+fn a_timeout_refuses_only_its_own_call() {
+    let events = events_of([
+        get(7, vector([(1, 1)])),
+        get(8, vector([(1, 1)])),
+        Input::Timer(Timer::GiveUp(7)),
+        Input::Timer(Timer::GiveUp(7)),
+        from(1, update(1, [(1, 1)], "A")),
+    ]);
+    assert_eq!(
+        pick!(&events, Event::Refused { call_id, .. } => *call_id),
+        [7]
+    );
+    assert_eq!(pick!(&events, Event::Got { call_id, .. } => *call_id), [8]);
+}
+
 /// A datagram has 1,200 bytes, of which the frame takes less than a tenth.
 #[test]
 fn the_longest_messages_fit_a_datagram() {

@@ -23,6 +23,17 @@ pub(crate) fn give<M: Machine>(
     released(taken.sealed)
 }
 
+/// True if the message changes nothing at a node in this state, and has no outputs.
+pub(crate) fn is_ignored<M: Machine>(
+    machine: &M,
+    state: &State<M>,
+    from: NodeId,
+    message: M::Message,
+) -> bool {
+    let mut after = state.clone();
+    give(machine, &mut after, Input::Message { from, message }).is_empty() && after == *state
+}
+
 /// The outputs of a new node for these inputs, without those of its boot.
 pub(crate) fn outputs_of<M: Machine>(
     machine: &M,

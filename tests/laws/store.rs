@@ -13,6 +13,7 @@ use quorate_protocols::values::kv::{self, Records};
 use super::kv::strategies::{operation, records, request_id};
 use crate::prelude::*;
 
+mod server;
 mod slow;
 
 fn machine(me: u64, members: usize) -> Store {

@@ -1,0 +1,265 @@
+//! A served member of the strong store: its limits, invalid messages, the outcome of a forwarded
+//! call, and the repair of a member whose request ids are too old.
+
+use quorate_machine::{CallId, Input, NodeId, Output, State, boot};
+use quorate_protocols::storage::store::server::{SLOTS, Server};
+use quorate_protocols::storage::store::{
+    COMMANDS_MAX, Call, Durable, Event, KEY_BYTES_MAX, Message, Operation, Record, Refusal,
+    RequestId, Store, Term, Timer, VALUE_BYTES_MAX, Write,
+};
+use quorate_protocols::values::transaction::Batch;
+
+use super::{get, machine, put, refused};
+use crate::prelude::*;
+
+/// One member, which keeps the completion records of two clients for each key.
+struct Member {
+    server: Server,
+    state: State<Server>,
+}
+
+impl Member {
+    fn new(store: Store, durable: Durable) -> Self {
+        let server = Server(store);
+        let state = boot(&server, durable).state;
+        Self { server, state }
+    }
+
+    /// n0 of three, after it has booted from this disk and won the next term.
+    fn leader(durable: Durable) -> Self {
+        let term = durable.term;
+        let mut leader = Self::new(machine(0, 3), durable);
+        leader.give(Input::Timer(Timer::Election));
+        leader.receive(2, Message::PreVote { term });
+        let term = leader.state.durable.term;
+        leader.receive(2, Message::Vote { term });
+        leader
+    }
+
+    /// n1 of three, which follows n0 in the second term.
+    fn follower() -> Self {
+        let mut follower = Self::new(machine(1, 3), Durable::default());
+        follower.receive(0, Message::Heartbeat { term: Term(2) });
+        follower
+    }
+
+    fn give(&mut self, input: Input<Server>) -> Vec<Output<Server>> {
+        give(&self.server, &mut self.state, input)
+    }
+
+    fn receive(&mut self, from: u64, message: Message) -> Vec<Output<Server>> {
+        let from = NodeId(from);
+        self.give(Input::Message { from, message })
+    }
+
+    /// The events that these calls cause at once.
+    fn answers(&mut self, calls: impl IntoIterator<Item = Call>) -> Vec<Event> {
+        let answer = |call| events_in(self.give(Input::Call(call)));
+        calls.into_iter().flat_map(answer).collect()
+    }
+
+    fn ignores(&self, from: u64, message: Message) -> bool {
+        is_ignored(&self.server, &self.state, NodeId(from), message)
+    }
+}
+
+/// The first command of a new client.
+fn command(call_id: CallId, operation: Operation) -> Call {
+    Call::Command {
+        call_id,
+        request_id: RequestId::new(call_id, 1),
+        operation,
+    }
+}
+
+fn delete(call_id: CallId) -> Call {
+    command(call_id, Operation::Delete { key: "x".into() })
+}
+
+/// The disk of a member that has served three clients alone in the first term, and has room for
+/// the records of this many.
+fn after_three_commands(clients_max: u32) -> Durable {
+    let store = Store {
+        clients_max,
+        ..machine(0, 1)
+    };
+    let mut alone = Member::new(store, Durable::default());
+    alone.give(Input::Timer(Timer::Election));
+    alone.answers((0..3).map(delete));
+    alone.state.durable
+}
+
+#[test]
+fn only_commands_beyond_the_limits_are_refused() {
+    let operations = |key_bytes, value_bytes| {
+        let key = || "k".repeat(key_bytes);
+        let value = || "v".repeat(value_bytes);
+        let swap = |expected, new| Operation::CompareAndSwap {
+            key: key(),
+            expected,
+            new,
+        };
+        [
+            Operation::Put {
+                key: key(),
+                value: value(),
+            },
+            swap(None, value()),
+            swap(Some(value()), String::new()),
+            Operation::Delete { key: key() },
+            Operation::Increment { key: key(), by: 1 },
+        ]
+    };
+    let answers = |operation| Member::leader(Durable::default()).answers([command(0, operation)]);
+    for longest in operations(KEY_BYTES_MAX, VALUE_BYTES_MAX) {
+        assert_eq!(answers(longest), []);
+    }
+    let batch = Operation::Batch(Batch {
+        now: 0,
+        is_time_trusted: true,
+        is_logged: true,
+        transactions: Vec::new().into(),
+    });
+    let long_values = operations(1, VALUE_BYTES_MAX + 1).into_iter().take(3);
+    let long_keys = operations(KEY_BYTES_MAX + 1, 1);
+    for too_long in long_values.chain(long_keys).chain([batch]) {
+        assert_eq!(answers(too_long), [refused(0, Refusal::TooLong)]);
+    }
+}
+
+#[test]
+fn only_a_full_member_is_busy() {
+    let last = COMMANDS_MAX as u64;
+    let answers = Member::leader(Durable::default()).answers((0..=last).map(delete));
+    assert_eq!(answers, [refused(last, Refusal::Busy)]);
+
+    let last = u64::from(SLOTS);
+    let answers = Member::follower().answers((0..=last).map(|call_id| get(call_id, "x")));
+    assert_eq!(answers, [refused(last, Refusal::Busy)]);
+}
+
+#[test]
+fn a_follower_ignores_invalid_messages() {
+    let follower = Member::follower();
+    let ignores_write = |key_bytes, write: Write| {
+        let key = "k".repeat(key_bytes);
+        let commit = |term| Message::Commit {
+            term,
+            key: key.clone(),
+            write: write.clone(),
+        };
+        let prepare = Message::Prepare {
+            term: Term(2),
+            number: 0,
+            key: key.clone(),
+            write: write.clone(),
+        };
+        [prepare, commit(Term(2)), commit(Term(1))].map(|message| follower.ignores(0, message))
+    };
+    let sized = |value_bytes| Write::new(1, "v".repeat(value_bytes));
+    let with_records = |clients| {
+        let disk = after_three_commands(clients);
+        disk.records.get("x").expect("it was written").write()
+    };
+    assert_eq!(
+        ignores_write(KEY_BYTES_MAX, sized(VALUE_BYTES_MAX)),
+        [false; 3]
+    );
+    assert_eq!(ignores_write(KEY_BYTES_MAX + 1, sized(1)), [true; 3]);
+    assert_eq!(ignores_write(1, sized(VALUE_BYTES_MAX + 1)), [true; 3]);
+    assert_eq!(ignores_write(1, with_records(2)), [false; 3]);
+    assert_eq!(ignores_write(1, with_records(3)), [true; 3]);
+
+    let long_inquiry = Message::Inquire {
+        term: Term(2),
+        number: 0,
+        key: "k".repeat(KEY_BYTES_MAX + 1),
+    };
+    assert!(follower.ignores(0, long_inquiry));
+    let heartbeat = || Message::Heartbeat { term: Term(3) };
+    assert!(follower.ignores(9, heartbeat()), "n9 is no member");
+    assert!(
+        follower.ignores(1, heartbeat()),
+        "n1 is the follower itself"
+    );
+    let unasked = Message::PreVote { term: Term(2) };
+    assert!(follower.ignores(2, unasked));
+}
+
+/// Most worlds drop late replies as obsolete, and so would not notice if they counted.
+#[test]
+fn a_leader_ignores_invalid_and_late_messages() {
+    let mut leader = Member::leader(Durable::default());
+    leader.answers([put(0, "x", "A")]);
+    let report = |term, number, record| Message::Report {
+        term: Term(term),
+        number,
+        key: "x".into(),
+        record,
+    };
+    let prepared = |term, number| Message::Prepared {
+        term: Term(term),
+        number,
+        key: "x".into(),
+    };
+    let forward = |term, slot| Message::Forward {
+        term: Term(term),
+        slot,
+        serial: 1,
+        call: get(1, "y"),
+    };
+    let record = |term, value_bytes| {
+        let write = Write::new(1, "v".repeat(value_bytes));
+        Some(Record::prepared(Term(term), write))
+    };
+    assert!(!leader.ignores(1, forward(1, SLOTS - 1)));
+    for invalid in [
+        forward(1, SLOTS),
+        forward(0, 0),
+        forward(2, 0),
+        Message::HeartbeatReply { term: Term(0) },
+        report(0, 0, None),
+        report(1, 1, None),
+        report(1, 0, record(2, 1)),
+        report(1, 0, record(1, VALUE_BYTES_MAX + 1)),
+        prepared(1, 0),
+    ] {
+        assert!(leader.ignores(1, invalid.clone()), "{invalid:?}");
+    }
+    leader.receive(1, report(1, 0, None));
+    for late in [prepared(0, 1), prepared(1, 0), report(1, 1, None)] {
+        assert!(leader.ignores(1, late.clone()), "{late:?}");
+    }
+    assert!(!leader.ignores(1, prepared(1, 1)));
+}
+
+#[test]
+fn only_a_write_that_was_sent_has_an_unknown_outcome() {
+    let given_up = |mut member: Member, call| {
+        member.answers([call]);
+        events_in(member.give(Input::Timer(Timer::GiveUp(0))))
+    };
+    let no_leader = [refused(0, Refusal::NotLeader { leader: None })];
+    let without_leader = Member::new(machine(1, 3), Durable::default());
+    assert_eq!(given_up(without_leader, put(0, "x", "A")), no_leader);
+    assert_eq!(given_up(Member::follower(), get(0, "x")), no_leader);
+    let unknown = [Event::Unknown { call_id: 0 }];
+    assert_eq!(given_up(Member::follower(), put(0, "x", "A")), unknown);
+}
+
+/// A member chooses request ids from its own record of the key. If it stayed stale, the leader
+/// would refuse all its commands until the next write of the key.
+#[test]
+fn a_member_with_expired_request_ids_catches_up() {
+    let disk = after_three_commands(2);
+    let mut leader = Member::leader(disk.clone());
+    let mut follower = Member::follower();
+    let outputs = follower.give(Input::Call(delete(7)));
+    for forward in pick!(outputs, Output::Send { message, .. } => message) {
+        let outputs = leader.receive(1, forward);
+        for message in pick!(outputs, Output::Send { to: NodeId(1), message } => message) {
+            follower.receive(0, message);
+        }
+    }
+    assert_eq!(follower.state.durable.records, disk.records);
+}
