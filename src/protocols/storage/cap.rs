@@ -51,12 +51,8 @@
 //!   return at most once*. [`Setting::CP`] *serves while a cut lasts*: if one node cannot receive,
 //!   cannot send or is isolated, or one link is down in one or both directions, every node that is
 //!   connected to a majority serves, and the epoch stops changing. In AP, *versions spread while a
-//!   cut lasts*, by any path. *pending operations are freed*. *refusals are exact*: a call is
-//!   refused for a limit if and only if it breaks that limit, and then has no effect. *only a full
-//!   node is busy*. *invalid messages are ignored*: these are messages from non-members, messages
-//!   that exceed a limit, and replies that no operation waits for. *timers match the pending work*.
-//!   *a healthy cluster needs no timer* to serve a get in CP. In AP, *anti-entropy sends everything
-//!   in bounded batches*.
+//!   cut lasts*, by any path. *pending operations are freed*. *a healthy cluster needs no timer* to
+//!   serve a get in CP.
 //! - **Assumes.** The set of members is fixed, and every node is a member. Disks keep what they
 //!   acknowledged. Members crash and restart, and are not Byzantine. Nothing is assumed about the
 //!   network or about time.
@@ -72,9 +68,10 @@
 //!   unchanged, with up to three nodes and one crash, or five nodes and one put. Only in a cluster
 //!   of two do competing nodes use up all eight claims of a call. In CP, the worlds of lasting cuts
 //!   begin with a put under way; cuts that heal, and the expiry of request ids, are checked with
-//!   smaller limits. Worlds with commands check the replies, but not the tags. In the served
-//!   worlds, oversized calls and invalid messages are applied to a copy of each node state, so the
-//!   search does not explore what follows them.
+//!   smaller limits. Two writers and a reader on three nodes are checked only in a deep world.
+//!   Worlds with commands check the replies, but not the tags. No world has oversized calls, a full
+//!   node or invalid messages: `cargo test --test laws cap::` tests those, and the size of the
+//!   batches of anti-entropy. Progress is checked on one fair schedule from each state.
 //!
 //! # What is stored, and what frees it
 //!

@@ -39,14 +39,10 @@
 //!   same updates*: nodes that stay up deliver whatever one of them has delivered. *read your
 //!   writes*, *monotonic reads*, *monotonic writes* and *writes follow reads*, for a client that
 //!   carries its token. *causal convergence*: the histories of such clients are causally
-//!   consistent, with one order of concurrent puts. *calls return*, once faults have ended.
-//!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
-//!   then has no effect. *only a full node is busy*. *invalid messages are ignored*: these are
-//!   messages from non-members, messages that exceed a limit, and stamps that no member can have
-//!   made. *timers match the pending work*. *a healthy cluster needs no timer* to deliver an update
-//!   everywhere. The store *serves while a cut lasts*: members that are joined by a path of links
-//!   that work in both directions deliver each other's updates. If such paths join all members,
-//!   *logs are freed*, too.
+//!   consistent, with one order of concurrent puts. *calls return*, once faults have ended. *a
+//!   healthy cluster needs no timer* to deliver an update everywhere. The store *serves while a cut
+//!   lasts*: members that are joined by a path of links that work in both directions deliver each
+//!   other's updates. If such paths join all members, *logs are freed*, too.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not
 //!   Byzantine; clients do not forge tokens. Nothing is assumed about the network or about time.
 //! - **Leaves out.** Changing the members: a member that never returns, cannot send or cannot
@@ -55,12 +51,12 @@
 //!   exactly-once puts under client retries; transactions.
 //! - **Limits of the check.** No world has more than three nodes or three updates, so none resends
 //!   more than [`PUSHED_MAX`]. The worlds `causal/served-*` run [`Causal::new`] with one crash; a
-//!   full hold-back queue is checked with a limit of one. In the served worlds, oversized calls and
-//!   invalid messages are applied to a copy of each node state, so the search does not explore what
-//!   follows them. The largest worlds with three updates, such as `causal/series-and-answers`, are
-//!   checked only with `DEEP=1`. Inquiries race with updates and a crash only in
-//!   `causal/served-inquiries`. Under the lasting cuts of the worlds no path needs more than two
-//!   hops.
+//!   full hold-back queue is checked with a limit of one. No world has oversized calls, a full node
+//!   or invalid messages: `cargo test --test laws causal::` tests those. Progress is checked on one
+//!   fair schedule from each state. The largest worlds with three updates, such as
+//!   `causal/series-and-answers`, are checked only with `DEEP=1`. Inquiries race with updates and a
+//!   crash only in `causal/served-inquiries`, which has one put. Under the lasting cuts of the
+//!   worlds no path needs more than two hops.
 //!
 //! # What is stored, and what frees it
 //!

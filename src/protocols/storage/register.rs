@@ -16,12 +16,8 @@
 //!   return*: once a quorum is up and faults have ended, every call at a live node returns. *calls
 //!   return on every fair run*, whatever the timing. *serves while a cut lasts*: if one node cannot
 //!   receive, cannot send or is isolated, or one link is down, every node that is connected to a
-//!   quorum keeps serving calls. *pending operations are freed* once a quorum has answered.
-//!   *refusals are exact*: a call is refused for a limit if and only if it breaks that limit, and
-//!   then has no effect. *only a full node is busy*: a node refuses calls as busy only with
-//!   [`PENDING_MAX`] operations pending. *invalid messages are ignored*: these are stores that
-//!   exceed a size limit, replies that no operation waits for, and replies from non-members.
-//!   *timers match the pending work*. *a healthy cluster needs no timer* to serve a call.
+//!   quorum keeps serving calls. *pending operations are freed* once a quorum has answered. *a
+//!   healthy cluster needs no timer* to serve a call.
 //! - **Assumes.** Read and write quorums intersect. Disks keep what they acknowledged. Members
 //!   crash and restart, and are not Byzantine. Nothing is assumed about the network or about time.
 //! - **Leaves out.** Changing the members; compare-and-swap, which a read-write register cannot
@@ -29,9 +25,10 @@
 //!   1991).
 //! - **Limits of the check.** Every world has one key and at most five calls. The worlds
 //!   `register/served-*` have the default settings of `quorate serve`, with one replica or three.
-//!   Other quorums and regular reads are checked without crashes. In the served worlds, oversized
-//!   calls and invalid messages are applied to a copy of each node state, so the search does not
-//!   explore what follows them.
+//!   Other quorums and regular reads are checked without crashes. Progress is checked on one fair
+//!   schedule from each state, and on every fair run only in worlds of two calls. No world has
+//!   oversized calls, a full node or invalid messages: `cargo test --test laws register::` tests
+//!   those.
 //!
 //! # What is stored, and what frees it
 //!

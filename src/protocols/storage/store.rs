@@ -56,13 +56,8 @@
 //!   within five seconds every call has returned, and the members that the fault does not touch
 //!   serve under a stable leader. Once faults have ended, *every member follows one leader again*.
 //!   A server's election timeout grows after failed elections, and *timeouts shrink again* under a
-//!   stable leader. A server has these further properties: *a member holds exactly its unanswered
-//!   calls*. *only a write that was sent has an unknown outcome*. *a member with expired request
-//!   ids catches up*. *a leader recovers a key before it writes it*. *refusals are exact*: a call
-//!   is refused for a limit if and only if it breaks that limit, and then has no effect. *only a
-//!   full node is busy*. *invalid messages are ignored*: these are messages from non-members,
-//!   messages that exceed a limit, and replies that no request waits for. *timers match the pending
-//!   work*. *a healthy cluster needs no timer* to serve a call.
+//!   stable leader. At a server, *a member holds exactly its unanswered calls*, and *a healthy
+//!   cluster needs no timer* to serve a call.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not
 //!   Byzantine. Nothing is assumed about the network or about time: no clock is read, and no lease
 //!   is held.
@@ -73,17 +68,19 @@
 //!   the next leader, which refuses a request id that is older than any of them. Relaying:
 //!   a member whose own link to the leader is down serves no call, even if it reaches a majority. A
 //!   [`Store`] without its server has neither pre-votes nor quorum checks.
-//! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] with all
-//!   properties, on up to three members, in two terms with a fixed order of leaders, and with one
-//!   crash. Free elections, cuts, three terms, two keys, and four or five members are checked for a
-//!   [`Store`] without its server, five only in a deep world. Request ids expire only with a limit
-//!   of one client. In the served worlds, oversized calls and invalid messages are applied to a
-//!   copy of each member state, so the search does not explore what follows them. Pre-votes and
-//!   quorum checks are interleaved with other steps only in the worlds
-//!   `store/served-lasting-cuts*`. In the other worlds of a server, pre-votes are granted at once
-//!   and no quorum check fails until faults have ended. Election timeouts grow only in
-//!   `store/served-growing-timeouts`. No world has slow links or disks:
-//!   `cargo test --test laws store::slow` simulates those.
+//! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] on up to
+//!   three members, in two terms with a fixed order of leaders, and with one crash. All but two of
+//!   them begin after a fixed election. Free elections, and with two members also two keys and cuts
+//!   that heal, are checked for a [`Store`] without its server. Three terms, two crashes, and four
+//!   or five members with free elections are checked only in deep worlds. Progress is checked on
+//!   one fair schedule from each state. Request ids expire only with a limit of one client. No
+//!   world has oversized calls, a full member or invalid messages: `cargo test --test laws
+//!   store::server` tests those, and that a member with expired request ids catches up. Pre-votes
+//!   and quorum checks are interleaved with other steps only in the worlds
+//!   `store/served-lasting-cuts*` and `store/served-growing-timeouts`. In the other worlds of a
+//!   server, pre-votes are granted at once and no quorum check fails until faults have ended.
+//!   Election timeouts grow only in the scenario `store/served-growing-timeouts`. No world has slow
+//!   links or disks: `cargo test --test laws store::slow` simulates those.
 //!
 //! # What is stored, and what frees it
 //!

@@ -75,7 +75,7 @@ fn rivals(make: Make<'_, Cap>) -> Model {
         .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
         .client_at(NodeId(1), [call(Put("B"), 1, KEY)])
         .begins_after(
-            "TODO",
+            "n0 becomes the leader with n2, and its put reaches n1",
             &[
                 client_calls(0, N0),
                 deliver(N0, N2, pattern!(Message::Query { .. })),
@@ -134,7 +134,7 @@ pub(super) fn worlds() -> Vec<Check> {
             cp(5, &Variant::correct)
                 .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
                 .begins_after(
-                    "TODO",
+                    "n1 becomes the leader with n0 and n2, and its put reaches n2",
                     &[
                         client_calls(0, N1),
                         deliver(N1, N0, pattern!(Message::Query { .. })),

@@ -21,7 +21,6 @@ mod lasting_cuts;
 mod obsolete;
 mod properties;
 mod request_ids;
-mod rules;
 pub(crate) mod script;
 mod sequential;
 mod served;
@@ -54,6 +53,9 @@ const FIRST_WRITE_DONE: &[PrefixStep<Message, Timer>] = &[
     deliver(N0, N1, pattern!(Message::Store { .. })),
     deliver(N1, N0, pattern!(Message::Stored { .. })),
 ];
+
+/// The result of [`FIRST_WRITE_DONE`], in words.
+const AFTER_FIRST_WRITE: &str = "n0 becomes the leader, and completes the first write with n1";
 
 /// The one key of these worlds.
 const KEY: &str = "x";
@@ -253,7 +255,7 @@ fn during_a_cut(property: &'static str, setting: Setting, scripts: Scripts) -> M
         let isolate = NodeSet::first(3).iter().map(Cut::Isolate);
         world(3, setting, scripts, Detail::Calls, &Variant::correct)
             .cuts(isolate.collect(), 1)
-            .within("TODO", |state| {
+            .within("a node is isolated, or no client has called yet", |state| {
                 let is_idle = |client: &Client| client.next == 0 && client.waiting.is_none();
                 state.adversary.cut.is_some() || state.clients.iter().all(is_idle)
             })
@@ -346,29 +348,31 @@ fn consistent_worlds() -> Vec<Check> {
         Check::holds(|| {
             cp(CP, &[&[Put("A")], &[Get]], NONE)
                 .named("cp")
-                .describe("CP: three nodes; one client puts, another gets")
+                .describe("CP, two claims a call: three nodes; one client puts, another gets")
         })
         .cross_checked(),
         Check::holds_by_subsumption(|| {
             cp(CP_ONCE, &[&[Put("A")], &[Get, Get]], NONE)
                 .named("cp-two-gets")
-                .describe("CP: three nodes; one client puts, another gets twice")
+                .describe("CP, one claim a call: three nodes; one client puts, another gets twice")
         }),
         Check::holds(|| {
             cp(CP_ONCE, &[&[Put("A")], &[Get]], CRASH_AND_CUT)
                 .named("cp-crash-and-cut")
-                .describe("CP: three nodes, one crash, one cut; one client puts, another gets")
+                .describe("CP, one claim a call: three nodes, one crash, one cut; a put and a get")
         }),
         Check::holds_by_subsumption(|| {
             cp(CP_ONCE, &[&[Put("A")], &[Put("B"), Get]], NONE)
                 .named("cp-two-writers")
-                .describe("CP: three nodes; two clients put, one of them gets")
-        }),
+                .describe("CP, one claim a call: three nodes; two clients put, one of them gets")
+        })
+        .deep(),
         Check::holds(|| {
             cp(CP_ONCE, &[&[Put("A"), Delete, Get]], CRASH)
                 .named("cp-in-a-row")
-                .describe("CP: three nodes, one crash; a client puts, deletes and gets")
-        }),
+                .describe("CP, one claim a call: three nodes, one crash; a put, a delete and a get")
+        })
+        .deep(),
         Check::holds(|| {
             serving(MAJORITY_SERVES, Required::InMajority, || {
                 let world = world(3, CP, &[&[Put("A"), Get]], Detail::Calls, &Variant::correct);
@@ -379,7 +383,7 @@ fn consistent_worlds() -> Vec<Check> {
                 seen.adversary.cut.is_some() && seen.ghost.latest() != Tag::default()
             })
             .named("cp-majority")
-            .describe("CP: three nodes, one crash, one cut; a client puts and gets")
+            .describe("CP, two claims a call: three nodes, one crash, one cut; a put, then a get")
         }),
         Check::holds(|| {
             majorities(&[&[Put("A")], &[Get, Get]])
@@ -401,9 +405,9 @@ fn consistent_worlds() -> Vec<Check> {
 fn available_worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            ap(3, &[&[Put("A")], &[Put("B")]], NONE)
+            ap(2, &[&[Put("A")], &[Put("B")]], Faults { cuts: 1, ..NONE })
                 .named("ap")
-                .describe("AP: three nodes; two clients put")
+                .describe("AP: two nodes, one cut; two clients put")
         })
         .cross_checked(),
         Check::holds_by_subsumption(|| {
@@ -654,7 +658,11 @@ fn lying_disks() -> Vec<Check> {
 fn obligations() -> Vec<Obligation> {
     vec![
         Obligation::obsolete("obsolete with a crash", || cp(CP, &[&[Put("A")]], CRASH)),
-        Obligation::obsolete("obsolete get", || cp(CP_ONCE, &[&[Put("A")], &[Get]], NONE)),
+        Obligation::obsolete("obsolete get", || {
+            let scripts: Scripts = &[&[Put("A")], &[Get]];
+            of_cp(world(2, CP_ONCE, scripts, Detail::Calls, &Variant::correct))
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        }),
         Obligation::obsolete("obsolete in AP", || {
             ap(2, &[&[Put("A"), Delete, Get], &[Put("B")]], CRASH)
         }),

@@ -187,7 +187,8 @@ fn led_by_n0(
     make: Make<'_, Cap>,
 ) -> World<Variant<Cap>, History> {
     let first: &[(NodeId, CommandScript)] = &[(N0, &[Increment])];
-    at_nodes(2, 2, &[first, others].concat(), make).begins_after("TODO", super::FIRST_WRITE_DONE)
+    at_nodes(2, 2, &[first, others].concat(), make)
+        .begins_after(super::AFTER_FIRST_WRITE, super::FIRST_WRITE_DONE)
 }
 
 /// n0 has executed two increments, of which the second has expired the record of the first. No
@@ -206,7 +207,8 @@ fn discarded_writes(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
     let second_store = pattern!(Message::Store { operation, .. } if operation.number == 1);
     let second_stored = pattern!(Message::Stored { operation } if operation.number == 1);
     at_nodes(3, 1, clients, make).begins_after(
-        "TODO",
+        "n0 executes two increments that no other node stores, and n1 deposes it and completes \
+         two others",
         &[
             client_calls(0, N0),
             deliver(N0, N1, query),
@@ -273,18 +275,13 @@ fn retry_worlds() -> Vec<Check> {
                 .describe("CP: two nodes that keep the record of one client; three increment at n0")
                 .never(kind!(fire Timer::Retry))
         }),
-        Check::holds(|| {
-            world(3, 2, &[&[Increment, Retry]], &Variant::correct)
-                .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
-                .named("cp-retry")
-                .describe("CP: three nodes; a client increments, and retries that")
-        }),
         Check::holds_by_subsumption(|| {
             world(3, 2, &[&[Increment, Retry], &[Put("A")]], &Variant::correct)
                 .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
                 .named("cp-retry-between-puts")
                 .describe("CP: three nodes; one client retries an increment, another puts")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             world(3, 2, &[&[Increment, DeleteWithSameId]], &Variant::correct)
                 .sometimes(observed(CONFLICT), |seen| seen.ghost.0.has_conflict())
@@ -312,8 +309,11 @@ fn retry_worlds() -> Vec<Check> {
                     disks.any(|(_, disk)| disk.version(KEY).value.as_deref() == Some("3"))
                 })
                 .named("cp-expiry-while-waiting")
-                .describe("the same with a third client, whose command waits while records expire")
-        }),
+                .describe(
+                    "CP: two nodes keep the record of one client; three increment, one retries",
+                )
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             world(2, 1, &[&[Add, Get], &[Add]], &Variant::correct)
                 .named("cp-without-request-ids")
@@ -368,7 +368,7 @@ fn retry_bugs() -> Vec<Check> {
                 2,
                 &[&[Increment, Retry], &[PutOtherKey("a"), Put("A")]],
             )
-            .begins_after("TODO", super::FIRST_WRITE_DONE)
+            .begins_after(super::AFTER_FIRST_WRITE, super::FIRST_WRITE_DONE)
             .named("cp-blind-puts")
             .describe(
                 "a new leader puts without a query, and drops the records of earlier commands",
@@ -393,7 +393,10 @@ fn retry_bugs() -> Vec<Check> {
         }),
         Check::violates(STAYS_NEW, || {
             new_commands(&with(Bug::IdsExpireInQueue))
-                .begins_after("TODO", &[0, 1, 2].map(|client| client_calls(client, N0)))
+                .begins_after(
+                    "all three clients call n0",
+                    &[0, 1, 2].map(|client| client_calls(client, N0)),
+                )
                 .named("cp-ids-expire-in-queue")
                 .describe("a request id expires while its command waits for a majority")
         }),

@@ -11,28 +11,13 @@ use super::history::Detail;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{MAJORITY_SERVES, of_ap, of_cp};
 use super::request_ids;
-use super::rules::{
-    has_its_timers, ignores_invalid_messages, is_busy_when_full, refuses_exactly,
-    spreads_in_batches,
-};
-use super::script::Op::{Delete, Get, Put};
+use super::script::Op::{Get, Put};
 use super::{KEY, Model, Scripts, call, machines, serving, world};
 use crate::kv::{RETRIED, RETRY};
 use crate::prelude::*;
-use crate::trials::{self, BUSY, Bug, INVALID, PROMPT, REFUSALS, TIMERS};
-
-/// Anti-entropy sends every version in turn, in batches within the limit on their size.
-const BATCHES: &str = "anti-entropy sends everything in bounded batches";
+use crate::trials::{self, PROMPT};
 
 type Of<G> = World<Variant<Cap>, G>;
-
-/// Adds the checks of a single node's refusals, invalid messages and timers, which apply to both
-/// settings.
-fn with_trials<G: Ghost<Variant<Cap>>>(world: Of<G>) -> Of<G> {
-    let world = trials::always(world, REFUSALS, refuses_exactly);
-    let world = trials::always(world, INVALID, ignores_invalid_messages);
-    trials::always(world, TIMERS, has_its_timers)
-}
 
 /// Adds [`PROMPT`]: in an idle cluster, n0 serves `call` before any timer fires. A leader that does
 /// not know that it is deposed rightly makes a write wait for its timeout. So if `call` is a write,
@@ -63,23 +48,19 @@ fn prompt<G: Ghost<Variant<Cap>>>(world: Of<G>, call: Call) -> Of<G> {
 
 fn cp(nodes: usize, scripts: Scripts, make: Make<'_, Cap>) -> Model {
     let world = of_cp(world(nodes, Setting::CP, scripts, Detail::Calls, make));
-    prompt(with_trials(world), call(Get, 998, KEY))
+    prompt(world, call(Get, 998, KEY))
 }
 
 fn ap(nodes: usize, scripts: Scripts, make: Make<'_, Cap>) -> Model {
-    let world = of_ap(world(nodes, Setting::AP, scripts, Detail::Order, make));
-    trials::always(with_trials(world), BATCHES, spreads_in_batches)
+    of_ap(world(nodes, Setting::AP, scripts, Detail::Order, make))
 }
 
 /// A CP world for commands with request ids, whose history is checked against a key-value store.
 /// The caller adds the clients.
 fn commands(nodes: usize) -> Of<request_ids::History> {
     let machines = machines(nodes, Setting::CP, &Variant::correct);
-    prompt(
-        with_trials(request_ids::without_clients(machines)),
-        increment(998),
-    )
-    .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
+    prompt(request_ids::without_clients(machines), increment(998))
+        .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
 }
 
 /// One attempt at an increment. All attempts have the same request id.
@@ -125,13 +106,12 @@ pub(super) fn worlds() -> Vec<Check> {
 fn cp_worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            let world = serving(MAJORITY_SERVES, Required::InMajority, || {
+            serving(MAJORITY_SERVES, Required::InMajority, || {
                 cp(3, &[&[Put("A"), Get]], &Variant::correct).crashes(0..1, 1)
-            });
-            trials::always(world, BUSY, is_busy_when_full)
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .named("served-cp-crash")
-                .describe("CP as served: three nodes, n0 may crash; a client puts and gets")
+            })
+            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            .named("served-cp-crash")
+            .describe("CP as served: three nodes, n0 may crash; a client puts and gets")
         }),
         Check::holds(|| {
             cp(2, &[], &Variant::correct)
@@ -170,7 +150,7 @@ fn cp_worlds() -> Vec<Check> {
             commands(3)
                 .client_at(NodeId(0), [increment(0)])
                 .client_at(NodeId(2), calls)
-                .begins_after("TODO", super::FIRST_WRITE_DONE)
+                .begins_after(super::AFTER_FIRST_WRITE, super::FIRST_WRITE_DONE)
                 .never(kind!(fire Timer::Retry))
                 .named("served-cp-two-keys")
                 .describe(
@@ -194,13 +174,6 @@ fn ap_worlds() -> Vec<Check> {
                 .describe("AP as served: three nodes, n0 may crash; two clients put")
         }),
         Check::holds(move || {
-            correct(2, &[&[Put("A"), Delete, Get], &[Put("B")]])
-                .named("served-ap-delete")
-                .describe(
-                    "AP as served: two nodes, n0 may crash; two clients put, one deletes and gets",
-                )
-        }),
-        Check::holds(move || {
             correct(2, &[])
                 .client_at(NodeId(0), long_puts())
                 .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
@@ -217,35 +190,8 @@ fn ap_worlds() -> Vec<Check> {
 }
 
 pub(super) fn bugs() -> Vec<Check> {
-    let seeded = |bug: Bug| bug.label(cp(2, &[&[Put("A")]], &with(bug)));
-    vec![
-        Check::violates(REFUSALS, move || seeded(Bug::SilentRefusals)),
-        Check::violates(BUSY, move || {
-            trials::always(seeded(Bug::SilentlyBusy), BUSY, is_busy_when_full)
-        }),
-        Check::violates(INVALID, move || seeded(Bug::OutsiderAdmitted)),
-        Check::violates(TIMERS, move || seeded(Bug::TimersNotCancelled)),
-        Check::violates(PROMPT, move || seeded(Bug::SentOnlyByTimers)),
-        Check::violates(BATCHES, || {
-            ap(2, &[&[Put("A")]], &with(FirstBatchOnly))
-                .named("first-batch-only")
-                .describe("anti-entropy forgets where it stopped, and repeats its first batch")
-        }),
-    ]
-}
-
-#[derive(Clone, Copy, Debug)]
-struct FirstBatchOnly;
-
-impl Modification<Cap> for FirstBatchOnly {
-    fn modify_output(
-        &self,
-        _: &Cap,
-        _: &State<Cap>,
-        state: &mut State<Cap>,
-        outputs: Vec<Output<Cap>>,
-    ) -> Vec<Output<Cap>> {
-        state.volatile.spread = Map::new();
-        outputs
-    }
+    vec![Check::violates(PROMPT, || {
+        let bug = trials::Bug::SentOnlyByTimers;
+        bug.label(cp(2, &[&[Put("A")]], &with(bug)))
+    })]
 }

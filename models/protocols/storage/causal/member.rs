@@ -14,9 +14,6 @@ use crate::prelude::*;
 pub struct Member {
     /// The node itself.
     pub store: Variant<Causal>,
-    /// False if a crash stops the node permanently. A node whose disk is still empty restarts
-    /// anyway, because `boot` cannot tell that restart from the first start.
-    pub(super) can_restart: bool,
     /// For each client that carries a token, the ids of its calls in order.
     pub(super) sessions: Vec<Vec<CallId>>,
 }
@@ -39,8 +36,7 @@ impl fmt::Debug for Message {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    /// `None` if the node has stopped permanently.
-    pub(super) store: Option<causal::Volatile>,
+    pub(super) store: causal::Volatile,
     /// Calls whose token has not arrived.
     early: Vec<Call>,
 }
@@ -54,11 +50,8 @@ impl Machine for Member {
     type Volatile = Volatile;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
-        if !self.can_restart && *durable != Durable::default() {
-            return Volatile::default();
-        }
         let mut outbox = Outbox::default();
-        let store = Some(self.store.boot(durable, &mut outbox));
+        let store = self.store.boot(durable, &mut outbox);
         self.pass(outbox, out);
         let early = Vec::new();
         Volatile { store, early }
@@ -103,8 +96,8 @@ impl Machine for Member {
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
         // A client that is refused keeps its token.
-        if let (Timer::GiveUp(call_id), Some(store)) = (timer.clone(), &state.volatile.store) {
-            let mut waiting = store.waiting.iter();
+        if let Timer::GiveUp(call_id) = timer {
+            let mut waiting = state.volatile.store.waiting.iter();
             if let Some(call) = waiting.find(|call| call.call_id() == call_id) {
                 self.send_token(call_id, call.token(), out);
             }
@@ -119,22 +112,21 @@ impl Machine for Member {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        Self::store_state(state).is_none_or(|state| self.store.holds(&state))
+        self.store.holds(&Self::store_state(state))
     }
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let states = Self::store_state(before).zip(Self::store_state(after));
-        states.is_none_or(|(before, after)| self.store.still_holds(&before, &after))
+        self.store
+            .still_holds(&Self::store_state(before), &Self::store_state(after))
     }
 }
 
 impl Member {
-    /// The state of the store, unless the node has stopped permanently.
-    pub(super) fn store_state(state: &State<Self>) -> Option<State<Variant<Causal>>> {
-        Some(State {
-            volatile: state.volatile.store.clone()?,
+    fn store_state(state: &State<Self>) -> State<Variant<Causal>> {
+        State {
+            volatile: state.volatile.store.clone(),
             durable: state.durable.clone(),
-        })
+        }
     }
 
     /// The call before `call_id` in its session. Returns `None` for a session's first call, and for
@@ -153,22 +145,18 @@ impl Member {
         }
     }
 
-    /// Lets the store act, unless it has stopped.
+    /// Lets the store act, and passes on its outputs.
     fn act(
         &self,
         state: &mut State<Self>,
         out: &mut Outbox<Self>,
         act: impl FnOnce(&mut State<Variant<Causal>>, &mut Outbox<Variant<Causal>>),
     ) {
-        let Some(volatile) = state.volatile.store.take() else {
-            return;
-        };
-        let durable = state.durable.clone();
-        let mut inner = State { durable, volatile };
+        let mut inner = Self::store_state(state);
         let mut outbox = Outbox::default();
         act(&mut inner, &mut outbox);
         state.durable = inner.durable;
-        state.volatile.store = Some(inner.volatile);
+        state.volatile.store = inner.volatile;
         self.pass(outbox, out);
     }
 

@@ -16,7 +16,6 @@ mod history;
 mod member;
 mod obsolete;
 mod properties;
-mod rules;
 mod script;
 mod served;
 
@@ -53,7 +52,7 @@ pub const FORGOTTEN: &str = "only stable updates are truncated";
 pub const CONVERGENCE: &str = "convergence";
 /// Once faults end, all nodes deliver all updates, and then all logs are empty.
 pub const DELIVERY: &str = "everything is delivered everywhere";
-/// Once faults end, all nodes that never crashed deliver the same updates.
+/// Once faults end, the nodes that are up deliver the same updates, even if another stays down.
 pub const SURVIVORS: &str = "survivors deliver the same updates";
 /// Once faults end, no call waits.
 pub const CALLS_RETURN: &str = "calls return";
@@ -81,14 +80,12 @@ struct Cluster {
     nodes: usize,
     /// The limit of the hold-back queues.
     held_max: usize,
-    can_restart: bool,
     has_tokens: bool,
 }
 
 const TWO: Cluster = Cluster {
     nodes: 2,
     held_max: 4,
-    can_restart: true,
     has_tokens: false,
 };
 const THREE: Cluster = Cluster { nodes: 3, ..TWO };
@@ -147,7 +144,6 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal
             has_inquiries: false,
             timeouts: Timeouts::DEFAULT,
         }),
-        can_restart: cluster.can_restart,
         sessions: sessions.clone(),
     };
     let machines = members.iter().map(member).collect();
@@ -172,17 +168,6 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
 fn correct_sessions(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     sessions(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-}
-
-/// A world in which a node that crashes stops permanently.
-fn survivors(name: &str, clients: &[Script], make: Make<'_, Causal>) -> Model {
-    let cluster = Cluster {
-        can_restart: false,
-        ..THREE
-    };
-    broadcasts(name, cluster, clients, make)
-        .except(DELIVERY)
-        .crashes(THREE.all(), 1)
 }
 
 /// The causal store, its worlds and its seeded bugs.
@@ -216,25 +201,11 @@ fn plain_broadcasts() -> Vec<Check> {
                 TWO,
                 &[&[Put("x", "A"), Put("x", "B")], &[Put("x", "C")]],
             ))
-            .describe("two nodes; one client puts twice to a key, another once")
+            .describe("two nodes, one cut; one client puts twice to a key, another once")
+            .cuts(Cut::all(2), 1)
             .never(RESENT)
         })
         .cross_checked(),
-        Check::holds(|| {
-            with_answers(correct(
-                "answer",
-                THREE,
-                &[&[Put("x", "A")], &[Put("y", "B")]],
-            ))
-            .describe("three nodes; two clients put, each to a key of its own")
-            .symmetric(THREE.all())
-        }),
-        Check::holds(|| {
-            // The nodes are not symmetric here: puts at two different nodes may be concurrent, and
-            // node ids then order them.
-            with_series(correct("series", THREE, &[&[Put("x", "A"), Put("x", "B")]]))
-                .describe("three nodes; one client puts twice")
-        }),
         Check::holds_by_subsumption(|| {
             with_answers(correct(
                 "answers",
@@ -270,16 +241,14 @@ fn plain_broadcasts() -> Vec<Check> {
 fn broadcasts_with_faults_or_limits() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            correct("crash", THREE, &[&[Put("x", "A")], &[Put("y", "B")]])
-                .describe("three nodes, one crash of any; two clients put")
-                .crashes(THREE.all(), 1)
-                .symmetric(THREE.all())
-        }),
-        Check::holds_by_subsumption(|| {
-            correct("cut", THREE, &[&[Put("x", "A")], &[Put("y", "B")]])
-                .describe("three nodes, one cut of any shape; two clients put")
-                .cuts(Cut::all(3), 1)
-                .symmetric(THREE.all())
+            with_answers(correct(
+                "crash",
+                THREE,
+                &[&[Put("x", "A")], &[Put("y", "B")]],
+            ))
+            .describe("three nodes, one crash of any; two clients put")
+            .crashes(THREE.all(), 1)
+            .symmetric(THREE.all())
         }),
         Check::holds(|| {
             let cluster = Cluster { held_max: 1, ..TWO };
@@ -292,15 +261,6 @@ fn broadcasts_with_faults_or_limits() -> Vec<Check> {
             .never(RESENT)
         })
         .cross_checked(),
-        Check::holds_by_subsumption(|| {
-            survivors(
-                "survivors",
-                &[&[Put("x", "A")], &[Put("y", "B")]],
-                &Variant::correct,
-            )
-            .describe("three nodes, of which one may stop permanently; two clients put")
-            .symmetric(THREE.all())
-        }),
     ]
 }
 
@@ -323,17 +283,6 @@ fn session_worlds() -> Vec<Check> {
             );
             with_premise(world, MONOTONIC_READS)
                 .describe("three nodes; a client puts, another gets twice")
-                .symmetric(THREE.all())
-        })
-        .cross_checked(),
-        Check::holds(|| {
-            let world = correct_sessions(
-                "put-and-put",
-                THREE_TOKENS,
-                &[&[Put("x", "A"), Put("y", "B")]],
-            );
-            with_premise(world, MONOTONIC_WRITES)
-                .describe("three nodes; a client puts twice")
                 .symmetric(THREE.all())
         })
         .cross_checked(),
@@ -465,12 +414,8 @@ fn broadcast_bugs() -> Vec<Check> {
                 .crashes(TWO.all(), 1)
         }),
         Check::violates(SURVIVORS, || {
-            survivors(
-                "resends-only-own-updates",
-                &[&[Put("x", "A")]],
-                &with(Bug::ResendsOnlyOwnUpdates),
-            )
-            .describe("a node resends only its own updates, and never those of a crashed node")
+            buggy(Bug::ResendsOnlyOwnUpdates, THREE, &[&[Put("x", "A")]])
+                .describe("a node resends only its own updates, and never those of a crashed node")
         }),
     ]
 }

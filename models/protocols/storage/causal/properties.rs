@@ -31,8 +31,8 @@ pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model 
     );
     world
         .always(of_nodes(BOUNDED), move |nodes| {
-            let mut running = nodes.iter().filter_map(|node| running(node.up()?));
-            running.all(|(state, store)| {
+            nodes.iter().filter_map(|node| node.up()).all(|state| {
+                let store = &state.volatile.store;
                 let clock = &state.durable.clock;
                 let mut held = store.held.values();
                 store.held.len() <= held_max
@@ -40,10 +40,8 @@ pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model 
             })
         })
         .always(NO_NEEDLESS_DELAY, |snapshot| {
-            let stores = snapshot.running();
-            let mut stores = stores.filter_map(|(id, state)| Some((id, running(state)?.1)));
-            stores.all(|(id, store)| {
-                let mut held = store.held.values();
+            snapshot.running().all(|(id, state)| {
+                let mut held = state.volatile.store.held.values();
                 held.all(|update| !snapshot.ghost.is_deliverable(id, update.version.dot()))
             })
         })
@@ -91,16 +89,16 @@ fn with_observed<const N: usize>(mut world: Model, properties: [&'static str; N]
     world
 }
 
-/// Adds `SURVIVORS`: once faults end, the nodes that have not stopped permanently deliver the same
-/// updates.
+/// Adds `SURVIVORS`: once faults end, the nodes deliver the same updates, even if all but two of
+/// them stay down.
 pub(super) fn with_survivors(world: Model) -> Model {
     let all = NodeSet::first(world.len());
     world.recovers_with(
         SURVIVORS,
         ROUNDS,
         |snapshot| {
-            let survivors = snapshot.running().filter_map(|(_, state)| running(state));
-            let clocks: Vec<&Vector> = survivors.map(|(state, _)| &state.durable.clock).collect();
+            let survivors = snapshot.running();
+            let clocks: Vec<&Vector> = survivors.map(|(_, state)| &state.durable.clock).collect();
             clocks.windows(2).all(|pair| pair[0] == pair[1])
         },
         |recovery| {
@@ -225,16 +223,10 @@ fn has_got(operation: &Operation<String, String>) -> bool {
     matches!(operation, Operation::Get { value: Some(_), .. })
 }
 
-/// The state of a node that has not stopped permanently.
-fn running(state: &State<Member>) -> Option<(&State<Member>, &causal::Volatile)> {
-    Some((state, state.volatile.store.as_ref()?))
-}
-
 fn stores<'a>(
     snapshot: &Snapshot<'a, Member, History>,
 ) -> impl Iterator<Item = &'a causal::Volatile> {
-    let states = snapshot.running();
-    states.filter_map(|(_, state)| state.volatile.store.as_ref())
+    snapshot.running().map(|(_, state)| &state.volatile.store)
 }
 
 fn logs_forget_what_is_everywhere(nodes: &[&NodeState<Member>]) -> bool {
@@ -260,9 +252,9 @@ fn equal_clocks_have_equal_stores(nodes: &[&NodeState<Member>]) -> bool {
 /// True if all nodes have all updates, hold none back, and have none left to send.
 pub(super) fn everything_is_everywhere(snapshot: &Snapshot<'_, Member, History>) -> bool {
     (0..).map(NodeId).zip(snapshot.nodes()).all(|(id, node)| {
-        node.up().and_then(running).is_some_and(|(state, store)| {
+        node.up().is_some_and(|state| {
             state.durable.log.is_empty()
-                && store.held.is_empty()
+                && state.volatile.store.held.is_empty()
                 && snapshot.ghost.has_delivered_all(id)
         })
     })

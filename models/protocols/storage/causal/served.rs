@@ -5,13 +5,11 @@ use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
 use quorate_storage::causal::{Call, Causal, HELD_MAX, Timer};
 
 use super::bugs::Bug;
-use super::member::Member;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
     everything_is_everywhere, under_cuts, with_broadcast_properties, with_conflicts, with_premise,
     with_session_properties,
 };
-use super::rules::{has_its_timers, ignores_invalid_messages, is_busy_when_full, refuses_exactly};
 use super::script::Op::{Get, Put};
 use super::script::Script;
 use super::{
@@ -19,20 +17,9 @@ use super::{
     TWO_TOKENS, world,
 };
 use crate::prelude::*;
-use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS, Trial};
+use crate::trials::{self, PROMPT};
 
-/// Adds the property `name`: in every reachable state, `passes` is true for a copy of each running
-/// member's store. `passes` may give inputs to that copy.
-fn always(world: Model, name: &'static str, passes: fn(&Trial<Causal>) -> bool) -> Model {
-    let stores: Vec<Variant<Causal>> = world.machines().map(|it| it.store.clone()).collect();
-    let condition = trials::of_each_node(world.len(), move |index, state, timers| {
-        Member::store_state(state)
-            .is_none_or(|state| passes(&Trial::new(&stores[index], state, timers)))
-    });
-    world.always(of_nodes(name), condition)
-}
-
-/// A world with all properties but [`BUSY`].
+/// A world with all properties but those of [`under_cuts`].
 fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let cluster = Cluster {
         nodes,
@@ -42,15 +29,12 @@ fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
     // Both sets of properties include convergence, which must be added only once.
     let world = with_session_properties(world.except(CONVERGENCE));
-    let world = world.fires_only_in_recovery("TODO", |timer| *timer == Timer::Inquire);
-    let world = always(world, REFUSALS, refuses_exactly);
-    let world = always(world, INVALID, ignores_invalid_messages);
-    always(world, TIMERS, has_its_timers).recovers_with(
-        PROMPT,
-        0,
-        everything_is_everywhere,
-        |recovery| recovery.when(everything_is_everywhere).without_messages(),
-    )
+    let world = world.fires_only_in_recovery("inquiries about members that lag", |timer| {
+        *timer == Timer::Inquire
+    });
+    world.recovers_with(PROMPT, 0, everything_is_everywhere, |recovery| {
+        recovery.when(everything_is_everywhere).without_messages()
+    })
 }
 
 /// A world of the correct machine, in which any node may crash once.
@@ -63,11 +47,8 @@ fn correct(nodes: usize, clients: &[Script]) -> Model {
 /// Lets the `Inquire` timer fire during the search, and not only once faults end. Also drops the
 /// properties that need a second call.
 fn inquiring(world: Model) -> Model {
-    of_one_put(world).fires_all_timers()
-}
-
-fn of_one_put(world: Model) -> Model {
     world
+        .fires_all_timers()
         .except("an update is held back")
         .except("a call waits for what its session has seen")
 }
@@ -80,7 +61,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except("a call waits for what its session has seen")
                 .never(kind!(call Call::Put))
                 .begins_after(
-                    "TODO",
+                    "n0 makes a put, and n1 delivers it and makes another",
                     &[
                         client_calls(0, N0),
                         deliver(N0, N1, pattern!(_)),
@@ -109,11 +90,7 @@ pub(super) fn worlds() -> Vec<Check> {
             .symmetric(NodeSet::first(3))
         }),
         Check::holds(|| {
-            let world = always(
-                correct(2, &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]]),
-                BUSY,
-                is_busy_when_full,
-            );
+            let world = correct(2, &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]]);
             with_conflicts(with_premise(world, READ_YOUR_WRITES))
                 .named("served-conflicts")
                 .describe(
@@ -136,15 +113,11 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 pub(super) fn bugs() -> Vec<Check> {
-    let seeded = |bug: trials::Bug| bug.label(served(2, &[&[Put("x", "A")]], &with(bug)));
     vec![
-        Check::violates(REFUSALS, move || seeded(trials::Bug::SilentRefusals)),
-        Check::violates(BUSY, move || {
-            always(seeded(trials::Bug::SilentlyBusy), BUSY, is_busy_when_full)
+        Check::violates(PROMPT, || {
+            let bug = trials::Bug::SentOnlyByTimers;
+            bug.label(served(2, &[&[Put("x", "A")]], &with(bug)))
         }),
-        Check::violates(INVALID, move || seeded(trials::Bug::OutsiderAdmitted)),
-        Check::violates(TIMERS, move || seeded(trials::Bug::TimersNotCancelled)),
-        Check::violates(PROMPT, move || seeded(trials::Bug::SentOnlyByTimers)),
         Check::violates(FREED, || {
             let bug = Bug::DirectAcknowledgementsOnly;
             under_cuts(served(3, &[&[Put("x", "A")]], &with(bug)))

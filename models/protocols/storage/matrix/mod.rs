@@ -184,7 +184,8 @@ fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
     } = place;
     let make = || {
         let setting = Setting::Leaderless { reads, writes };
-        let without_timeouts = |correct| Variant::correct(correct).bounded("TODO", NoTimeouts);
+        let without_timeouts =
+            |correct| Variant::correct(correct).bounded("no call times out", NoTimeouts);
         let world = of_sessions(setting, scripts, &without_timeouts);
         match fault {
             Fault::None => world,

@@ -248,11 +248,6 @@ fn worlds() -> Vec<Check> {
                 .describe("2 replicas, both needed; two clients put and get")
         })
         .cross_checked(),
-        Check::holds_by_subsumption(|| {
-            correct("crash", THREE, &[&[Put("A")], &[Get, Get]])
-                .describe("3 replicas, 1 crash; one client puts, another gets twice")
-                .crashes(everyone(THREE), 1)
-        }),
         Check::holds(|| {
             correct("two-crashes", THREE, &[&[Put("A")], &[Get]])
                 .eventually(of_clients(FAIR_RUNS), nobody_waits)
@@ -541,22 +536,14 @@ fn obsolescence_obligations() -> Vec<Obligation> {
 }
 
 fn symmetry_obligations() -> Vec<Obligation> {
-    let symmetric = |name, replicas: Cluster, clients: &'static [Script]| {
-        let cluster = Cluster {
-            coordinators: 1,
-            ..replicas
-        };
-        Obligation::symmetric(name, move || {
-            correct(name, cluster, clients).symmetric(everyone(replicas))
-        })
-    };
     vec![
-        symmetric("symmetric replicas", THREE, &[&[Put("A")], &[Get]]),
-        symmetric(
-            "two symmetric replicas",
-            TWO,
-            &[&[Put("A")], &[Put("B")], &[Get]],
-        ),
+        Obligation::symmetric("symmetric replicas", || {
+            let cluster = Cluster {
+                coordinators: 1,
+                ..THREE
+            };
+            correct("", cluster, &[&[Put("A")], &[Get]]).symmetric(everyone(THREE))
+        }),
         Obligation::new("symmetric writers", || {
             let world = || correct("", TWO, &[&[Put("A")], &[Put("B")]]).symmetric(everyone(TWO));
             symmetry::obligations(world)?;

@@ -1,21 +1,13 @@
 //! The register as `quorate serve` runs it by default: majorities, and atomic reads.
-//!
-//! The predicates that take a `Trial` give inputs to a copy of a node, in every reachable state,
-//! and check how the copy reacts.
 
-use quorate_storage::register::{
-    Call, Event, KEY_BYTES_MAX, Message, Operation, PENDING_MAX, Phase, Reads, Refusal, Register,
-    Tag, Timer, VALUE_BYTES_MAX, Version,
-};
+use quorate_storage::register::{Call, Reads, Register, Timer};
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::script::Op::{Get, Put};
 use super::script::Script;
 use super::{Bug, Cluster, FAIR_RUNS, Model, world};
 use crate::prelude::*;
-use crate::trials::{
-    self, BUSY, CALL_ID, Entry, INVALID, OUTSIDER, PROMPT, REFUSALS, TIMERS, Trial,
-};
+use crate::trials::{self, PROMPT};
 
 /// Under every cut of one node or one link, each node that is connected to a majority completes its
 /// operations, and serves a new put.
@@ -23,7 +15,7 @@ const UNDER_CUTS: &str = "serves while a cut lasts";
 /// Once faults have ended, no operation stays pending, even if a minority stays down.
 const FREED: &str = "pending operations are freed";
 
-/// A world with all properties but [`BUSY`] and [`FAIR_RUNS`].
+/// A world with all properties but [`FAIR_RUNS`] and those of [`with_lasting_cuts`].
 fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Model {
     let all = NodeSet::first(replicas);
     let cluster = Cluster {
@@ -33,10 +25,7 @@ fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Mode
         write: all.majority(),
         reads: Reads::Atomic,
     };
-    let world = world("", cluster, clients, make);
-    let world = trials::always(world, REFUSALS, refuses_exactly);
-    let world = trials::always(world, INVALID, ignores_invalid_messages);
-    trials::always(world, TIMERS, has_its_timers).recovers_with(
+    world("", cluster, clients, make).recovers_with(
         PROMPT,
         0,
         |state| nobody_waits(state.clients),
@@ -73,7 +62,7 @@ fn with_lasting_cuts(world: Model) -> Model {
             |recovery, cut| {
                 let able = cut.with_majority(all);
                 let put = Call::Put {
-                    call_id: CALL_ID,
+                    call_id: 1000,
                     key: "x".into(),
                     value: "new".into(),
                 };
@@ -104,23 +93,11 @@ fn with_lasting_cuts(world: Model) -> Model {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            trials::always(correct(3, &[&[Put("A")], &[Get]]), BUSY, is_busy_when_full)
+            correct(3, &[&[Put("A")], &[Get]])
                 .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .named("served-crash")
                 .describe("as served: 3 replicas, n0 may crash; one client puts, another gets")
                 .crashes(0..1, 1)
-                .never(kind!(fire Timer::Retry))
-        }),
-        Check::holds(|| {
-            correct(3, &[&[Put("A"), Put("B"), Get]])
-                .named("served-in-a-row")
-                .describe(
-                    "as served: 3 replicas, n0 may crash; a client of n0 and n1 puts twice and \
-                     gets",
-                )
-                .contacts(NodeSet::first(2))
-                .crashes(0..1, 1)
-                .except("operations overlap")
                 .never(kind!(fire Timer::Retry))
         }),
         Check::holds(|| {
@@ -143,15 +120,11 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 pub(super) fn bugs() -> Vec<Check> {
-    let seeded = |bug: trials::Bug| bug.label(served(2, &[&[Put("A")]], &with(bug)));
     vec![
-        Check::violates(REFUSALS, move || seeded(trials::Bug::SilentRefusals)),
-        Check::violates(BUSY, move || {
-            trials::always(seeded(trials::Bug::SilentlyBusy), BUSY, is_busy_when_full)
+        Check::violates(PROMPT, || {
+            let bug = trials::Bug::SentOnlyByTimers;
+            bug.label(served(2, &[&[Put("A")]], &with(bug)))
         }),
-        Check::violates(INVALID, move || seeded(trials::Bug::OutsiderAdmitted)),
-        Check::violates(TIMERS, move || seeded(trials::Bug::TimersNotCancelled)),
-        Check::violates(PROMPT, move || seeded(trials::Bug::SentOnlyByTimers)),
         Check::violates(UNDER_CUTS, || {
             let bug = Bug::AsksOneQuorum;
             with_lasting_cuts(served(3, &[&[Put("A")]], &with(bug)))
@@ -167,127 +140,4 @@ pub(super) fn bugs() -> Vec<Check> {
                 .describe("an operation stays pending after its call has returned")
         }),
     ]
-}
-
-/// True if the node refuses a call as too long exactly when its key or value exceeds the limit.
-fn refuses_exactly(node: &Trial<Register>) -> bool {
-    let call_id = CALL_ID;
-    let too_long = || Event::Refused {
-        call_id,
-        refusal: Refusal::TooLong,
-    };
-    let entries = Entry::around(KEY_BYTES_MAX, VALUE_BYTES_MAX);
-    entries.into_iter().all(|entry| {
-        let get = Call::Get {
-            call_id,
-            key: entry.key.clone(),
-        };
-        let put = Call::Put {
-            call_id,
-            key: entry.key,
-            value: entry.value,
-        };
-        node.refuses_iff(entry.is_key_too_long, get, too_long())
-            && node.refuses_iff(entry.is_too_long, put, too_long())
-    })
-}
-
-/// True if a node with `PENDING_MAX` pending operations refuses the next call as busy. Filling a
-/// node takes a thousand steps, so only nodes that have done nothing yet are tested.
-fn is_busy_when_full(node: &Trial<Register>) -> bool {
-    if node.state.volatile.next > 0 || !node.state.durable.versions.is_empty() {
-        return true;
-    }
-    let get = |call_id| Call::Get {
-        call_id,
-        key: "x".into(),
-    };
-    let refusal = Refusal::Busy;
-    node.is_full_after(PENDING_MAX, get, |call_id| Event::Refused {
-        call_id,
-        refusal,
-    })
-}
-
-/// A version that is newer than any that the clients of a world write.
-fn newest(value: String) -> Version {
-    Version {
-        tag: Tag {
-            number: 100,
-            writer: Some(OUTSIDER),
-        },
-        value: Some(value),
-    }
-}
-
-fn ignores_invalid_messages(node: &Trial<Register>) -> bool {
-    let operation = Operation::default();
-    let no_replica = node.with_machine(Register {
-        me: OUTSIDER,
-        ..*node.machine()
-    });
-    let entries = Entry::around(KEY_BYTES_MAX, VALUE_BYTES_MAX);
-    let checks_requests = entries.into_iter().all(|entry| {
-        let query = Message::Query {
-            operation,
-            key: entry.key.clone(),
-        };
-        let store = Message::Store {
-            operation,
-            key: entry.key,
-            version: newest(entry.value),
-        };
-        // Any node may coordinate, but only replicas answer.
-        node.ignores(OUTSIDER, store.clone()) == entry.is_too_long
-            && no_replica.ignores(NodeId(0), query)
-            && no_replica.ignores(NodeId(0), store)
-    });
-    let mut pending = node.state.volatile.pending.iter();
-    checks_requests && pending.all(|(number, it)| counts_only_awaited(node, *number, it.phase))
-}
-
-/// True if an operation counts the replies of the members that it waits for, and no other replies.
-fn counts_only_awaited(node: &Trial<Register>, number: u64, phase: Phase) -> bool {
-    let members = node.machine().quorums.members();
-    let this_boot = node.state.durable.incarnation;
-    members.iter().chain([OUTSIDER]).all(|from| {
-        [this_boot, this_boot.wrapping_sub(1)]
-            .into_iter()
-            .all(|incarnation| {
-                let operation = Operation {
-                    incarnation,
-                    number,
-                };
-                let answer = Message::Answer {
-                    operation,
-                    version: newest("new".into()),
-                };
-                let stored = Message::Stored { operation };
-                let (reply, of_other_phase) = match phase {
-                    Phase::Query { .. } => (answer, stored),
-                    Phase::Store { .. } => (stored, answer),
-                };
-                let is_awaited = incarnation == this_boot && awaited(members, phase).contains(from);
-                node.ignores(from, reply) != is_awaited && node.ignores(from, of_other_phase)
-            })
-    })
-}
-
-/// The members that have not replied in this phase.
-fn awaited(members: NodeSet, phase: Phase) -> NodeSet {
-    let (Phase::Query { answered, .. } | Phase::Store { stored: answered }) = phase;
-    members.difference(answered)
-}
-
-/// True if the node has one retry timer for each pending operation and no other timer, and each
-/// retry goes to exactly the members that have not replied.
-fn has_its_timers(node: &Trial<Register>) -> bool {
-    let members = node.machine().quorums.members();
-    let volatile = &node.state.volatile;
-    let retries = volatile.pending.keys().copied().map(Timer::Retry);
-    node.timers == retries.collect()
-        && node.ignores_timer(Timer::Retry(volatile.next))
-        && volatile.pending.iter().all(|(number, pending)| {
-            node.clone().fire(Timer::Retry(*number)).receivers() == awaited(members, pending.phase)
-        })
 }

@@ -107,13 +107,18 @@ impl Plan {
     }
 }
 
-/// A bound on the search that loses every message from these nodes.
+/// A bound under which the links of [`Plan::cuts`] lose every message.
 #[derive(Debug)]
-struct Unheard(NodeSet);
+struct CutLinks {
+    me: NodeId,
+    links: Vec<NodeSet>,
+}
 
-impl<M: Machine> Bound<M> for Unheard {
+impl<M: Machine> Bound<M> for CutLinks {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        let links: Vec<String> = self.links.iter().map(NodeSet::to_string).collect();
+        let links = links.join(", ");
+        format!("the store's messages are lost between the nodes of each pair: {links}")
     }
 
     fn is_beyond(&self, _: &State<M>, _: &M::Timer) -> bool {
@@ -121,7 +126,7 @@ impl<M: Machine> Bound<M> for Unheard {
     }
 
     fn is_lost(&self, from: NodeId, _: &M::Message) -> bool {
-        self.0.contains(from)
+        self.links.contains(&NodeSet::from_iter([self.me, from]))
     }
 }
 
@@ -143,9 +148,11 @@ fn world<M: Replica>(
         .any(|it| it.contacts.contains(NodeId(3)));
     let count = 3 + u64::from(is_contacted || plan.ops().any(|op| op == Join));
     let host = |me: NodeId| {
-        let cut = plan.cuts.iter().copied().filter(|link| link.contains(me));
-        let store =
-            Variant::correct(store(me, NodeSet::first(3))).within(Unheard(cut.flatten().collect()));
+        let mut store = Variant::correct(store(me, NodeSet::first(3)));
+        if !plan.cuts.is_empty() {
+            let links = plan.cuts.clone();
+            store = store.within(CutLinks { me, links });
+        }
         Host {
             me,
             next: NodeId((me.0 + 1) % count),
@@ -168,7 +175,8 @@ fn world<M: Replica>(
     }
     world
         .crashes(NodeSet::from_iter([LOST]), 1)
-        .fires_only_in_recovery("TODO", |_| true)
+        .bounded_by("the crash destroys the disk of n0, and the replacement begins at the restart")
+        .fires_only_in_recovery("all timers that no client's script fires", |_| true)
         .drop_obsolete(
             |_, _| true,
             move |sent, node| {

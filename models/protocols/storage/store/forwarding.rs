@@ -4,52 +4,42 @@
 //! retries by timers are left out of the search. They happen only in the fault-free runs that check
 //! progress.
 
+use quorate_checker::bounded::Bound;
 use quorate_checker::calls::RETURNS;
-use quorate_checker::prefix::{N0, N1, deliver, fire, pattern};
+use quorate_checker::prefix::N2;
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{Event, Message, Refusal, Store, Timeouts, Timer};
 
-use super::bounds::InstantPreVotes;
+use super::bounds::{NO_GROWTH, Timers, with_instant_pre_votes};
 use super::history::History;
 use super::properties::{LINEARIZABLE, SEEN};
 use super::script;
 use super::script::Op::{Get, Put};
 use super::script::Script;
+use super::served::ELECTION;
 use crate::prelude::*;
-use quorate_checker::bounded::Bound;
 
 type Model = World<Variant<Server>, History>;
 
-/// The bounds of a member. In a cluster of three, n2 only forwards, and n1 may begin a second term.
+/// The bound of a member that neither votes nor stores.
 #[derive(Clone, Copy, Debug)]
-struct Bounds {
-    me: u64,
-    members: u64,
-    gives_up: bool,
-}
+struct OnlyForwards;
 
-impl Bound<Server> for Bounds {
+impl Bound<Server> for OnlyForwards {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        "only heartbeats and the answers to forwarded calls arrive".to_owned()
     }
 
-    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
-        match timer {
-            Timer::Election => state.durable.term.0 != self.me || self.members <= self.me + 1,
-            Timer::GiveUp(_) => !self.gives_up,
-            Timer::Heartbeat
-            | Timer::Resend(_)
-            | Timer::QuorumCheck
-            | Timer::Extension { .. }
-            | Timer::Shrink => true,
-        }
+    fn is_beyond(&self, _: &State<Server>, _: &Timer) -> bool {
+        false
     }
 
     fn is_lost(&self, _: NodeId, message: &Message) -> bool {
-        self.me == 2 && !matches!(message, Message::Heartbeat { .. } | Message::Answer { .. })
+        !matches!(message, Message::Heartbeat { .. } | Message::Answer { .. })
     }
 }
 
+/// A world of two members and one term, or of three members and two terms, where n2 only forwards.
 fn world(members: u64, ops: Script, gives_up: bool) -> Model {
     let all: NodeSet = (0..members).map(NodeId).collect();
     let server = |me| {
@@ -61,14 +51,18 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
             election_doublings_max: 0,
         }))
     };
+    let timers = Timers {
+        terms: members - 1,
+        gives_up,
+        checks_quorum: false,
+    };
     let bounded = all.iter().map(|node| {
-        server(node)
-            .bounded("TODO", InstantPreVotes)
-            .within(Bounds {
-                me: node.0,
-                members,
-                gives_up,
-            })
+        let server = timers.restrict(with_instant_pre_votes(server(node)));
+        if node == N2 {
+            server.within(OnlyForwards)
+        } else {
+            server
+        }
     });
     let world = World::new("", bounded.collect(), History::new(all.len()))
         .refines(super::refinement::<Server>())
@@ -87,14 +81,8 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
         )
         .recovery_machines(all.iter().map(server).collect())
         .never(kind!(fire Timer::QuorumCheck))
-        .begins_after(
-            "TODO",
-            &[
-                fire(N0, pattern!(Timer::Election)),
-                deliver(N0, N1, pattern!(Message::RequestVote { .. })),
-                deliver(N1, N0, pattern!(Message::Vote { .. })),
-            ],
-        );
+        .bounded_by(NO_GROWTH)
+        .begins_after("n0 is elected", &ELECTION);
     let idle = [
         kind!(fire Timer::Heartbeat),
         kind!(fire Timer::Resend),

@@ -1,15 +1,13 @@
 //! The growth of the election timeout of [`Server::new`], which the other worlds turn off.
 
-use quorate_checker::bounded::Bound;
 use quorate_storage::store::server::Server;
-use quorate_storage::store::{Role, Term, Timer};
+use quorate_storage::store::{Role, Timer};
 
+use super::bounds::Timers;
 use super::history::History;
 use super::lasting_cuts::ELECTION;
 use super::properties::{has_leader, invariants};
-use super::rules::has_its_timers;
 use crate::prelude::*;
-use crate::trials::{self, TIMERS};
 
 /// Once faults have ended, a leader is elected, and each member returns to the shortest timeout.
 const SHRINK: &str = "timeouts shrink again";
@@ -17,43 +15,29 @@ const SHRINK: &str = "timeouts shrink again";
 type Model = World<Variant<Server>, History>;
 type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
 
-/// The bounds of a member. n0 campaigns only for the first term, and may fail its quorum checks. n1
-/// campaigns only for the second term.
-#[derive(Debug)]
-struct Bounds {
-    me: NodeId,
-}
-
-impl Bound<Server> for Bounds {
-    fn describe(&self) -> String {
-        "TODO".to_owned()
-    }
-
-    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
-        let term = state.durable.term;
-        match timer {
-            Timer::Election => term != Term(self.me.0),
-            Timer::QuorumCheck | Timer::Extension { .. } | Timer::Shrink => Term(2) < term,
-            Timer::Heartbeat | Timer::Resend(_) | Timer::GiveUp(_) => true,
-        }
-    }
-}
-
 fn world() -> Model {
     let all = NodeSet::first(2);
+    let timers = Timers {
+        checks_quorum: true,
+        ..Timers::TWO_TERMS
+    };
     let machines = all.iter().map(|me| {
         let mut server = Server::new(me, all);
         server.0.election_doublings_max = 2;
-        Variant::correct(server).within(Bounds { me })
+        timers.restrict(Variant::correct(server))
     });
     let world = World::new("", machines.collect(), History::new(all.len()))
         .refines(super::refinement::<Server>());
-    trials::always(invariants(world, all), TIMERS, has_its_timers)
+    invariants(world, all)
+        .bounded_by("an election timeout doubles at most twice")
         // Under one leader, the timeouts shrink back within 11 s.
         .recovers_with(SHRINK, Duration::from_secs(15), has_shrunk, |recovery| {
             recovery.without_history().without_calls()
         })
-        .begins_after("TODO", &ELECTION)
+        .begins_after(
+            "n0 is elected, and n1 answers its first heartbeat",
+            &ELECTION,
+        )
         .never(kind!(fire Timer::Heartbeat))
 }
 

@@ -4,20 +4,18 @@
 //! The worlds begin after the election of n0. Heartbeats and retries by timers are left out of the
 //! search. They happen only in the fair runs that check progress.
 
-use quorate_checker::bounded::Bound;
 use quorate_checker::prefix::{
     N0, N1, N2, N3, N4, PrefixStep, client_calls, deliver, fire, pattern,
 };
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{Call, Event, Message, Role, Term, Timer};
 
+use super::bounds::{NO_GROWTH, Timers};
 use super::history::History;
 use super::properties::{DECIDED, SERVES, has_leader, invariants};
-use super::rules::has_its_timers;
 use super::script;
 use super::script::Op::Put;
 use crate::prelude::*;
-use crate::trials::{self, TIMERS};
 
 /// Under every cut of one node or one link, every call returns. The members that are connected to
 /// every possible leader follow one leader, keep that leader, and serve a new put.
@@ -29,50 +27,13 @@ const ALL_FOLLOW: &str = "every member follows one leader again";
 type Model = World<Variant<Server>, History>;
 type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
 
-/// The timers that may fire during the search, besides the one that begins the election of n0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Adversary {
-    FiresNoTimer,
-    FailsQuorumChecks,
-    /// The election timer of n1 may fire in the first term.
-    TimesOutN1,
-}
-
-#[derive(Debug)]
-struct Bounds {
-    me: NodeId,
-    adversary: Adversary,
-}
-
-impl Bound<Server> for Bounds {
-    fn describe(&self) -> String {
-        "TODO".to_owned()
-    }
-
-    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
-        match timer {
-            Timer::Election => match (self.me, state.durable.term) {
-                (NodeId(0), Term(0)) => false,
-                (NodeId(1), Term(1)) => self.adversary != Adversary::TimesOutN1,
-                _ => true,
-            },
-            Timer::QuorumCheck => self.adversary != Adversary::FailsQuorumChecks,
-            Timer::Heartbeat
-            | Timer::Resend(_)
-            | Timer::GiveUp(_)
-            | Timer::Extension { .. }
-            | Timer::Shrink => true,
-        }
-    }
-}
-
 /// A world without clients.
-fn world(members: usize, adversary: Adversary) -> Model {
+fn world(members: usize, timers: Timers) -> Model {
     let all = NodeSet::first(members);
     let machines = all.iter().map(|me| {
         let mut server = Server::new(me, all);
         server.0.election_doublings_max = 0;
-        Variant::correct(server).within(Bounds { me, adversary })
+        timers.restrict(Variant::correct(server))
     });
     let world = World::new("", machines.collect(), History::new(members))
         .refines(super::refinement::<Server>());
@@ -81,7 +42,8 @@ fn world(members: usize, adversary: Adversary) -> Model {
         key: "x".into(),
         value: "new".into(),
     };
-    trials::always(invariants(world, all), TIMERS, has_its_timers)
+    invariants(world, all)
+        .bounded_by(NO_GROWTH)
         .recovers_with(
             ALL_FOLLOW,
             Duration::from_secs(2),
@@ -184,9 +146,16 @@ const ELECTION_OF_FIVE: [PrefixStep<Message, Timer>; 24] = [
 
 /// A world in which n1 forwards a put to n0, and n0 may step down at any moment.
 fn with_a_put() -> Model {
-    world(3, Adversary::FailsQuorumChecks)
+    let timers = Timers {
+        checks_quorum: true,
+        ..Timers::ONE_TERM
+    };
+    world(3, timers)
         .client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
-        .begins_after("TODO", &[&ELECTION[..], &N2_FOLLOWS].concat())
+        .begins_after(
+            "n0 is elected, and both others answer its first heartbeat",
+            &[&ELECTION[..], &N2_FOLLOWS].concat(),
+        )
 }
 
 const N2_FOLLOWS: [PrefixStep<Message, Timer>; 3] = [
@@ -197,8 +166,11 @@ const N2_FOLLOWS: [PrefixStep<Message, Timer>; 3] = [
 
 /// A world in which n1 may time out and campaign for the second term.
 fn with_a_campaign() -> Model {
-    world(3, Adversary::TimesOutN1)
-        .begins_after("TODO", &ELECTION)
+    world(3, Timers::TWO_TERMS)
+        .begins_after(
+            "n0 is elected, and n1 answers its first heartbeat",
+            &ELECTION,
+        )
         .never(kind!(fire Timer::QuorumCheck))
 }
 
@@ -237,9 +209,12 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
         }),
         Check::holds(|| {
-            world(5, Adversary::FiresNoTimer)
+            world(5, Timers::ONE_TERM)
                 .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
-                .begins_after("TODO", &ELECTION_OF_FIVE)
+                .begins_after(
+                    "n0 is elected, all follow it, and n1 prepares its put",
+                    &ELECTION_OF_FIVE,
+                )
                 .sometimes(observed(DECIDED), |seen| !seen.ghost.decided.is_empty())
                 .never(kind!(fire Timer::Election))
                 .never(kind!(fire Timer::QuorumCheck))

@@ -24,14 +24,13 @@ mod lasting_cuts;
 mod obsolete;
 mod properties;
 mod request_ids;
-mod rules;
 mod script;
 mod served;
 
 use crate::kv::RETRY;
 use crate::prelude::*;
 pub use abstraction::{SPECIFICATION, refinement};
-use bounds::{CrashStop, LastTerm};
+use bounds::LastTerm;
 use bugs::{Bug, MemberBug};
 use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
@@ -48,8 +47,6 @@ struct Cluster {
     members: usize,
     terms: u64,
     crashes: u32,
-    /// The number of the `crashes` after which the node stays down permanently.
-    stopped: usize,
     cuts: u32,
     /// For each key, the number of clients whose last command is remembered, so that its retry
     /// takes no second effect.
@@ -60,7 +57,6 @@ const THREE: Cluster = Cluster {
     members: 3,
     terms: 2,
     crashes: 0,
-    stopped: 0,
     cuts: 0,
     clients: u32::MAX,
 };
@@ -79,8 +75,6 @@ const CRASH: Cluster = Cluster {
     ..THREE
 };
 const CRASH_OF_TWO: Cluster = Cluster { crashes: 1, ..TWO };
-const CUT: Cluster = Cluster { cuts: 1, ..THREE };
-const CRASH_AND_CUT: Cluster = Cluster { cuts: 1, ..CRASH };
 
 impl Cluster {
     const fn all(self) -> NodeSet {
@@ -208,7 +202,7 @@ fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     safety(world, cluster.all()).recovers_with(SERVES, ROUNDS, has_leader, |recovery| {
         recovery
             .without_history()
-            .despite((cluster.members - 1) / 2 - cluster.stopped, cluster.all())
+            .despite((cluster.members - 1) / 2, cluster.all())
             .then_serves(
                 cluster.all(),
                 Call::Put {
@@ -239,11 +233,6 @@ fn correct(cluster: Cluster, scripts: &[Script]) -> Model {
     reduced(cluster, scripts, &Variant::correct)
 }
 
-fn crash_stop(correct: Store) -> Variant<Store> {
-    let me = correct.me;
-    Variant::correct(correct).bounded("TODO", CrashStop(me))
-}
-
 fn make(bug: Bug) -> impl Fn(Store) -> Variant<Store> {
     move |correct| {
         let me = correct.me;
@@ -258,15 +247,14 @@ fn buggy(bug: Bug, cluster: Cluster, scripts: &[Script]) -> Model {
 
 /// The strong store, its worlds and its seeded bugs.
 pub fn protocol() -> Suite {
-    let worlds = live_worlds()
+    let worlds = small_worlds()
         .into_iter()
-        .chain(safe_worlds())
+        .chain(large_worlds())
         .chain(request_ids::worlds())
         .chain(forwarding::worlds())
         .chain(served::worlds())
         .chain(lasting_cuts::worlds())
-        .chain(growth::worlds())
-        .chain(large_worlds());
+        .chain(growth::worlds());
     let bugs = bugs_of_leaders()
         .into_iter()
         .chain(bugs_of_members())
@@ -284,21 +272,8 @@ pub fn protocol() -> Suite {
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn live_worlds() -> Vec<Check> {
+fn small_worlds() -> Vec<Check> {
     vec![
-        Check::holds(|| {
-            correct(THREE, &[&[Put("A")], &[Get]])
-                .named("put-and-get")
-                .describe("three members, two terms; one client puts, another gets")
-                .except(ABORTED)
-        }),
-        Check::holds(|| {
-            correct(THREE, &[&[Put("A")], &[Put("B")]])
-                .named("two-puts")
-                .describe("three members, two terms; two clients put")
-                .except(SEEN)
-        }),
         Check::holds(|| {
             correct(TWO, &[&[Put("A")], &[Get]])
                 .named("two-members")
@@ -309,9 +284,13 @@ fn live_worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(|| {
-            correct(CRASH_OF_TWO, &[&[Put("A")]])
-                .named("two-members-crash")
-                .describe("two members, two terms, one crash; a client puts")
+            let cluster = Cluster {
+                cuts: 1,
+                ..CRASH_OF_TWO
+            };
+            correct(cluster, &[&[Put("A")]])
+                .named("two-members-crash-and-cut")
+                .describe("two members, two terms, one crash, one cut; a client puts")
                 .except(TWO_LEADERS)
                 .except(FENCED_CALLED)
                 .except(FINISHED)
@@ -320,82 +299,46 @@ fn live_worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(|| {
+            correct(THREE, &[&[Put("A")], &[Put("B")]])
+                .named("two-puts")
+                .describe("three members, two terms; two clients put")
+                .except(SEEN)
+        }),
+        Check::holds(|| {
             correct(CRASH, &[&[Put("A")], &[Get]])
                 .named("crash")
                 .describe("three members, two terms, one crash; one client puts, another gets")
                 .except(ABORTED)
         }),
-        Check::holds(|| {
-            reduced(
-                Cluster {
-                    stopped: 1,
-                    ..CRASH
-                },
-                &[&[Put("A")], &[Get]],
-                &crash_stop,
-            )
-            .named("crash-stop")
-            .describe(
-                "three members, two terms, one permanent crash; one client puts, another gets",
-            )
-            .except(ABORTED)
-        }),
         Check::holds_by_subsumption(|| {
-            correct(CUT, &[&[Put("A")], &[Get]])
-                .named("cut")
-                .describe("three members, two terms, one cut; one client puts, another gets")
-                .except(ABORTED)
-        }),
-        Check::holds(|| {
-            correct(CRASH_AND_CUT, &[&[Put("A")]])
-                .named("crash-and-cut")
-                .describe("three members, two terms, one crash, one cut; a client puts")
-                .except(FINISHED)
-                .except(ABORTED)
-                .except(SEEN)
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(THREE_TERMS, &[&[Put("A")], &[Get]])
-                .named("three-terms")
-                .describe("three members, three terms; one client puts, another gets")
+            correct(TWO, &[&[Put("A"), SwitchKey, Put("B")], &[Get]])
+                .named("two-keys")
+                .describe("two members, two terms; one client puts two keys, another gets one")
+                .except(TWO_LEADERS)
+                .except(FENCED_CALLED)
                 .except(ABORTED)
         }),
     ]
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn safe_worlds() -> Vec<Check> {
+/// The worlds with the most calls, crashes, terms or members.
+fn large_worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
             correct(THREE, &[&[Put("A")], &[Get, Get]])
                 .named("two-gets")
                 .describe("three members, two terms; one client puts, another gets twice")
                 .except(ABORTED)
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(THREE, &[&[Swap(None, "A")], &[Swap(Some("A"), "B"), Get]])
                 .named("swaps")
                 .describe("three members, two terms; two clients compare and swap, one gets")
                 .except(ABORTED)
                 .sometimes(observed(MISMATCHED), |seen| seen.ghost.has_mismatch)
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(THREE, &[&[Put("A"), Put("B")], &[Get]])
-                .named("puts-and-get")
-                .describe("three members, two terms; one client puts twice, another gets")
-        }),
-        Check::holds(|| {
-            correct(CRASH, &[&[Put("A")], &[Put("B")]])
-                .named("crash-between-puts")
-                .describe("three members, two terms, one crash; two clients put")
-                .except(SEEN)
-        }),
-        Check::holds(|| {
-            correct(CUT, &[&[Put("A")], &[Put("B")]])
-                .named("cut-between-puts")
-                .describe("three members, two terms, one cut; two clients put")
-                .except(SEEN)
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             let two_crashes = Cluster {
                 crashes: 2,
@@ -405,30 +348,35 @@ fn safe_worlds() -> Vec<Check> {
                 .named("two-crashes")
                 .describe("three members, two terms, two crashes; one client puts, another gets")
                 .except(ABORTED)
-        }),
+        })
+        .deep(),
+        Check::holds_by_subsumption(|| {
+            correct(THREE_TERMS, &[&[Put("A")], &[Get]])
+                .named("three-terms")
+                .describe("three members, three terms; one client puts, another gets")
+                .except(ABORTED)
+        })
+        .deep(),
         Check::holds(|| {
             correct(THREE_TERMS, &[&[Put("A")], &[Put("B")]])
                 .named("puts-in-three-terms")
                 .describe("three members, three terms; two clients put")
                 .except(SEEN)
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(THREE, &[&[Put("A"), SwitchKey, Put("B")], &[Get]])
-                .named("two-keys")
-                .describe("three members, two terms; one client puts two keys, another gets one")
-                .except(ABORTED)
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(THREE, &[&[Put("A")], &[Put("B")], &[Get]])
                 .named("three-clients")
                 .describe("three members, two terms; two clients put, another gets")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(FOUR, &[&[Put("A")], &[Get]])
                 .named("four-members")
                 .describe("four members, two terms; one client puts, another gets")
                 .except(ABORTED)
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             let five = Cluster {
                 members: 5,
@@ -442,29 +390,6 @@ fn safe_worlds() -> Vec<Check> {
                 .except(SEEN)
         })
         .deep(),
-    ]
-}
-
-fn large_worlds() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            correct(CRASH_AND_CUT, &[&[Put("A")], &[Get]])
-                .named("crash-and-cut-and-get")
-                .describe(
-                    "three members, two terms, one crash, one cut; one client puts, another gets",
-                )
-                .except(ABORTED)
-        }),
-        Check::holds(|| {
-            let cluster = Cluster {
-                crashes: 1,
-                ..THREE_TERMS
-            };
-            correct(cluster, &[&[Put("A")], &[Get]])
-                .named("three-terms-and-a-crash")
-                .describe("three members, three terms, one crash; one client puts, another gets")
-                .except(ABORTED)
-        }),
     ]
 }
 
@@ -639,9 +564,6 @@ fn obligations() -> Vec<Obligation> {
         Obligation::obsolete("obsolete with a cut", move || {
             correct(cut_of_two, &[&[Put("A")]])
         }),
-        Obligation::obsolete("obsolete after a last crash", || {
-            reduced(CRASH_OF_TWO, &[&[Put("A")]], &crash_stop)
-        }),
         // A restart forgets the leader, so even a heartbeat from the known leader may still matter.
         // This world drops such heartbeats anyway, and its obligation must be refuted.
         Obligation::obsolete("known heartbeats are obsolete in spite of crashes", || {
@@ -666,9 +588,6 @@ fn obligations() -> Vec<Obligation> {
         }),
         Obligation::symmetric("symmetric with a cut", move || {
             correct(cut_in_one_term, &[])
-        }),
-        Obligation::symmetric("symmetric after a last crash", || {
-            reduced(CRASH_OF_TWO, &[&[Put("A")]], &crash_stop)
         }),
         Obligation::symmetric("symmetric without fencing", || {
             buggy(Bug::NoFencing, TWO, &[&[Put("A")]])

@@ -2,7 +2,6 @@
 
 use quorate_storage::store::{Durable, Phase, Purpose, Role, Status, Term};
 
-use super::bounds::CrashStop;
 use super::{History, Member, Model};
 use crate::prelude::*;
 
@@ -132,11 +131,9 @@ fn has_aborted<M: Member>(state: &Seen<'_, M>) -> bool {
 /// first, and then makes its new write.
 pub(super) fn has_leader<M: Member>(state: &Seen<'_, M>) -> bool {
     let followed = |term| {
-        state
-            .running()
-            .filter(|(id, node)| {
-                node.durable.term <= term && *M::role(&node.volatile) != CrashStop(*id).role()
-            })
+        let members = state.running();
+        members
+            .filter(|(_, node)| node.durable.term <= term)
             .count()
     };
     nobody_waits(state.clients)

@@ -36,16 +36,19 @@ fn new_commands(waiting: usize, make: Make<'_, Store>) -> Model {
         deliver(N1, N0, pattern!(Message::Vote { .. })),
     ];
     prefix.extend((0..waiting).map(|client| client_calls(client, N0)));
+    let words = match waiting {
+        0 => "n0 is elected",
+        _ => "n0 is elected, and the clients call it",
+    };
     let cluster = Cluster {
         terms: 1,
         ..ONE_RECORD
     };
     world(cluster, &[&[Increment], &[Increment], &[Increment]], make)
         .always(observed(STAYS_NEW), |seen| !seen.ghost.clients.forgotten)
-        .begins_after("TODO", &prefix)
+        .begins_after(words, &prefix)
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
@@ -76,22 +79,13 @@ pub(super) fn worlds() -> Vec<Check> {
                 .named("retry-between-puts")
                 .describe("three members, two terms; one client retries an increment, another puts")
                 .except(SEEN)
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             correct(THREE, &[&[Increment, DeleteWithSameId]])
                 .sometimes(observed(CONFLICT), |seen| seen.ghost.clients.has_conflict())
                 .named("id-conflict")
                 .describe("three members, two terms; a client uses one request id for two commands")
-                .except(ABORTED)
-                .except(SEEN)
-        }),
-        Check::holds(|| {
-            correct(ONE_RECORD, &[&[Increment, Retry], &[Increment]])
-                .sometimes(observed(FORGOTTEN), |seen| seen.ghost.clients.forgotten)
-                .named("session-expiry")
-                .describe("two members keep the record of one client; two increment, one retries")
-                .except(TWO_LEADERS)
-                .except(FENCED_CALLED)
                 .except(ABORTED)
                 .except(SEEN)
         }),
@@ -104,8 +98,9 @@ pub(super) fn worlds() -> Vec<Check> {
                 let mut values = seen.ghost.decided.values();
                 values.any(|(_, value)| value.as_deref() == Some("3"))
             })
+            .sometimes(observed(FORGOTTEN), |seen| seen.ghost.clients.forgotten)
             .named("expiry-while-waiting")
-            .describe("the same with a third client, whose command waits while records expire")
+            .describe("two members keep the record of one client; three increment, one retries")
             .except(TWO_LEADERS)
             .except(FENCED_CALLED)
             .except(ABORTED)

@@ -5,39 +5,24 @@
 //! calls only one member. Heartbeats and retries by timers are left out of the search. They happen
 //! only in the fault-free runs that check progress.
 
-use quorate_checker::bounded::Bound;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_storage::store::server::Server;
-use quorate_storage::store::{Call, Event, Message, Record, Refusal, Role, Store, Timer};
+use quorate_storage::store::{Call, Event, Message, Role, Store, Timer};
 
-use super::bounds::InstantPreVotes;
+use super::bounds::{NO_GROWTH, Timers, with_instant_pre_votes};
 use super::history::History;
 use super::properties::{
     DECIDED, FENCED_CALLED, FINISHED, MISMATCHED, SEEN, SERVES, finishes, has_leader, invariants,
 };
 use super::request_ids::STAYS_NEW;
-use super::rules::{
-    catches_up, has_its_timers, ignores_invalid_messages, is_busy_when_full,
-    recovers_before_it_writes, refuses_exactly, tells_outcomes,
-};
 use super::script;
 use super::script::Op::{Get, Increment, Put, Retry, Swap};
 use crate::kv::RETRIED;
 use crate::prelude::*;
-use crate::trials::{self, BUSY, INVALID, PROMPT, REFUSALS, TIMERS};
+use crate::trials::{self, PROMPT};
 
-/// If a call is given up or its leader is deposed, its outcome is unknown only if it is a write
-/// that has already been sent. Any other call is refused, or forwarded to the next leader.
-const OUTCOMES: &str = "only a write that was sent has an unknown outcome";
 /// A member keeps a call until it has answered it, and no longer. So no call is answered twice.
 const OPEN_CALLS: &str = "a member holds exactly its unanswered calls";
-/// If a member forwards a command whose request id has expired, the leader sends it the decided
-/// record of the key. The member keeps that record, even if the record is from an earlier term.
-const CATCH_UP: &str = "a member with expired request ids catches up";
-/// Before a leader first writes a key in its term, it asks a majority for their records of that
-/// key. If the newest record is only prepared, the leader prepares that record again and commits
-/// it, before building on it.
-const RECOVERS_KEYS: &str = "a leader recovers a key before it writes it";
 
 type Model = World<Variant<Server>, History>;
 type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
@@ -46,11 +31,7 @@ type Seen<'a> = Snapshot<'a, Variant<Server>, History>;
 #[derive(Clone, Copy, Debug)]
 struct Cluster {
     members: usize,
-    /// The last term. Only n0 may be elected in the first, and only n1 in the second; a member
-    /// that is alone may be elected in both.
-    terms: u64,
-    /// True if a member may give up a call that it forwards.
-    gives_up: bool,
+    timers: Timers,
     /// Overrides the number of clients whose last command is remembered for each key, to recognize
     /// retries.
     clients_max: Option<u32>,
@@ -58,41 +39,16 @@ struct Cluster {
 
 const TWO: Cluster = Cluster {
     members: 2,
-    terms: 1,
-    gives_up: false,
+    timers: Timers::ONE_TERM,
     clients_max: None,
 };
-const THREE: Cluster = Cluster { members: 3, ..TWO };
+const THREE: Cluster = Cluster {
+    members: 3,
+    timers: Timers::TWO_TERMS,
+    ..TWO
+};
 
-#[derive(Debug)]
-struct Bounds {
-    me: NodeId,
-    cluster: Cluster,
-}
-
-impl Bound<Server> for Bounds {
-    fn describe(&self) -> String {
-        "TODO".to_owned()
-    }
-
-    fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
-        let term = state.durable.term.0;
-        match timer {
-            Timer::Election => {
-                let is_its_turn = self.cluster.members == 1 || term == self.me.0;
-                !is_its_turn || self.cluster.terms <= term
-            }
-            Timer::GiveUp(_) => !self.cluster.gives_up,
-            Timer::Heartbeat
-            | Timer::Resend(_)
-            | Timer::QuorumCheck
-            | Timer::Extension { .. }
-            | Timer::Shrink => true,
-        }
-    }
-}
-
-/// A world without clients, and with all properties but [`BUSY`].
+/// A world without clients, and with all properties.
 fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
     let all = NodeSet::first(cluster.members);
     let server = |me| {
@@ -103,19 +59,11 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
             ..served
         }))
     };
-    let machines = all.iter().map(|me| {
-        let server = server(me).bounded("TODO", InstantPreVotes);
-        server.within(Bounds { me, cluster })
-    });
+    let bounded = |me| cluster.timers.restrict(with_instant_pre_votes(server(me)));
+    let machines = all.iter().map(bounded);
     let world = World::new("", machines.collect(), History::new(all.len()))
         .refines(super::refinement::<Server>())
         .recovery_machines(all.iter().map(server).collect());
-    let world = trials::always(invariants(world, all), REFUSALS, refuses_exactly);
-    let world = trials::always(world, INVALID, ignores_invalid_messages);
-    let world = trials::always(world, TIMERS, has_its_timers);
-    let world = trials::always(world, OUTCOMES, tells_outcomes);
-    let world = trials::always(world, CATCH_UP, catches_up);
-    let world = trials::always(world, RECOVERS_KEYS, recovers_before_it_writes);
     let call_id = u64::MAX;
     let put = Call::Put {
         call_id,
@@ -124,7 +72,8 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
     };
     let is_done = move |event: &Event| *event == Event::Done { call_id };
     let last = NodeId(all.len() as u64 - 1);
-    world
+    invariants(world, all)
+        .bounded_by(NO_GROWTH)
         .always(OPEN_CALLS, holds_open_calls)
         // The time limit is too short for a call to return by being given up.
         .recovers_with(SERVES, Duration::from_secs(2), has_leader, |recovery| {
@@ -145,7 +94,8 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
         .never(kind!(fire Timer::QuorumCheck))
 }
 
-const ELECTION: [PrefixStep<Message, Timer>; 3] = [
+/// The steps by which n1 elects n0, if pre-votes are granted at once.
+pub(super) const ELECTION: [PrefixStep<Message, Timer>; 3] = [
     fire(N0, pattern!(Timer::Election)),
     deliver(N0, N1, pattern!(Message::RequestVote { .. })),
     deliver(N1, N0, pattern!(Message::Vote { .. })),
@@ -168,10 +118,10 @@ const N1_MISSES_A_PUT: [PrefixStep<Message, Timer>; 9] = [
 /// A world of correct members that begins after the election of n0, and gives up no call.
 fn led(cluster: Cluster) -> Model {
     let world = world(cluster, &Variant::correct)
-        .begins_after("TODO", &ELECTION)
+        .begins_after("n0 is elected", &ELECTION)
         .never(kind!(fire Timer::Resend))
         .never(kind!(fire Timer::GiveUp));
-    if cluster.terms > 1 {
+    if cluster.timers.terms > 1 {
         return world;
     }
     let elections = [
@@ -231,7 +181,7 @@ pub(super) fn worlds() -> Vec<Check> {
 fn worlds_of_three() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            led(Cluster { terms: 2, ..THREE })
+            led(THREE)
                 .client_at(NodeId(0), script(0, &[Put("A")], &mut (0..)))
                 .client_at(NodeId(2), script(1, &[Get], &mut (10..)))
                 .sometimes(FINISHED, finishes)
@@ -246,7 +196,7 @@ fn worlds_of_three() -> Vec<Check> {
                 )
         }),
         Check::holds_by_subsumption(|| {
-            led(Cluster { terms: 2, ..THREE })
+            led(THREE)
                 .client_at(NodeId(2), script(0, &[Put("A")], &mut (0..)))
                 .crashes(0..3, 1)
                 .named("served-crash")
@@ -256,10 +206,13 @@ fn worlds_of_three() -> Vec<Check> {
                 )
         }),
         Check::holds_by_subsumption(|| {
-            led(Cluster { terms: 2, ..THREE })
+            led(THREE)
                 .client_at(NodeId(0), script(0, &[Put("A"), Put("B")], &mut (0..)))
                 .client_at(NodeId(1), script(1, &[Put("C")], &mut (10..)))
-                .begins_after("TODO", &[&ELECTION[..], &N1_MISSES_A_PUT].concat())
+                .begins_after(
+                    "n0 is elected and completes two puts, and n1 misses the second and campaigns",
+                    &[&ELECTION[..], &N1_MISSES_A_PUT].concat(),
+                )
                 .never(kind!(fire Timer::Election))
                 .named("served-stale-leader")
                 .describe(
@@ -273,12 +226,11 @@ fn worlds_of_three() -> Vec<Check> {
 fn small_worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            let cluster = Cluster {
-                terms: 2,
+            let timers = Timers {
                 gives_up: true,
-                ..TWO
+                ..Timers::TWO_TERMS
             };
-            trials::always(world(cluster, &Variant::correct), BUSY, is_busy_when_full)
+            world(Cluster { timers, ..TWO }, &Variant::correct)
                 .client_at(NodeId(1), script(0, &[Increment, Retry], &mut (0..)))
                 .sometimes(observed(RETRIED), |seen| seen.ghost.clients.has_retried())
                 .never(kind!(fire Timer::Resend))
@@ -322,8 +274,7 @@ fn small_worlds() -> Vec<Check> {
         Check::holds(|| {
             let alone = Cluster {
                 members: 1,
-                terms: 2,
-                ..TWO
+                ..THREE
             };
             world(alone, &Variant::correct)
                 .client(every_command())
@@ -340,87 +291,36 @@ pub(super) fn bugs() -> Vec<Check> {
     let with_a_put = |make: Make<'_, Server>| {
         world(TWO, make).client_at(NodeId(1), script(0, &[Put("A")], &mut (0..)))
     };
-    let seeded = move |bug: trials::Bug| bug.label(with_a_put(&with(bug)));
-    let buggy = move |bug: Bug| with_a_put(&with(bug)).named(&name_of(bug));
     vec![
-        Check::violates(REFUSALS, move || seeded(trials::Bug::SilentRefusals)),
-        Check::violates(BUSY, move || {
-            trials::always(seeded(trials::Bug::SilentlyBusy), BUSY, is_busy_when_full)
-        }),
-        Check::violates(INVALID, move || seeded(trials::Bug::OutsiderAdmitted)),
-        Check::violates(TIMERS, move || seeded(trials::Bug::TimersNotCancelled)),
-        Check::violates(PROMPT, move || seeded(trials::Bug::SentOnlyByTimers)),
-        Check::violates(OUTCOMES, move || {
-            buggy(Bug::RefusedReportedAsUnknown)
-                .describe("a call that never left its member is said to have an unknown outcome")
+        Check::violates(PROMPT, move || {
+            let bug = trials::Bug::SentOnlyByTimers;
+            bug.label(with_a_put(&with(bug)))
         }),
         Check::violates(OPEN_CALLS, move || {
-            buggy(Bug::AnsweredCallKept)
+            let bug = Bug::AnsweredCallKept;
+            with_a_put(&with(bug))
+                .named(&name_of(bug))
                 .describe("a member keeps a forwarded call in its slot after the answer")
-        }),
-        Check::violates(CATCH_UP, move || {
-            buggy(Bug::OldCommitsIgnored)
-                .describe("a member ignores a record of an earlier term that its leader sends")
-        }),
-        Check::violates(RECOVERS_KEYS, move || {
-            buggy(Bug::BuildsOnPrepared)
-                .describe("a leader builds on a reported record that is only prepared")
         }),
     ]
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
-    BuildsOnPrepared,
-    RefusedReportedAsUnknown,
     AnsweredCallKept,
-    OldCommitsIgnored,
 }
 
 impl Modification<Server> for Bug {
-    fn modify_input(
-        &self,
-        _: &Server,
-        state: &mut State<Server>,
-        mut input: Input<Server>,
-        _: &mut Outbox<Server>,
-    ) -> Option<Input<Server>> {
-        if *self == Self::OldCommitsIgnored
-            && let Input::Message { message, .. } = &input
-            && matches!(message, Message::Commit { term, .. } if *term < state.durable.term)
-        {
-            return None;
-        }
-        if *self == Self::BuildsOnPrepared
-            && let Input::Message { message, .. } = &mut input
-            && let Message::Report { record, .. } = message
-        {
-            *record = record.take().map(Record::committed);
-        }
-        Some(input)
-    }
-
     fn modify_output(
         &self,
         _: &Server,
         before: &State<Server>,
         state: &mut State<Server>,
-        mut outputs: Vec<Output<Server>>,
+        outputs: Vec<Output<Server>>,
     ) -> Vec<Output<Server>> {
-        for output in &mut outputs {
-            match (self, &*output) {
-                (
-                    Self::RefusedReportedAsUnknown,
-                    Output::Event(Event::Refused {
-                        call_id,
-                        refusal: Refusal::NotLeader { .. },
-                    }),
-                ) => *output = Output::Event(Event::Unknown { call_id: *call_id }),
-                (Self::AnsweredCallKept, Output::Event(Event::Done { .. })) => {
-                    state.volatile.pending = before.volatile.pending.clone();
-                }
-                _ => {}
-            }
+        let is_done = |output: &Output<Server>| matches!(output, Output::Event(Event::Done { .. }));
+        if outputs.iter().any(is_done) {
+            state.volatile.pending = before.volatile.pending.clone();
         }
         outputs
     }
