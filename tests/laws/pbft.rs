@@ -499,7 +499,10 @@ fn requests_that_arrive_during_agreement_form_one_batch() {
 
 #[test]
 fn too_large_and_concurrent_calls_are_refused() {
-    let machine = replica(0);
+    let machine = Pbft {
+        waiting_max: 2,
+        ..replica(0)
+    };
     let state = boot(&machine, Durable::default()).state;
     let call = |call_id, value: String| Call {
         call_id,
@@ -528,12 +531,19 @@ fn too_large_and_concurrent_calls_are_refused() {
     assert_eq!(refusal, Some(Refusal::TooLarge));
     let (state, refusal) = refusal_of(state, call(2, "A".into()));
     assert_eq!(refusal, None);
-    let (_, refusal) = refusal_of(state, call(3, "B".into()));
+    let (mut state, refusal) = refusal_of(state, call(3, "B".into()));
     assert_eq!(
         refusal,
         Some(Refusal::Busy),
         "one call at a time for each client"
     );
+    for (client, expected) in [(2, None), (3, Some(Refusal::Busy))] {
+        let mut call = call(10 + client, "C".into());
+        call.request_id.client = client;
+        let refusal;
+        (state, refusal) = refusal_of(state, call);
+        assert_eq!(refusal, expected, "the node has room for two calls");
+    }
 }
 
 fn digests() -> impl Strategy<Value = Digest> {

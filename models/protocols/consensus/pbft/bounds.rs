@@ -98,6 +98,21 @@ impl Modification<Replica> for Bounds {
 }
 
 impl Bounds {
+    /// These bounds as a clause, for the verdict.
+    pub(super) fn describe(&self) -> String {
+        let views = match self.last_view {
+            View(0) => "no primary is suspected".to_owned(),
+            View(last) => format!("views end at {last}"),
+        };
+        match self.scope {
+            Scope::Whole => views,
+            Scope::Safety => format!(
+                "{views}, and no replica retransmits, follows others into a view or stores a \
+                 request as a backup"
+            ),
+        }
+    }
+
     /// False if the output sets or cancels a timer that these bounds control themselves.
     fn keeps(&self, output: &Output<Replica>) -> bool {
         match output {

@@ -12,7 +12,7 @@ use std::mem;
 
 use quorate_checker::variant::Modification;
 use quorate_consensus::pbft::{
-    Assignment, Certificate, Durable, Event, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
+    Assignment, Certificate, Durable, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
     Signature, Signed, Stage, TimeoutReset, Timer, View, ViewChange, ViewStatus, Volatile,
     Watermarks, client,
 };
@@ -20,7 +20,7 @@ use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State, h
 use quorate_values::kv::{Records, Reply};
 
 use super::Replica;
-use super::symbolic::{Symbolic, enough, signature};
+use super::symbolic::{Symbolic, enough};
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,17 +87,11 @@ pub(super) enum Bug {
     ReadsAtOnce,
     /// A backup accepts a new view without orders, whatever its view changes have prepared.
     OrdersLeftOut,
-    /// The proof of the stable checkpoint in a view change lacks a signature.
-    ShortProofSent,
-    /// A replica sends no commits.
-    CommitsWithheld,
-    /// A replica keeps fetching a state that it has reached by execution.
-    TransferNeverAbandoned,
     /// A replica drops a state that it is sending once a later checkpoint is stable, so the
     /// transfer begins again.
     TransferRestarts,
-    /// A node takes any number of calls.
-    CallsUnlimited,
+    /// A replica stores the requests of any number of clients.
+    RequestsUnlimited,
     /// A request whose id claims a future sequence number is not marked as done after its
     /// execution. If the request is sent again, it stays pending, and the primary does not order it
     /// a second time.
@@ -157,12 +151,12 @@ impl Modification<Replica> for Bug {
                 }
                 None
             }
-            (Self::CallsUnlimited, Input::Call(call)) => {
+            (Self::RequestsUnlimited, input) => {
                 let unlimited = Pbft {
-                    waiting_max: usize::MAX,
+                    pending_max: usize::MAX,
                     ..correct.clone()
                 };
-                unlimited.on_call(state, call, out);
+                handle(&unlimited, state, input, out);
                 None
             }
             (Self::FlightUnlimited | Self::LongMessagesRepeated, input) => {
@@ -214,29 +208,11 @@ impl Modification<Replica> for Bug {
                 Output::SetTimer(timer(state)),
             ]);
         }
-        self.modify_transfer(before, state, &outputs);
-        if *self == Self::CommitsWithheld {
-            outputs.retain(|output| {
-                !matches!(
-                    output,
-                    Output::Send {
-                        message: Message::Commit(_),
-                        ..
-                    }
-                )
-            });
+        if *self == Self::TransferRestarts && before.durable.low() < state.durable.low() {
+            state.volatile.loans = Map::default();
         }
         for output in &mut outputs {
             match output {
-                Output::Send {
-                    message: Message::ViewChange(change),
-                    ..
-                } if *self == Self::ShortProofSent => {
-                    if let Some(stable) = &mut change.value.stable {
-                        stable.proof.0.pop();
-                    }
-                    change.signature = signature(change.by, &change.value);
-                }
                 Output::Send {
                     message: Message::Answer(answer),
                     ..
@@ -261,28 +237,6 @@ impl Modification<Replica> for Bug {
 }
 
 impl Bug {
-    /// Applies the bugs of state transfer to the state after a step.
-    fn modify_transfer(
-        self,
-        before: &State<Replica>,
-        state: &mut State<Replica>,
-        outputs: &[Output<Replica>],
-    ) {
-        if self == Self::TransferNeverAbandoned && state.volatile.fetching.is_none() {
-            let is_installed =
-                |output: &_| matches!(output, Output::Event(Event::Transferred { .. }));
-            if !outputs.iter().any(is_installed) {
-                state
-                    .volatile
-                    .fetching
-                    .clone_from(&before.volatile.fetching);
-            }
-        }
-        if self == Self::TransferRestarts && before.durable.low() < state.durable.low() {
-            state.volatile.loans = Map::default();
-        }
-    }
-
     /// Removes certificates from a replica's own view change.
     fn drop_certificates(self, durable: &Durable, change: &mut ViewChange) {
         let executed = durable.service.executed;

@@ -23,8 +23,8 @@
 //! Correct replicas refuse all other messages at once, so those messages change nothing: forged
 //! signatures, invalid certificates and quorums, and new views with other orders. For worlds whose
 //! replicas skip these checks, [`Forger::forges`] adds such messages. The other worlds that use
-//! this forger assume that correct replicas do refuse them. The worlds of [`super::served`] check
-//! that assumption.
+//! this forger assume that correct replicas do refuse them. The worlds of [`super::served`] send
+//! them from a list, and check that they do no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
 

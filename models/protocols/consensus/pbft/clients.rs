@@ -6,7 +6,7 @@ use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::variant::Variant;
 use quorate_checker::world::{Byzantine, TransitionKind, World, kind};
 use quorate_consensus::pbft::{
-    Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer,
+    Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer, View,
 };
 use quorate_machine::{NodeId, NodeSet};
 use quorate_values::kv::{Operation, Reply, RequestId};
@@ -16,8 +16,12 @@ use super::byzantine::Forger;
 use super::history::Clients;
 use super::script::Op::{Get, Increment, Put};
 use super::script::{Op, Script};
-use super::{Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds, Symbolic, refinement};
+use super::{
+    Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds, SERVED_CONTACT, Symbolic, refinement,
+};
 use crate::kv::RETRY;
+
+type Model = World<Variant<Replica>, Clients>;
 
 /// Once faults end, every call must return before more than this many timers have fired.
 const ROUNDS: u32 = 60;
@@ -48,23 +52,26 @@ impl Byzantine<Variant<Replica>> for Silent {
 }
 
 /// A world with one client for each script. All operations are on the key `x`.
-pub(super) fn clients(
-    name: &str,
-    cluster: &Cluster,
-    scripts: &[Script],
-) -> World<Variant<Replica>, Clients> {
-    let first = cluster.sizes.replicas.len() as u64;
+pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Model {
+    let first = if cluster.is_served {
+        SERVED_CONTACT.0
+    } else {
+        cluster.sizes.replicas.len() as u64
+    };
     let nodes = || (first..).map(NodeId).zip(scripts);
     let ordered = scripts.iter().flat_map(|script| script.iter().copied());
     // Allow one sequence number for each request, even if the correct protocol needs fewer, because
     // seeded bugs may use the others.
     let count = ordered.filter(|op| cluster.orders(*op)).count() as u64;
     let mut cluster = Cluster {
-        requests: Vec::new(),
         last_sequence: Sequence(count),
         ..cluster.clone()
     };
     cluster.watermarks.window = count;
+    if !cluster.is_served {
+        // Only a served world lets a Byzantine primary order requests of its own.
+        cluster.requests.clear();
+    }
     let mut forger = cluster.forger();
     let contacts: NodeSet = nodes().map(|(node, _)| node).collect();
     let machines = cluster.machines(Scope::Whole, contacts);
@@ -77,31 +84,26 @@ pub(super) fn clients(
             world.client_at(node, calls)
         };
     }
-    if !cluster.byzantine.is_empty() {
-        forger.changes_views = cluster.behaviour != Behaviour::Votes;
-        if cluster.behaviour == Behaviour::Replies {
-            forger.batches = Vec::new();
-        }
-        world = match cluster.behaviour {
-            Behaviour::Silent => world
-                .byzantine(cluster.byzantine, Silent)
-                .never(TransitionKind::FORGE),
-            Behaviour::Replies | Behaviour::Votes | Behaviour::All => {
-                world.byzantine(cluster.byzantine, forger)
-            }
-        };
-    }
+    world = with_liars(world, &cluster, forger);
     if 1 < cluster.symmetric().len() {
         world = world.symmetric(cluster.symmetric());
     }
     if cluster.last_view.0 == 0 {
         world = world.never(kind!(fire Timer::Suspect));
     }
+    if !cluster.is_served {
+        world = world
+            .fires_only_in_recovery("retransmissions", |timer| *timer == Timer::Resend)
+            .never(kind!(deliver Message::Status));
+    }
+    let mut views = (cluster.last_view.0..).map(View);
+    let is_correct = |view: &View| !cluster.byzantine.contains(cluster.sizes.primary(*view));
+    let final_view = views.find(is_correct).expect("a correct replica");
     let obsolete = cluster.obsolete(Scope::Whole);
     cluster
         .recovering(world, Scope::Whole)
-        // The last primary is correct, so a further view change must not be needed. Allowing one
-        // would hide a bug.
+        // The primary of the final view is correct, so a further view change must not be needed.
+        // Allowing one would hide a bug.
         .recovers_with(
             EXECUTED,
             ROUNDS,
@@ -109,7 +111,7 @@ pub(super) fn clients(
                 nobody_waits(state.clients)
                     && state
                         .durable_states()
-                        .all(|(_, durable)| durable.view <= cluster.last_view)
+                        .all(|(_, durable)| durable.view <= final_view)
             },
             Recovery::without_history,
         )
@@ -117,20 +119,33 @@ pub(super) fn clients(
             |_, _| true,
             move |envelope, to| obsolete.holds(envelope, to),
         )
-        .fires_only_in_recovery("TODO", |timer| *timer == Timer::Resend)
-        .never(kind!(deliver Message::Status))
         .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
         .refines(refinement::<Symbolic>())
+}
+
+/// Lets the Byzantine replicas behave as the cluster says.
+fn with_liars(world: Model, cluster: &Cluster, mut forger: Forger) -> Model {
+    let world = world.bounded_by(&cluster.describe_lies());
+    if cluster.byzantine.is_empty() {
+        return world;
+    }
+    match cluster.behaviour {
+        Behaviour::Silent => {
+            return world
+                .byzantine(cluster.byzantine, Silent)
+                .never(TransitionKind::FORGE);
+        }
+        Behaviour::Replies => forger.batches = Vec::new(),
+        Behaviour::Votes => forger.changes_views = false,
+        Behaviour::All => {}
+    }
+    world.byzantine(cluster.byzantine, forger)
 }
 
 /// A world with one client that uses optimistic reads. The world has sequence numbers only for the
 /// client's writes. So a read cannot fall back to being ordered like a write, except in the
 /// fault-free runs that check progress.
-pub(super) fn optimistic_reader(
-    name: &str,
-    cluster: &Cluster,
-    script: Script,
-) -> World<Variant<Replica>, Clients> {
+pub(super) fn optimistic_reader(name: &str, cluster: &Cluster, script: Script) -> Model {
     let cluster = Cluster {
         reads: Reads::Optimistic,
         readings: vec![Reply::Value(None)],

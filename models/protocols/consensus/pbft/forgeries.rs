@@ -1,4 +1,8 @@
-//! The messages that a correct node must refuse, in the worlds of [`super::served`].
+//! The messages of Byzantine nodes in the worlds of [`super::served`].
+//!
+//! A *lie* is a valid message with false content, which a correct node counts. A *forgery* is an
+//! invalid message. No property demands that a forgery is ignored. But a node that uses one leaves
+//! the specification, stores too much, gives a wrong reply or gets stuck.
 //!
 //! Each forgery has one defect and is otherwise valid, so that only a single check keeps it from
 //! having an effect. For the valid parts the adversary may use the signature of any node, even a
@@ -13,29 +17,25 @@ use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
 use quorate_checker::world::Byzantine;
 use quorate_consensus::pbft::{
-    Answer, Assignment, Batch, Call, Certificate, Checkpoint, Commit, Digest, Entry, Message,
+    Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Entry, Keys as _, Message,
     NewView, OPERATION_BYTES_MAX, Operation, Page, PrePrepare, Prepare, Proof, Reading, Reply,
     Request, RequestId, Sequence, Signed, Snapshot, Stable, Statement, View, ViewChange,
-    ViewStatus,
 };
-use quorate_machine::{Map, NodeId, NodeSet};
+use quorate_machine::{Map, NodeId};
 
 use super::Replica;
-use super::symbolic::{forged, signature};
-use super::validity::{digest, orders};
+use super::symbolic::{Symbolic, forged, signature};
 
 /// A Byzantine node that is not a replica. The four replicas are nodes 0 to 3.
 pub(super) const OUTSIDER: NodeId = NodeId(4);
 
 /// A digest that matches no batch and no state.
-pub(super) const UNKNOWN: Digest = Digest([0xFF; 32]);
+const UNKNOWN: Digest = Digest([0xFF; 32]);
 
-/// The messages of a Byzantine replica, with their receivers. [`OUTSIDER`] sends the same receivers
-/// a `Status` and a `Fetch`, which only replicas may send.
+/// The messages that the Byzantine node `by` may send, with their receivers.
 pub(super) struct Forgeries {
+    pub(super) by: NodeId,
     pub(super) messages: Vec<(NodeId, Message)>,
-    /// The stable checkpoint of the correct replicas.
-    pub(super) checkpoint: Checkpoint,
 }
 
 impl Byzantine<Variant<Replica>> for Forgeries {
@@ -44,26 +44,16 @@ impl Byzantine<Variant<Replica>> for Forgeries {
         me: NodeId,
         _: &mut dyn Iterator<Item = Envelope<'_, Message>>,
     ) -> Vec<(NodeId, Message)> {
-        if me != OUTSIDER {
-            return self.messages.clone();
+        if me == self.by {
+            self.messages.clone()
+        } else {
+            Vec::new()
         }
-        let status = Message::Status {
-            view: View(0),
-            status: ViewStatus::Active,
-            executed: Sequence(0),
-            long_batches: Vec::new(),
-            declined: NodeSet::EMPTY,
-        };
-        let fetch = Message::Fetch {
-            checkpoint: self.checkpoint,
-            index: 0,
-        };
-        let mut receivers: Vec<NodeId> = self.messages.iter().map(|(to, _)| *to).collect();
-        receivers.sort_unstable();
-        receivers.dedup();
-        let both = |to| [(to, status.clone()), (to, fetch.clone())];
-        receivers.into_iter().flat_map(both).collect()
     }
+}
+
+fn digest(batch: &Batch) -> Digest {
+    Symbolic::Checked.digest(batch)
 }
 
 pub(super) fn signed<T: Statement>(by: NodeId, value: T) -> Signed<T> {
@@ -90,151 +80,191 @@ fn altered<T: Clone>(value: &T, change: impl FnOnce(&mut T)) -> T {
     copy
 }
 
-/// A backup of view 0 that is not the receiver.
-fn other_backup(to: NodeId) -> NodeId {
-    NodeId(if to == NodeId(3) { 2 } else { 3 })
+/// A correct backup of view 0 that is not the receiver. A forgery in its name would, if it counted,
+/// add to the lies that `liar` signs itself.
+fn victim(liar: NodeId, to: NodeId) -> NodeId {
+    let mut backups = (1..4).map(NodeId);
+    let victim = backups.find(|node| ![liar, to].contains(node));
+    victim.expect("two nodes leave one of three")
 }
 
 /// A put by a client at [`OUTSIDER`]. Its key and value together are `bytes` long.
-pub(super) fn request(client: u64, bytes: usize) -> Request {
+fn put(client: u64, bytes: usize) -> Request {
     Request {
         request_id: RequestId::new(client, 1),
         operation: Operation::Put {
-            key: "o".into(),
+            key: "f".into(),
             value: "v".repeat(bytes - 1),
         },
     }
 }
 
-/// The assignment of a batch to the first sequence number in view 0.
-fn first(batch: &Batch) -> Assignment {
-    Assignment {
-        view: View(0),
-        sequence: Sequence(1),
-        digest: digest(batch),
+/// A read by a client at [`OUTSIDER`], of a key that is `bytes` long.
+fn get(client: u64, bytes: usize) -> Request {
+    Request {
+        request_id: RequestId::new(client, 1),
+        operation: Operation::Get {
+            key: "f".repeat(bytes),
+        },
     }
 }
 
-/// The pre-prepare of the first primary for this batch, at the first sequence number.
-pub(super) fn order(batch: Batch) -> Message {
-    let order = signed(NodeId(0), PrePrepare(first(&batch)));
-    Message::PrePrepare { order, batch }
+/// Valid requests and reads of two clients, and votes for four checkpoints beyond the window.
+pub(super) fn flood(liar: NodeId) -> Vec<Message> {
+    let vote = |sequence| Checkpoint {
+        sequence: Sequence(sequence),
+        digest: UNKNOWN,
+    };
+    let votes = [10, 12, 14, 16].map(|at| Message::Checkpoint(signed(liar, vote(at))));
+    let mut messages = Vec::from(votes);
+    for client in 0..2 {
+        messages.push(Message::Request(signed(OUTSIDER, put(client, 2))));
+        messages.push(Message::Read(signed(OUTSIDER, get(client, 1))));
+    }
+    messages
 }
 
-/// Requests and reads that are unsigned or too large, and a write that poses as a read.
-pub(super) fn requests() -> Vec<Message> {
-    let read = |bytes| Request {
-        request_id: RequestId::new(0, 1),
-        operation: Operation::Get {
-            key: "k".repeat(bytes),
-        },
-    };
+/// Requests that are unsigned or too large.
+pub(super) fn false_requests() -> Vec<Message> {
     vec![
-        Message::Request(missigned(OUTSIDER, request(0, 2))),
-        Message::Request(signed(OUTSIDER, request(0, OPERATION_BYTES_MAX + 1))),
-        Message::Read(missigned(OUTSIDER, read(1))),
-        Message::Read(signed(OUTSIDER, read(OPERATION_BYTES_MAX + 1))),
-        Message::Read(signed(OUTSIDER, request(0, 2))),
+        Message::Request(missigned(OUTSIDER, put(0, 2))),
+        Message::Request(signed(OUTSIDER, put(0, OPERATION_BYTES_MAX + 1))),
     ]
 }
 
-/// Invalid pre-prepares for the first sequence number, and pre-prepares of malformed batches.
-pub(super) fn false_orders(replica: &Replica) -> Vec<Message> {
-    let put = |client, bytes| signed(OUTSIDER, request(client, bytes));
-    let unsigned = missigned(OUTSIDER, request(1, 1));
-    let too_many = (0..=replica.batch_requests_max).map(|client| put(client.into(), 1));
-    let malformed = [
+/// Lies and forgeries about the `write` that has got the number `sequence` in view 0.
+pub(super) fn about_ordering(
+    liar: NodeId,
+    to: &Replica,
+    sequence: Sequence,
+    write: &Signed<Request>,
+) -> Vec<Message> {
+    let good = Assignment {
+        view: View(0),
+        sequence,
+        digest: digest(&Batch(vec![write.clone()])),
+    };
+    let mut messages = false_orders(liar, to, good);
+    messages.extend(false_votes(victim(liar, to.me), to.me, good));
+    messages.extend(wrong_replies(liar, write, |answer| answer).map(Message::Answer));
+    // Only a read may return without an order, however many replicas agree.
+    let reading = |by| Message::Reading(signed(NodeId(by), Reading(wrong_answer(write))));
+    messages.extend((0..4).map(reading));
+    messages
+}
+
+/// Invalid pre-prepares in place of `good`, and pre-prepares of malformed batches. A Byzantine
+/// primary also sends a valid one, whose batch is as large as it may be.
+fn false_orders(liar: NodeId, to: &Replica, good: Assignment) -> Vec<Message> {
+    let by_primary = |assignment| signed(NodeId(0), PrePrepare(assignment));
+    let assigned = |batch: &Batch| altered(&good, |it| it.digest = digest(batch));
+    let request = |client, bytes| signed(OUTSIDER, put(client, bytes));
+    let unsigned = missigned(OUTSIDER, put(1, 1));
+    let too_many = (0..=to.batch_requests_max).map(|client| request(client.into(), 1));
+    let mut batches = vec![
         vec![unsigned.clone()],
-        vec![put(0, 1), unsigned],
-        vec![put(0, 1), put(0, 2)],
-        vec![put(0, 1), put(1, 1), put(0, 2)],
-        vec![put(0, 1), put(1, replica.batch_bytes_max)],
-        vec![put(0, OPERATION_BYTES_MAX + 1)],
+        vec![request(0, 1), unsigned],
+        vec![request(0, 1), request(1, to.batch_bytes_max)],
+        vec![request(0, OPERATION_BYTES_MAX + 1)],
         too_many.collect(),
     ];
-    let batch = Batch(vec![put(0, 1)]);
-    let good = first(&batch);
-    let beyond = Sequence(replica.watermarks.window + 1);
-    let by_primary = |assignment| signed(NodeId(0), PrePrepare(assignment));
+    if liar == NodeId(0) {
+        batches.push(vec![request(0, 2), request(1, 2)]);
+    }
+    let with_order = |batch| Message::PrePrepare {
+        order: by_primary(assigned(&batch)),
+        batch,
+    };
+    let batch = Batch(vec![request(0, 1)]);
+    let other = assigned(&batch);
+    let beyond = Sequence(good.sequence.0 + to.watermarks.window);
     let orders = [
-        missigned(NodeId(0), PrePrepare(good)),
-        signed(NodeId(3), PrePrepare(good)),
-        by_primary(altered(&good, |it| it.digest = UNKNOWN)),
-        by_primary(altered(&good, |it| it.sequence = Sequence(0))),
-        by_primary(altered(&good, |it| it.sequence = beyond)),
+        missigned(NodeId(0), PrePrepare(other)),
+        signed(NodeId(3), PrePrepare(other)),
+        // The order is for another batch than the one that comes with it.
+        by_primary(good),
+        by_primary(altered(&other, |it| it.sequence = Sequence(0))),
+        by_primary(altered(&other, |it| it.sequence = beyond)),
         // The first primary also leads view 4.
-        by_primary(altered(&good, |it| it.view = View(4))),
+        by_primary(altered(&other, |it| it.view = View(4))),
     ];
     let with_batch = |order| Message::PrePrepare {
         order,
         batch: batch.clone(),
     };
     let orders = orders.into_iter().map(with_batch);
-    orders.chain(malformed.map(Batch).map(order)).collect()
+    let batches = batches.into_iter().map(Batch);
+    orders.chain(batches.map(with_order)).collect()
 }
 
-/// Invalid prepares and commits for a batch at the first sequence number.
-pub(super) fn false_votes(to: NodeId, batch: &Batch) -> Vec<Message> {
+/// Invalid prepares and commits for the assignment `good`.
+fn false_votes(victim: NodeId, to: NodeId, good: Assignment) -> Vec<Message> {
     fn false_ones<T: Statement>(
-        to: NodeId,
+        [victim, to]: [NodeId; 2],
         good: Assignment,
         vote: fn(Assignment) -> T,
     ) -> [Signed<T>; 5] {
-        let backup = other_backup(to);
         [
-            missigned(backup, vote(good)),
+            missigned(victim, vote(good)),
             signed(OUTSIDER, vote(good)),
             // The receiver's own vote, sent back to it. A replica counts its own vote anyway, so
             // this copy would count twice.
             signed(to, vote(good)),
-            signed(backup, vote(altered(&good, |it| it.digest = UNKNOWN))),
-            signed(backup, vote(altered(&good, |it| it.view = View(4)))),
+            signed(victim, vote(altered(&good, |it| it.digest = UNKNOWN))),
+            signed(victim, vote(altered(&good, |it| it.view = View(4)))),
         ]
     }
-    let good = first(batch);
-    let prepare_as_commit = altered(&signed(other_backup(to), Commit(good)), |commit| {
+    let prepare_as_commit = altered(&signed(victim, Commit(good)), |commit| {
         commit.signature = signature(commit.by, &Prepare(good));
     });
     let mut messages = vec![
         Message::Prepare(signed(NodeId(0), Prepare(good))),
         Message::Commit(prepare_as_commit),
     ];
-    messages.extend(false_ones(to, good, Prepare).map(Message::Prepare));
-    messages.extend(false_ones(to, good, Commit).map(Message::Commit));
+    messages.extend(false_ones([victim, to], good, Prepare).map(Message::Prepare));
+    messages.extend(false_ones([victim, to], good, Commit).map(Message::Commit));
     messages
 }
 
-/// An answer to a call at node `to`, with a reply that no correct replica gives.
-pub(super) fn wrong_answer(to: NodeId, call: &Call) -> Answer {
+/// An answer to a request, with a reply that no correct replica gives.
+fn wrong_answer(request: &Signed<Request>) -> Answer {
     Answer {
         view: View(0),
-        client: to,
-        request_id: call.request_id,
-        of: call.operation.digest(),
+        client: request.by,
+        request_id: request.value.request_id,
+        of: request.value.operation.digest(),
         reply: Reply::Value(Some("wrong".into())),
     }
 }
 
-/// Invalid answers and readings for a call. The receiver must not count any of them.
-pub(super) fn false_replies(to: NodeId, call: &Call) -> Vec<Message> {
-    fn false_ones<T: Statement>(good: &Answer, reply: fn(Answer) -> T) -> [Signed<T>; 5] {
-        let backup = other_backup(good.client);
-        let with = |change: fn(&mut Answer)| signed(backup, reply(altered(good, change)));
-        [
-            missigned(backup, reply(good.clone())),
-            signed(OUTSIDER, reply(good.clone())),
+/// A wrong reply of `liar`, and forgeries that support it. Each forgery comes in the names of two
+/// nodes, so that together with the lie they would be a quorum.
+fn wrong_replies<T: Statement>(
+    liar: NodeId,
+    request: &Signed<Request>,
+    reply: fn(Answer) -> T,
+) -> impl Iterator<Item = Signed<T>> {
+    let wrong = wrong_answer(request);
+    let mut replies = vec![signed(liar, reply(wrong.clone()))];
+    let others = (0..4).map(NodeId);
+    for by in others.filter(|node| ![liar, request.by].contains(node)) {
+        let with = |change: fn(&mut Answer)| signed(by, reply(altered(&wrong, change)));
+        replies.extend([
+            missigned(by, reply(wrong.clone())),
+            signed(NodeId(OUTSIDER.0 + by.0), reply(wrong.clone())),
             with(|it| it.client = OUTSIDER),
             with(|it| it.request_id.serial += 100),
-            with(|it| it.of = request(0, 1).operation.digest()),
-        ]
+            with(|it| it.of = put(0, 1).operation.digest()),
+        ]);
     }
-    let good = wrong_answer(to, call);
-    let mut messages = Vec::from(false_ones(&good, |answer| answer).map(Message::Answer));
-    messages.extend(false_ones(&good, Reading).map(Message::Reading));
-    if !call.operation.is_read() {
-        messages.push(Message::Reading(signed(other_backup(to), Reading(good))));
-    }
-    messages
+    replies.into_iter()
+}
+
+/// Wrong replies to an optimistic `read`, and a read that is too large.
+pub(super) fn about_read(liar: NodeId, read: &Signed<Request>) -> Vec<Message> {
+    let too_large = Message::Read(signed(OUTSIDER, get(0, OPERATION_BYTES_MAX + 1)));
+    let replies = wrong_replies(liar, read, Reading).map(Message::Reading);
+    replies.chain([too_large]).collect()
 }
 
 fn proof(statement: &impl Statement, signers: &[u64]) -> Proof {
@@ -298,13 +328,22 @@ fn view_change(view: View, checkpoint: Checkpoint) -> ViewChange {
     }
 }
 
-/// Invalid view changes of node 1 for view 4, and a view change in the name of the receiver.
-pub(super) fn false_view_changes(
-    replica: &Replica,
-    to: NodeId,
-    checkpoint: Checkpoint,
-) -> Vec<Message> {
-    let good = view_change(View(4), checkpoint);
+/// Lies and forgeries about the views after `checkpoint`. The lie is a view change for view 2.
+pub(super) fn about_views(liar: NodeId, to: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
+    let lie = ViewChange {
+        view: View(2),
+        stable: None,
+        prepared: Vec::new(),
+    };
+    let mut messages = vec![Message::ViewChange(signed(liar, lie))];
+    messages.extend(false_view_changes(to, checkpoint));
+    messages.extend(false_new_views(to, checkpoint));
+    messages
+}
+
+/// Invalid view changes of node 0 for view 1, and a view change in the name of the receiver.
+fn false_view_changes(replica: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
+    let good = view_change(View(1), checkpoint);
     let low = checkpoint.sequence.0;
     let last = &good.prepared[1];
     let prepare = Prepare(last.assignment);
@@ -329,29 +368,39 @@ pub(super) fn false_view_changes(
             altered(&good, |it| it.prepared[0] = certificate(0, low)),
             altered(&good, |it| it.prepared.push(certificate(0, low + 1))),
         ]);
-    let changes = changes.map(|change| signed(NodeId(1), change)).chain([
-        missigned(NodeId(1), good.clone()),
+    let changes = changes.map(|change| signed(NodeId(0), change)).chain([
+        missigned(NodeId(0), good.clone()),
         signed(OUTSIDER, good.clone()),
-        signed(to, good.clone()),
+        signed(replica.me, good.clone()),
     ]);
     changes.map(Message::ViewChange).collect()
 }
 
 /// A new-view message with the orders that follow from these view changes.
-fn new_view(view: View, changes: Map<NodeId, Signed<ViewChange>>) -> NewView {
-    let primary = NodeId(view.0 % 4);
-    let with_signature = |order| (order, signature(primary, &PrePrepare(order)));
-    let orders = orders(view, &changes).into_iter();
+fn new_view(replica: &Replica, view: View, changes: Map<NodeId, Signed<ViewChange>>) -> NewView {
+    let (_, obligations) = replica.obligations(&changes);
+    let order = |(sequence, digest)| {
+        let order = Assignment {
+            view,
+            sequence,
+            digest,
+        };
+        (
+            order,
+            signature(replica.sizes.primary(view), &PrePrepare(order)),
+        )
+    };
     NewView {
         view,
         changes,
-        pre_prepares: orders.map(with_signature).collect(),
+        pre_prepares: obligations.into_iter().map(order).collect(),
     }
 }
 
 /// Invalid new-view messages for view 1, whose primary is node 1. The last message is a new-view
 /// message in the name of the receiver.
-pub(super) fn false_new_views(to: NodeId, checkpoint: Checkpoint) -> Vec<Message> {
+fn false_new_views(replica: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
+    let new_view = |view, changes| new_view(replica, view, changes);
     let view = View(1);
     let primary = NodeId(1);
     let changes = |view, count| -> Map<NodeId, Signed<ViewChange>> {
@@ -392,32 +441,45 @@ pub(super) fn false_new_views(to: NodeId, checkpoint: Checkpoint) -> Vec<Message
         with_third(signed(NodeId(2), view_change(View(2), checkpoint))),
         with_third(signed(NodeId(2), unproven)),
     ];
-    let own_view = View(4 + to.0);
+    let own_view = View(4 + replica.me.0);
     let starts = starts
         .into_iter()
         .map(|start| signed(primary, start))
         .chain([
             missigned(primary, good.clone()),
-            signed(other_backup(to), good.clone()),
-            signed(to, new_view(own_view, changes(own_view, 3))),
+            signed(NodeId(3), good.clone()),
+            signed(replica.me, new_view(own_view, changes(own_view, 3))),
         ]);
     starts.map(Message::NewView).collect()
 }
 
-/// Invalid votes for a checkpoint, and invalid pages of its state.
-pub(super) fn false_state(replica: &Replica, to: NodeId, snapshot: &Snapshot) -> Vec<Message> {
-    let checkpoint = snapshot.checkpoint();
-    let backup = other_backup(to);
+/// A vote for a state that does not exist, and invalid votes for `checkpoint`.
+pub(super) fn about_checkpoint(liar: NodeId, to: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
     let at = |sequence| altered(&checkpoint, |it| it.sequence = Sequence(sequence));
-    let later = at(checkpoint.sequence.0 + replica.watermarks.interval);
     let votes = [
-        missigned(backup, later),
-        signed(OUTSIDER, later),
-        signed(to, later),
-        signed(backup, at(later.sequence.0 - 1)),
-        signed(backup, at(0)),
+        signed(liar, altered(&checkpoint, |it| it.digest = UNKNOWN)),
+        missigned(victim(liar, to.me), checkpoint),
+        signed(OUTSIDER, checkpoint),
+        signed(liar, at(checkpoint.sequence.0 + 1)),
+        signed(liar, at(0)),
     ];
-    let mut messages = Vec::from(votes.map(Message::Checkpoint));
+    votes.map(Message::Checkpoint).into()
+}
+
+/// The true first page of each of these states, which begins a transfer that never continues, and
+/// invalid pages of the last state.
+pub(super) fn about_states(replica: &Replica, states: &[(Stable, Snapshot)]) -> Vec<Message> {
+    let offer = |(stable, snapshot): &(Stable, Snapshot)| {
+        let page = snapshot.page(0, replica.page_bytes_max)?;
+        let stable = stable.clone();
+        Some(Message::State { stable, page })
+    };
+    let mut messages: Vec<Message> = states.iter().filter_map(offer).collect();
+    let (_, snapshot) = states.last().expect("a stable checkpoint");
+    let checkpoint = snapshot.checkpoint();
+    let later = altered(&checkpoint, |it| {
+        it.sequence.0 += replica.watermarks.interval
+    });
     let pages = (0..).map_while(|index| snapshot.page(index, replica.page_bytes_max));
     for (index, page) in (0..).zip(pages) {
         let false_entry = vec![Entry::Value("x".into(), "wrong".into())];

@@ -67,11 +67,6 @@ impl History {
         !self.executed.is_empty()
     }
 
-    /// True if a batch of several requests was executed.
-    pub(super) fn has_executed_several(&self) -> bool {
-        self.executed.values().any(|batch| 1 < batch.0.len())
-    }
-
     /// True if a sequence number was prepared in two views, with digests that satisfy the
     /// condition.
     pub(super) fn is_prepared_again(&self, condition: fn(&Digest, &Digest) -> bool) -> bool {

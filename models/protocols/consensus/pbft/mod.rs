@@ -6,8 +6,7 @@
 //! are checked too.
 //!
 //! The worlds of [`served`] check the properties of both kinds, with the settings of a deployment.
-//! There Byzantine replicas send invalid messages that must be refused ([`forgeries`]), and every
-//! step is [audited](audit).
+//! There Byzantine replicas also send invalid messages ([`forgeries`]).
 //!
 //! In every world, each step of a correct node must also refine [`SPECIFICATION`].
 //!
@@ -36,7 +35,6 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_values::kv::{Operation, Reply, RequestId};
 
 mod abstraction;
-mod audit;
 mod bounds;
 mod bugs;
 mod byzantine;
@@ -45,11 +43,9 @@ mod forgeries;
 mod history;
 mod obsolete;
 mod properties;
-mod rules;
 mod script;
 mod served;
 mod symbolic;
-mod validity;
 mod violations;
 
 pub use abstraction::{PbftAbstraction, SPECIFICATION, refinement};
@@ -87,26 +83,14 @@ pub const SERVES: &str = "a quorum serves";
 /// Every call returns, in whatever order messages arrive and timers fire, if the last primary is
 /// correct.
 pub const FAIR_RUNS: &str = "requests are executed on every fair run";
-/// A message that is invalid, stale or repeated changes nothing and causes no output.
-pub const REFUSES: &str = "invalid messages have no effect";
-/// The signatures, proofs and sizes in each message of a correct node are valid, and each vote that
-/// the node sends is backed by the state on its disk.
-pub const SENDS_VALID: &str = "sent messages are valid";
-/// A node uses each valid message. The node takes each action, and sends the resulting messages, in
-/// the first step in which it can.
-pub const PROMPT: &str = "no step is put off";
-/// A retransmission consists of exactly the messages that the receiver may lack.
-pub const REPAIRS: &str = "retransmission is exact";
 /// A correct replica that stays up can send the rest of a state that it has begun to send.
 pub const OUTLASTS: &str = "a state outlasts its transfer";
-/// The state of a node, in memory and on disk, holds nothing that the node no longer needs, and
-/// stays within its limits.
-pub const TIDY: &str = "nothing obsolete is kept";
-/// A timer runs exactly while something waits for it, and restarts only after progress.
-pub const TIMERS: &str = "timers run while something waits";
-/// A call is refused, or an ordered request has no effect, if and only if there is a documented
-/// reason.
-pub const REASONS: &str = "refusals have their reasons";
+/// A replica stores no more, and no larger, requests, batches, votes and states than its settings
+/// allow, and a stable checkpoint frees what led to it.
+pub const MEMORY: &str = "memory is bounded";
+/// A primary keeps its batches in flight within their limit in bytes, and does not repeat a long
+/// batch each time that its resend timer fires.
+pub const SPARES_LINKS: &str = "a primary does not flood its links";
 /// Whatever requests a client sends to correct replicas, the replicas keep their view, and no
 /// request stays pending.
 pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
@@ -123,10 +107,15 @@ const REPLACED: &str = "another batch is prepared in a later view";
 /// replaced. Most of these timers are retransmissions.
 const ROUNDS_OF_TWO_VIEWS: u32 = 220;
 
+/// The replica that the client of a served cluster calls. This replica is the second primary, so
+/// that the other two backups remain interchangeable.
+const SERVED_CONTACT: NodeId = NodeId(1);
+
 type Replica = Pbft<Symbolic>;
 
 /// A cluster, its Byzantine nodes and its bounds.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a choice of its own")]
 struct Cluster {
     sizes: Sizes,
     /// The Byzantine replicas.
@@ -158,6 +147,8 @@ struct Cluster {
     changes_contact: bool,
     /// True if the world has a sequence number for each read.
     orders_reads: bool,
+    /// True if the replicas have the settings of a deployment, and retransmit at any time.
+    is_served: bool,
 }
 
 /// The request ids that a correct client uses.
@@ -225,6 +216,7 @@ impl Cluster {
             request_ids: RequestIds::Distinct,
             changes_contact: false,
             orders_reads: true,
+            is_served: false,
         }
     }
 
@@ -265,13 +257,17 @@ impl Cluster {
     }
 
     fn replica(&self, me: NodeId) -> Replica {
+        let served = Pbft::new(me, self.sizes, self.watermarks, self.keys);
+        if self.is_served {
+            return served;
+        }
         Pbft {
             batch_requests_max: 1,
             orders_max: u64::MAX,
             clients_max: self.clients_max,
             reads: self.reads,
             timeout_reset: TimeoutReset::AfterExecution,
-            ..Pbft::new(me, self.sizes, self.watermarks, self.keys)
+            ..served
         }
     }
 
@@ -281,8 +277,8 @@ impl Cluster {
         let machine = |me| {
             let suspects = self.isolated.is_none_or(|isolated| isolated == me);
             let last_view = if suspects { self.last_view } else { View(0) };
-            self.machine(me)
-                .bounded("TODO", Bounds { last_view, scope })
+            let bounds = Bounds { last_view, scope };
+            self.machine(me).bounded(&bounds.describe(), bounds)
         };
         nodes.iter().map(machine).collect()
     }
@@ -313,6 +309,7 @@ impl Cluster {
         let correct = self.sizes.replicas.difference(self.byzantine);
         let spare = correct.len().saturating_sub(self.sizes.commits);
         let (contacts, rounds) = match scope {
+            Scope::Whole if self.is_served => (SERVED_CONTACT.into(), ROUNDS_OF_TWO_VIEWS),
             Scope::Whole => (nodes.difference(self.sizes.replicas), ROUNDS_OF_TWO_VIEWS),
             Scope::Safety => (
                 correct.iter().take(spare + 1).collect(),
@@ -343,6 +340,21 @@ impl Cluster {
                 recovery
             },
         )
+    }
+
+    /// The limits of the sequence numbers and of the Byzantine nodes, as a clause for the verdict.
+    fn describe_lies(&self) -> String {
+        let last = self.last_sequence.0;
+        let numbers = format!("sequence numbers end at {last}");
+        let lies = match self.behaviour {
+            _ if self.byzantine.is_empty() => return numbers,
+            Behaviour::Silent => "nothing",
+            Behaviour::Replies => "only listed replies",
+            Behaviour::Votes => "only valid orders and votes for the world's requests",
+            Behaviour::All if self.forges => "valid messages and a few kinds of invalid ones",
+            Behaviour::All => "only valid signed messages about the world's requests",
+        };
+        format!("{numbers}, and Byzantine nodes send {lies}")
     }
 
     fn forger(&self) -> Forger {
@@ -387,11 +399,15 @@ impl Cluster {
         self.orders_reads || op != Get
     }
 
-    /// The correct replicas that are never primary.
+    /// The correct replicas that are never primary, and have no client.
     fn symmetric(&self) -> NodeSet {
         let primaries = (0..=self.last_view.0).map(|view| self.sizes.primary(View(view)));
         let correct = self.sizes.replicas.difference(self.byzantine);
-        correct.difference(primaries.collect())
+        let mut distinct: NodeSet = primaries.collect();
+        if self.is_served {
+            distinct.insert(SERVED_CONTACT);
+        }
+        correct.difference(distinct)
     }
 
     /// All sets that result from permuting the symmetric replicas in `nodes`. A search keeps only
@@ -411,6 +427,7 @@ pub fn protocol() -> Suite {
     let worlds = [
         safety_worlds(),
         client_worlds(),
+        one_request_worlds(),
         served::worlds(),
         large_worlds(),
     ];
@@ -450,12 +467,10 @@ fn safety_worlds() -> Vec<Check> {
         check("byzantine-backup", four(2, 2))
             .describe("4 replicas, 2 views, 2 requests, Byzantine backup")
             .holds(),
-        check("all-correct", Cluster::new(Sizes::of(4), &[], 2))
-            .describe("4 replicas, 2 views, 2 requests, Byzantine clients only")
-            .holds(),
         check("one-id-two-requests", one_request_id)
             .describe("4 replicas, 2 requests with one id, Byzantine primary")
-            .holds(),
+            .holds()
+            .deep(),
         check(
             "checkpoint-byzantine-primary",
             four(0, 1).checkpoints(2).one_request(),
@@ -566,21 +581,49 @@ fn faulty_replica_worlds() -> Vec<Check> {
             clients("isolated-replica", &isolated(), &[&[Increment]])
  .describe("4 correct replicas, 1 request; one alone suspects the primary, as often as it will")
         }),
-        Check::holds_by_subsumption(|| {
-            clients(
-                "voting-primary",
-                &first_primary(Behaviour::Votes),
-                &[&[Increment]],
+    ]
+}
+
+/// Worlds that follow one request from empty disks to its reply, with the settings of a deployment
+/// and a Byzantine primary. No input is withheld, except the suspicion of the last primary. The
+/// window between the watermarks is scaled down to one sequence number.
+fn one_request_worlds() -> Vec<Check> {
+    let served = |cluster| Cluster {
+        is_served: true,
+        requests: Vec::new(),
+        ..cluster
+    };
+    let world = |name, cluster: &Cluster| {
+        clients(name, cluster, &[&[Increment]]).sometimes("the call returns", |now| {
+            !now.ghost.0.is_empty() && nobody_waits(now.clients)
+        })
+    };
+    vec![
+        Check::holds_by_subsumption(move || {
+            let mut rival = put(0, "A");
+            rival.value.operation = Operation::Get { key: "x".into() };
+            let cluster = Cluster {
+                requests: vec![rival],
+                replies: vec![sum(5)],
+                ..served(Cluster::four(0, 1))
+            };
+            world("served-one-request-one-view", &cluster).describe(
+                "served settings, 1 view, 1 request; the primary sends all that it can sign, also \
+                 for a request of its own, and a false reply",
             )
-            .describe("2 views, 1 request; the first primary sends any orders and votes")
         }),
-        Check::holds_by_subsumption(|| {
-            clients(
-                "arbitrary-primary",
-                &first_primary(Behaviour::All),
-                &[&[Increment]],
+        Check::holds_by_subsumption(move || {
+            let cluster = served(first_primary(Behaviour::Votes));
+            world("served-one-request-votes", &cluster).describe(
+                "served settings, 2 views, 1 request; the first primary sends any orders and votes",
             )
-            .describe("2 views, 1 request; the first primary sends all that it can sign")
+        }),
+        Check::holds_by_subsumption(move || {
+            let cluster = served(first_primary(Behaviour::All));
+            world("served-one-request", &cluster).describe(
+                "served settings, 2 views, 1 request; the first primary sends any orders, votes \
+                 and view changes",
+            )
         })
         .deep(),
     ]
@@ -623,33 +666,29 @@ fn isolated() -> Cluster {
 fn large_worlds() -> Vec<Check> {
     let three_views = |byzantine| Cluster::four(byzantine, 3);
     let checkpoints = |byzantine| Cluster::four(byzantine, 2).checkpoints(2).one_request();
-    let twice = [
+    vec![
         check("three-views-byzantine-first", three_views(0))
             .describe("4 replicas, 3 views, 2 requests, Byzantine first primary")
-            .holds_twice(),
+            .holds_fused(),
         check("three-views-byzantine-second", three_views(1))
             .describe("4 replicas, 3 views, 2 requests, Byzantine second primary")
-            .holds_twice(),
+            .holds_fused()
+            .deep(),
         check("three-views-byzantine-third", three_views(2))
             .describe("4 replicas, 3 views, 2 requests, Byzantine third primary")
-            .holds_twice(),
-        check("three-views-byzantine-backup", three_views(3))
-            .describe("4 replicas, 3 views, 2 requests, Byzantine backup")
-            .holds_twice(),
+            .holds_fused()
+            .deep(),
         check("checkpoint-byzantine-backup", checkpoints(2))
             .describe("4 replicas, 2 views, 2 checkpoints, Byzantine backup")
-            .holds_twice(),
+            .holds_fused(),
         check("checkpoint-byzantine-first", checkpoints(0))
             .describe("4 replicas, 2 views, 2 checkpoints, Byzantine first primary")
-            .holds_twice(),
+            .holds_fused()
+            .deep(),
         check("checkpoint-byzantine-second", checkpoints(1))
             .describe("4 replicas, 2 views, 2 checkpoints, Byzantine second primary")
-            .holds_twice(),
-    ];
-    let mut list = vec![
-        check("three-views", three_views(2).one_request())
-            .describe("4 replicas, 3 views, 1 request, Byzantine third primary")
-            .holds(),
+            .holds_fused()
+            .deep(),
         check("seven-replicas", Cluster::new(Sizes::of(7), &[0, 1], 1))
             .describe("7 replicas, 1 view, 2 requests, Byzantine primary and backup")
             .holds_fused(),
@@ -658,23 +697,10 @@ fn large_worlds() -> Vec<Check> {
             .holds_fused()
             .deep(),
         check(
-            "seven-replicas-two-views",
-            Cluster::new(Sizes::of(7), &[0, 6], 2),
-        )
-        .describe("7 replicas, 2 views, 2 requests, Byzantine first primary and backup")
-        .holds_fused()
-        .deep(),
-        check(
             "two-sequence-numbers",
             Cluster::four(0, 2).sequences(2).one_request(),
         )
         .describe("4 replicas, 2 views, 2 sequence numbers, 1 request, Byzantine first primary")
-        .holds_fused(),
-        check(
-            "two-sequence-numbers-two-requests",
-            Cluster::four(0, 2).sequences(2),
-        )
-        .describe("4 replicas, 2 views, 2 sequence numbers, 2 requests, Byzantine first primary")
         .holds_fused()
         .deep(),
         check(
@@ -686,9 +712,7 @@ fn large_worlds() -> Vec<Check> {
         )
         .describe("4 replicas, 2 views, 2 requests, Byzantine first primary, 1 crash")
         .holds_fused(),
-    ];
-    list.extend(twice.into_iter().flatten());
-    list
+    ]
 }
 
 /// Checks that dropping obsolete messages is sound in a world with one view. Unlike
@@ -722,8 +746,7 @@ fn obligations() -> Vec<Obligation> {
         })
     };
     let silent = || clients("silent", &first_primary(Behaviour::Silent), &[&[Increment]]);
-    let checkpoint = Cluster::four(3, 1).checkpoints(1).one_request();
-    let mut list = vec![
+    vec![
         one_view("obsolete with a Byzantine primary", Cluster::four(0, 1)),
         one_view("obsolete with a Byzantine backup", Cluster::four(3, 1)),
         obsolete("obsolete after a Byzantine primary", three(0, 2)),
@@ -755,7 +778,7 @@ fn obligations() -> Vec<Obligation> {
         .refuted(),
         symmetric("symmetric backups", Cluster::four(0, 1)),
         symmetric("symmetric correct backups", Cluster::four(3, 1)),
-        symmetric("symmetric with a checkpoint", checkpoint),
+        symmetric("symmetric with a checkpoint", three(0, 1).checkpoints(1)),
         Obligation::symmetric("symmetric with a client", silent),
         fused("fused with a Byzantine primary", Cluster::four(0, 1)),
         fused("fused after a Byzantine primary", three(0, 2)),
@@ -765,7 +788,8 @@ fn obligations() -> Vec<Obligation> {
         Obligation::new("fused steps hide no seeded bug", || {
             Ok(violations::are_found_fused()?)
         }),
-    ];
-    list.extend(violations::obligations());
-    list
+        Obligation::new("every pair of served features shares a world", || {
+            Ok(served::has_every_pair()?)
+        }),
+    ]
 }

@@ -152,6 +152,8 @@ impl Obsolete {
     /// no other use for received messages.
     fn is_useless_to_byzantine(&self, message: &Message) -> bool {
         match message {
+            // A correct replica has relayed an order that Byzantine nodes can sign themselves.
+            Message::PrePrepare { order, .. } if self.byzantine.contains(order.by) => true,
             // No view change contains certificates of the last view.
             Message::PrePrepare { order, .. } => self.last_view <= order.value.0.view,
             Message::Prepare(prepare) => self.last_view <= prepare.value.0.view,

@@ -44,15 +44,8 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
         // Only the forger uses them, for new views.
         world = world.never(kind!(deliver Message::ViewChange));
     }
-    for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
-        world = world.always(observed(property), move |seen| {
-            !seen.ghost.violates(property)
-        });
-    }
-    let window = cluster.watermarks.window;
-    world = world
-        .always(of_nodes(ONE_STATE), have_one_state)
-        .always(of_nodes(BOUNDED), move |nodes| is_bounded(nodes, window))
+    world = with_safety(world, cluster.watermarks.window)
+        .bounded_by(&cluster.describe_lies())
         .sometimes(observed("a batch is executed"), |seen| {
             seen.ghost.has_executed()
         });
@@ -81,6 +74,9 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
                     Sequence::default() < state.durable.low() && state.durable.slots.is_empty()
                 })
             });
+    } else {
+        // The window is what bounds this world, and recoveries widen it.
+        world = world.only_within_bounds(BOUNDED);
     }
     if 0 < cluster.crashes {
         world = world.crashes(sizes.replicas.difference(byzantine), cluster.crashes);
@@ -88,6 +84,19 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
     cluster
         .recovering(world, Scope::Safety)
         .refines(refinement_with_keys(|keys: &Symbolic| keys.verifying()))
+}
+
+/// Adds the properties of the history, and those of the disks. `window` is the distance between the
+/// watermarks.
+pub(super) fn with_safety(mut world: Model, window: u64) -> Model {
+    for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violates(property)
+        });
+    }
+    world
+        .always(of_nodes(ONE_STATE), have_one_state)
+        .always(of_nodes(BOUNDED), move |nodes| is_bounded(nodes, window))
 }
 
 /// A [`safety`] world with reductions: obsolete messages are dropped, and correct replicas that are
@@ -158,12 +167,6 @@ impl Safety {
         })
     }
 
-    /// Two checks: one with all properties, which runs only with `--deep`, and a smaller one with
-    /// fused steps, which always runs.
-    pub(super) fn holds_twice(self) -> [Check; 2] {
-        [self.clone().holds().deep(), self.holds_fused()]
-    }
-
     pub(super) fn violates(self, property: &'static str) -> Check {
         Check::violates(property, move || self.build())
     }
@@ -173,7 +176,7 @@ fn disks<'a>(nodes: &'a Nodes<'_>) -> impl Iterator<Item = &'a Durable> + Clone 
     nodes.iter().filter_map(|node| node.durable())
 }
 
-pub(super) fn have_one_state(nodes: &Nodes<'_>) -> bool {
+fn have_one_state(nodes: &Nodes<'_>) -> bool {
     disks(nodes).all(|one| {
         disks(nodes).all(|other| {
             one.service.executed != other.service.executed || one.service == other.service
@@ -181,7 +184,7 @@ pub(super) fn have_one_state(nodes: &Nodes<'_>) -> bool {
     })
 }
 
-pub(super) fn is_bounded(nodes: &Nodes<'_>, window: u64) -> bool {
+fn is_bounded(nodes: &Nodes<'_>, window: u64) -> bool {
     disks(nodes).all(|one| {
         let last = one.slots.last().map(|(sequence, _)| sequence.0);
         last.unwrap_or_default() <= one.low().0 + window

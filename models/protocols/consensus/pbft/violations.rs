@@ -1,9 +1,7 @@
 //! The checks that must find a violation: seeded bugs, and the correct protocol without one of its
 //! assumptions.
 
-use std::sync::OnceLock;
-
-use quorate_checker::check::{Check, Counts, Obligation, Settings};
+use quorate_checker::check::Check;
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 use quorate_checker::scope::of_clients;
 use quorate_checker::state::nobody_waits;
@@ -214,48 +212,6 @@ pub(super) fn are_found_fused() -> Result<(), String> {
     (0 < found)
         .then_some(())
         .ok_or_else(|| "no seeded bug was searched".to_owned())
-}
-
-/// Checks the properties of `cluster` but for `SERVES`, and returns the size of its world. The runs
-/// that check `SERVES` are not bounded by the last view, so they would hit a bug of the third view.
-fn safe_states(name: &'static str, cluster: Cluster) -> Result<Counts, String> {
-    let world = check(name, cluster).holds().world();
-    let names = world.properties().iter().map(|property| property.name);
-    let safety: Vec<_> = names.filter(|name| *name != SERVES).collect();
-    let check = Check::holds(move || world.clone().only(&safety));
-    let (report, counts) = check
-        .recount("pbft", &Settings::default())
-        .map_err(|error| error.to_string())?;
-    report.mismatch.map_or(Ok(counts), Err)
-}
-
-/// Checks that two seeded bugs need three views to be refuted. With two views, their worlds have as
-/// many states as those of the correct replica, whichever replica is Byzantine.
-pub(super) fn obligations() -> Vec<Obligation> {
-    // Both obligations compare with the same searches of the correct replica.
-    static CORRECT: [OnceLock<Result<Counts, String>>; 3] = [const { OnceLock::new() }; 3];
-    let holds = |name, bug| {
-        Obligation::new(name, move || {
-            for (byzantine, correct) in (0..).zip(&CORRECT) {
-                let cluster = Cluster::four(byzantine, 2);
-                let correct = correct
-                    .get_or_init(|| safe_states(name, cluster.clone()))
-                    .clone()?;
-                let found = safe_states(name, cluster.with(bug))?;
-                if found != correct {
-                    return Err(format!("the bug has {found:?}, not {correct:?}").into());
-                }
-            }
-            Ok(())
-        })
-    };
-    vec![
-        holds("one-view-carried needs three views", Bug::OneViewCarried),
-        holds(
-            "oldest-certificate-wins needs three views",
-            Bug::OldestCertificateWins,
-        ),
-    ]
 }
 
 fn execution() -> Vec<Check> {

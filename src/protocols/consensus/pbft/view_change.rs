@@ -22,7 +22,7 @@
 //! **The new primary need not be trusted.** The *new view* message contains V, and each backup
 //! derives O from it again. A backup refuses the view if O differs, if a signature is invalid, or
 //! if a certificate does not prove what it claims. A Byzantine primary tries each of these in
-//! `pbft/served-false-views`.
+//! `pbft/served-n2-view-change-byzantine-n1`.
 //!
 //! **A view eventually succeeds** (§4.5.2). The timeout doubles with each view that executes
 //! nothing. A replica follows f + 1 others into a later view without waiting for its timer, because
@@ -237,7 +237,7 @@ impl<K: Keys> Pbft<K> {
             && stable.checkpoint.sequence > state.durable.low()
         {
             // A primary must not order requests yet: the numbers after the checkpoint look unused
-            // until the view's pre-prepares are in their slots (`pbft/served-late-checkpoint`).
+            // until the view's pre-prepares are in their slots.
             self.adopt_checkpoint(state, stable, out);
         }
         let is_primary = self.is_primary(&state.durable);

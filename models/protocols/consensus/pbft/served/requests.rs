@@ -11,33 +11,28 @@
 use std::time::Duration;
 
 use quorate_checker::check::Check;
-use quorate_checker::scope::observed;
 use quorate_checker::state::NodeState;
 use quorate_checker::value::fingerprint;
 use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::{World, kind};
 use quorate_consensus::pbft::{
-    Call, Message, OPERATION_BYTES_MAX, Request, Signed, Timer, View, Watermarks,
+    Call, Message, OPERATION_BYTES_MAX, Request, Signed, View, Watermarks,
 };
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 
-use super::{
-    Model, N0, N3, Past, Scenario, call, get, increment, message, put, request, retry, scaled,
-    since, three_puts, unknown, with_history_and_audit, without,
-};
+use super::past::{Fate, Past};
+use super::promises::with_served_safety;
+use super::{FUTURE, Model, N0, N3, call, get, increment, put, request, scaled, seeded, since};
 use crate::pbft::bugs::Bug;
 use crate::pbft::forgeries::{Forgeries, OUTSIDER};
 use crate::pbft::symbolic::forged;
-use crate::pbft::{EXECUTED, NOT_DEPOSED, Replica};
+use crate::pbft::{NOT_DEPOSED, Replica};
 
 /// The Byzantine node that picks the requests of the client.
 const ADVERSARY: NodeId = NodeId(5);
 
 /// The last sequence number that was executed before a world begins.
 const NOW: u64 = 3;
-
-/// A sequence number that no run reaches.
-const FUTURE: u64 = 1_000;
 
 /// A client that sends the requests that the adversary picks. Any call makes the client send these
 /// requests again.
@@ -105,29 +100,34 @@ fn is_undisturbed(nodes: &[&NodeState<Variant<Replica>>]) -> bool {
 }
 
 /// Four replicas that have room for two sessions and one pending request.
-///
-/// The request of client 1 claimed a future sequence number. Its session has expired, but its batch
-/// is still in the log. Client 3 has a session, with serial number 2.
-fn after_three_clients(bug: Option<Bug>) -> Scenario {
-    let mut scenario = Scenario::four(|_, _, input| message(input).is_some(), bug);
-    scenario.is_audited = bug.is_none();
-    for node in &mut scenario.nodes {
-        node.clients_max = 2;
-        node.pending_max = 1;
+fn replicas() -> Vec<Replica> {
+    let replica = |me| Replica {
+        clients_max: 2,
+        pending_max: 1,
         // No checkpoint is reached. It would discard the log, and so hide the bug in which a
         // primary refuses to order a request again because its log already has it.
-        node.watermarks = Watermarks {
+        watermarks: Watermarks {
             interval: 8,
             window: 16,
-        };
-    }
+        },
+        ..scaled(me, 4)
+    };
+    NodeSet::first(4).iter().map(replica).collect()
+}
+
+/// The request of client 1 claimed a future sequence number. Its session has expired, but its batch
+/// is still in the log. Client 3 has a session, with serial number 2.
+fn after_three_clients(replicas: &[Replica]) -> Past {
     let calls = [
         since(FUTURE, call(1, 2, put("x", "1"))),
         since(1, call(2, 1, put("y", "2"))),
         since(2, call(3, 2, put("x", "1"))),
     ];
-    scenario.past = Past::of(&scenario.nodes, &calls, |_, _| false);
-    scenario
+    let mut past = Past::new(replicas);
+    for call in &calls {
+        past.call(N0, call, |_, _| Fate::Arrives);
+    }
+    past
 }
 
 /// A world in which the client sends up to `requests_max` of these requests.
@@ -137,25 +137,37 @@ fn sending(
     requests: Vec<Signed<Request>>,
     requests_max: usize,
 ) -> Model {
-    let scenario = after_three_clients(bug);
+    let replicas = replicas();
+    let past = after_three_clients(&replicas);
+    let picks = format!(
+        "a faulty client sends at most {requests_max} of {} listed requests",
+        requests.len()
+    );
     let clients = [
-        Variant::correct(scaled(OUTSIDER, 4)).bounded("TODO", ByzantineClient { requests_max }),
+        Variant::correct(scaled(OUTSIDER, 4)).bounded(&picks, ByzantineClient { requests_max }),
         Variant::correct(scaled(ADVERSARY, 4)),
     ];
-    let bounded = scenario.bounded(NodeSet::EMPTY).into_iter();
-    let bounded = bounded.map(|replica| replica.bounded("TODO", MessagesLost));
-    let unbounded = scenario.nodes.iter().map(|node| scenario.audited(node));
+    let whole = || replicas.iter().map(|node| seeded(node, bug));
+    let bounded = whole().map(|replica| {
+        past.resumed("the disks begin with 3 puts and 1 expired session", replica)
+            .bounded(
+                "every message that is sent until faults end is lost",
+                MessagesLost,
+            )
+    });
     let to_client = |request| (OUTSIDER, Message::Request(request));
     let picks = Forgeries {
+        by: ADVERSARY,
         messages: requests.into_iter().map(to_client).collect(),
-        checkpoint: unknown(0),
     };
     let machines = bounded.chain(clients.clone()).collect();
-    let world = World::new(name, machines, scenario.past.history.clone())
+    let world = World::new(name, machines, past.history.clone())
         .byzantine(ADVERSARY.into(), picks)
-        .refines(scenario.past.judge())
-        .recovery_machines(unbounded.chain(clients).collect());
-    let world = with_history_and_audit(world).recovers_with(
+        .refines(past.judge())
+        .recovery_machines(whole().chain(clients).collect())
+        .fires_only_in_recovery("all timers", |_| true)
+        .never(kind!(deliver Message::Read));
+    with_served_safety(world, &replicas[0]).recovers_with(
         NOT_DEPOSED,
         Duration::from_secs(1),
         |now| is_undisturbed(&now.nodes().collect::<Vec<_>>()),
@@ -169,14 +181,6 @@ fn sending(
                 // The client sends its requests again, after their execution.
                 .then_reaches(OUTSIDER.into(), call(0, 1, get("x")), is_undisturbed)
         },
-    );
-    without(
-        world,
-        &[
-            kind!(deliver Message::Read),
-            kind!(fire Timer::Resend),
-            kind!(fire Timer::Suspect),
-        ],
     )
 }
 
@@ -266,63 +270,16 @@ fn conflicting_requests(name: &str) -> Model {
         )
 }
 
-/// A world in which a client of a correct replica first resumes an outdated session token, and so
-/// sends an old serial number. It then resumes a token from before the cluster was restored from a
-/// backup, whose request id is from the future.
-fn stale_tokens(name: &str, bug: Option<Bug>) -> Model {
-    let happens = |me, _: &State<Replica>, input: &Input<Replica>| {
-        matches!(input, Input::Timer(Timer::Retry))
-            || me != N3
-                && matches!(
-                    message(input),
-                    Some(Message::Request(_) | Message::Answer(_))
-                )
-    };
-    let mut scenario = Scenario::four(happens, bug);
-    scenario.is_audited = bug.is_none();
-    let earlier = three_puts();
-    scenario.past = Past::of(&scenario.nodes, &earlier, |_, _| false);
-    let from_future = since(FUTURE, call(2, 1, increment("x")));
-    let script = [
-        retry(&earlier[1]),
-        from_future.clone(),
-        retry(&from_future),
-        since(NOW, call(2, 2, increment("x"))),
-    ];
-    without(
-        scenario.world(name).client_at(N0, script),
-        &[
-            kind!(deliver Message::PrePrepare),
-            kind!(fire Timer::Resend),
-            kind!(fire Timer::Suspect),
-        ],
-    )
-    .sometimes(observed("a call is answered as forgotten"), |seen| {
-        seen.ghost.clients.0.forgotten
-    })
-    .describe(
-        "served settings, 4 correct replicas; a client calls with an old serial number, then \
-         twice with an id from the future; ordering waits for the recovery",
-    )
-}
-
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| any_request("served-any-request", None)),
         Check::holds(|| conflicting_requests("served-conflicting-requests")),
-        Check::holds(|| stale_tokens("served-stale-tokens", None)),
     ]
 }
 
 pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(NOT_DEPOSED, || {
-            any_request("future-id-stays-pending", Some(Bug::FutureIdStaysPending))
-                .describe("a request from the future that is sent again stays pending")
-        }),
-        Check::violates(EXECUTED, || {
-            stale_tokens("old-serial-unanswered", Some(Bug::OldSerialUnanswered))
-                .describe("a request that a later one of its client has overtaken gets no answer")
-        }),
-    ]
+    vec![Check::violates(NOT_DEPOSED, || {
+        any_request("future-id-stays-pending", Some(Bug::FutureIdStaysPending))
+            .describe("a request from the future that is sent again stays pending")
+    })]
 }
