@@ -97,9 +97,12 @@ impl Bound<Gossip> for Receiver {
     fn describe(&self) -> String {
         let me = self.1;
         let peers = NodeSet::first(self.0.nodes).difference(me.into());
-        let heard: NodeSet = peers.iter().filter(|it| (self.0.meets)(*it, me)).collect();
         let met: NodeSet = peers.iter().filter(|it| (self.0.meets)(me, *it)).collect();
-        format!("exchanges begin only with {met}, and are accepted only from {heard}")
+        if met.is_empty() {
+            "no exchange begins".to_owned()
+        } else {
+            format!("exchanges begin only with {met}")
+        }
     }
 
     fn is_beyond(&self, _: &State<Gossip>, timer: &Timer) -> bool {

@@ -174,11 +174,13 @@ fn has_hidden_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
 /// A world of a log that only appends, a correct client, and a Byzantine client that tries to make
 /// the correct one accuse the log.
 fn accused(name: &str, forged_max: usize) -> Followers {
+    let sends = match forged_max {
+        0 => "only heads that the log has signed".to_owned(),
+        count => format!("signed heads, and forged heads of up to {count} entries"),
+    };
     honest(name, 2, &["a", "b", "a"], FollowerRules::Correct)
         .byzantine([NodeId(2)].into_iter().collect(), Accuser { forged_max })
-        .bounded_by(&format!(
-            "the Byzantine client sends only signed heads, and heads of up to {forged_max} entries"
-        ))
+        .bounded_by(&format!("the Byzantine client sends {sends}"))
 }
 
 /// A world of a client that reads twice from a Byzantine log, which may give any answer.
