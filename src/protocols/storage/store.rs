@@ -72,15 +72,15 @@
 //!   three members, in two terms with a fixed order of leaders, and with one crash. All but two of
 //!   them begin after a fixed election. Free elections, and with two members also two keys and cuts
 //!   that heal, are checked for a [`Store`] without its server. Three terms, two crashes, and four
-//!   or five members with free elections are checked only in deep worlds. Progress is checked on
-//!   one fair schedule from each state. Request ids expire only with a limit of one client. No
-//!   world has oversized calls, a full member or invalid messages: `cargo test --test laws
-//!   store::server` tests those, and that a member with expired request ids catches up. Pre-votes
-//!   and quorum checks are interleaved with other steps only in the worlds
-//!   `store/served-lasting-cuts*` and `store/served-growing-timeouts`. In the other worlds of a
-//!   server, pre-votes are granted at once and no quorum check fails until faults have ended.
-//!   Election timeouts grow only in the scenario `store/served-growing-timeouts`. No world has slow
-//!   links or disks: `cargo test --test laws store::slow` simulates those.
+//!   members with free elections are checked only in deep worlds. Progress is checked on one fair
+//!   schedule from each state. Request ids expire only with a limit of one client. No world has
+//!   oversized calls, a full member or invalid messages: `cargo test --test laws store::server`
+//!   tests those, and that a member with expired request ids catches up. Pre-votes and quorum
+//!   checks are interleaved with other steps only in the worlds `store/served-lasting-cuts*` and
+//!   `store/served-growing-timeouts`. In the other worlds of a server, pre-votes are granted at
+//!   once and no quorum check fails until faults have ended. Election timeouts grow only in the
+//!   scenario `store/served-growing-timeouts`. No world has slow links or disks: `cargo test --test
+//!   laws store::slow` simulates those.
 //!
 //! # What is stored, and what frees it
 //!

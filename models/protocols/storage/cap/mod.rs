@@ -367,7 +367,7 @@ fn consistent_worlds() -> Vec<Check> {
                 .describe("CP, one claim a call: three nodes; two clients put, one of them gets")
         })
         .deep(),
-        Check::holds(|| {
+        Check::holds_by_subsumption(|| {
             cp(CP_ONCE, &[&[Put("A"), Delete, Get]], CRASH)
                 .named("cp-in-a-row")
                 .describe("CP, one claim a call: three nodes, one crash; a put, a delete and a get")

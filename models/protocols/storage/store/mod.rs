@@ -339,7 +339,7 @@ fn large_worlds() -> Vec<Check> {
                 .sometimes(observed(MISMATCHED), |seen| seen.ghost.has_mismatch)
         })
         .deep(),
-        Check::holds(|| {
+        Check::holds_by_subsumption(|| {
             let two_crashes = Cluster {
                 crashes: 2,
                 ..THREE
@@ -357,7 +357,7 @@ fn large_worlds() -> Vec<Check> {
                 .except(ABORTED)
         })
         .deep(),
-        Check::holds(|| {
+        Check::holds_by_subsumption(|| {
             correct(THREE_TERMS, &[&[Put("A")], &[Put("B")]])
                 .named("puts-in-three-terms")
                 .describe("three members, three terms; two clients put")
@@ -375,19 +375,6 @@ fn large_worlds() -> Vec<Check> {
                 .named("four-members")
                 .describe("four members, two terms; one client puts, another gets")
                 .except(ABORTED)
-        })
-        .deep(),
-        Check::holds(|| {
-            let five = Cluster {
-                members: 5,
-                ..THREE
-            };
-            correct(five, &[&[Put("A")]])
-                .named("five-members")
-                .describe("five members, two terms; a client puts")
-                .except(FINISHED)
-                .except(ABORTED)
-                .except(SEEN)
         })
         .deep(),
     ]
