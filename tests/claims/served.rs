@@ -1,4 +1,5 @@
-//! Served Raft: every pair of its features shares a world, and random walks with five members.
+//! Served Raft: every pair of its features is triggered in one run of three members, and random
+//! walks with five.
 //!
 //! That the `served-*` worlds have the settings of `quorate serve` is tested in
 //! `tests/simulator/served.rs`, which can see the runtime.
@@ -8,10 +9,12 @@ use std::ops::ControlFlow;
 
 use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::Depth;
+use quorate_checker::property::{Kind, Property};
 use quorate_checker::random_walk::{Walks, walk};
 use quorate_checker::trace::{self, Source};
 use quorate_checker::world::AnyWorld;
-use quorate_models::raft::{self, served::FEATURES};
+use quorate_models::raft;
+use quorate_models::raft::served::{DURING_CHANGE, Feature, REELECTED};
 
 use super::{between, is_set, root};
 
@@ -20,37 +23,43 @@ pub(super) fn trials() -> Vec<Trial> {
         Trial::test("documents::models/book/concepts/served.md", || {
             between(&root().join("models/book/concepts/served.md"), &pairs()?)
         }),
-        Trial::test("raft::served-five-members walked", random_walks),
+        Trial::test("raft::the grid triggers every pair of features", || {
+            pairs().map(drop)
+        }),
+        Trial::test("raft::served-walks walked", random_walks),
     ]
 }
 
-/// The table of the default worlds in which each pair of features comes into play. A feature does
-/// so in a world that has its `sometimes` property, which the check of that world requires to
-/// happen.
+/// The table of the default worlds of three members in which each pair of features is triggered.
+///
+/// A world counts only if it has the `sometimes` property that one run has both features. The check
+/// of that world fails unless the property is reached.
 fn pairs() -> Result<String, Failed> {
     let checks = raft::protocol().worlds.into_iter();
     let worlds: Vec<AnyWorld> = checks
-        .filter(|check| check.depth == Depth::Default && check.name().starts_with("served-"))
+        .filter(|check| check.depth == Depth::Default)
         .map(|check| check.world())
+        .filter(|world| world.name().starts_with("served-") && world.len() == 3)
         .collect();
-    let mut table = String::from("| features | worlds `raft/served-*` |\n|---|---|\n");
-    for (place, (feature, property)) in FEATURES.iter().enumerate() {
-        for (other_feature, other_property) in &FEATURES[place + 1..] {
-            let has_both = |world: &&AnyWorld| {
-                let has = |name| world.properties().iter().any(|it| it.name == name);
-                has(*property) && has(*other_property)
-            };
-            let names: Vec<String> = worlds
-                .iter()
-                .filter(has_both)
-                .map(|world| format!("`{}`", world.name().trim_start_matches("served-")))
-                .collect();
-            if names.is_empty() {
-                return Err(format!("no served world has {feature} and {other_feature}").into());
-            }
-            let names = names.join(", ");
-            let _ = writeln!(table, "| {feature} and {other_feature} | {names} |");
+    let mut situations = Vec::new();
+    for (place, feature) in Feature::ALL.into_iter().enumerate() {
+        let others = Feature::ALL[place + 1..].iter();
+        situations.extend(others.map(|other| feature.together_with(*other)));
+    }
+    situations.extend([REELECTED, DURING_CHANGE].map(str::to_owned));
+
+    let mut table = String::from("| reached | in the worlds `raft/served-*` |\n|---|---|\n");
+    for situation in situations {
+        let is_it = |it: &Property| it.kind == Kind::Sometimes && it.name == situation;
+        let names: Vec<String> = worlds
+            .iter()
+            .filter(|world| world.properties().iter().any(is_it))
+            .map(|world| format!("`{}`", world.name().trim_start_matches("served-")))
+            .collect();
+        if names.is_empty() {
+            return Err(format!("no served world of three members shows that {situation}").into());
         }
+        let _ = writeln!(table, "| {situation} | {} |", names.join(", "));
     }
     Ok(table)
 }

@@ -10,8 +10,8 @@ use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Output, State, St
 use quorate_protocols::consensus::raft::{
     Call, Chunk, Command, CurrentMembership, Durable, ELECTION_MIN_MS, Elections, Entry, Event,
     FirstEntry, Flow, Index, Leadership, MemberChange, MemberChanges, Membership, Message,
-    NO_WINDOW, Operation, Piece, Position, Raft, Reads, Reply, RequestId, Rest, Role, Snapshots,
-    Store, Term, Timeouts, Timer,
+    NO_WINDOW, Operation, Piece, Position, Raft, Reads, Refusal, Reply, RequestId, Rest, Role,
+    Snapshots, Store, Term, Timeouts, Timer,
 };
 use quorate_protocols::values::kv::Record;
 
@@ -484,6 +484,36 @@ fn later_reads_do_not_delay_those_that_wait() {
     assert_eq!(node.receive_answer(2).answered(), [8, 9]);
     assert_eq!(node.receive_answer(3).answered(), [10]);
     assert_eq!(node.read(11).rounds(), [4]);
+}
+
+#[test]
+fn a_read_is_refused_if_reads_are_off() {
+    let refusal = Refusal::NoReads;
+    let refused = Output::Event(Event::Refused {
+        call_id: 7,
+        refusal,
+    });
+    assert!(Simulated::leader(Reads::Log).read(7).has(&refused));
+}
+
+#[test]
+fn a_leader_without_answers_keeps_only_as_many_calls_as_it_may() {
+    let mut node = Simulated::leader(Reads::ReadIndex);
+    node.machine.pending_max = 2;
+    let refusal = Refusal::Busy;
+    let busy = |call_id| Output::Event(Event::Refused { call_id, refusal });
+    for serial in 1..=3 {
+        let command = Call::Command {
+            call_id: serial,
+            request_id: RequestId::new(0, serial),
+            operation: Operation::Delete { key: "x".into() },
+        };
+        assert_eq!(
+            node.step(Input::Call(command)).has(&busy(serial)),
+            serial == 3
+        );
+        assert_eq!(node.read(10 + serial).has(&busy(10 + serial)), serial == 3);
+    }
 }
 
 #[test]

@@ -30,7 +30,7 @@ const NODES: &str = "me members spares nodes nearby first placement quorums size
 /// The fields that hold sizes. Their numbers may differ, and nothing else about them. Zero does not
 /// count as a size: it turns a mechanism off.
 const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept kept_max \
-                     pieces_max snapshot_bytes clients_max pending_max drift_ms \
+                     pieces_max snapshot_bytes kept_bytes_max clients_max pending_max drift_ms \
                      window_bytes_max election_doublings_max snapshot_resend_ms \
                      interval window batch_requests_max page_bytes_max waiting_max fetch_ms \
                      batch_max block_size radix retries_max bypassed_max \

@@ -87,7 +87,7 @@ struct Bounds {
 
 impl Bound<Replica> for Bounds {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        format!("no timer fires, {SILENT} gets no message, and no answer reaches a client")
     }
 
     fn is_beyond(&self, _: &State<Replica>, _: &Timer) -> bool {
@@ -135,7 +135,7 @@ fn world(faulty: NodeId, others: Host) -> Model {
         };
         Variant::correct(replica)
             .within(Bounds { me })
-            .bounded("TODO", host)
+            .bounded("every disk begins with a key that has a deadline", host)
     };
     let correct = sizes.replicas.difference(faulty.into());
     World::new("", sizes.replicas.iter().map(replica).collect(), NoGhost)

@@ -162,7 +162,10 @@ fn members(count: usize, rounds: u64) -> Model {
         Variant::correct(Member { me, witnesses })
     };
     World::new("", all.iter().map(member).collect(), NoGhost)
-        .timers_fire_if("TODO", move |state, _| state.volatile.uptime < rounds)
+        .timers_fire_if(
+            &format!("n0 sends {rounds} rounds of probes"),
+            move |state, _| state.volatile.uptime < rounds,
+        )
         .recovers_with(
             SERVE,
             Duration::from_secs(4),

@@ -69,11 +69,11 @@ pub(super) fn logged(now: u64, steps: &[Step]) -> Operation {
     })
 }
 
-/// Makes the world begin after `command` has run.
-pub(super) fn after(command: Command, world: Model) -> Model {
+/// Makes the world begin after `command` has run. `words` says what that command does.
+pub(super) fn after(words: &str, command: Command, world: Model) -> Model {
     world
         .client([command])
-        .begins_after("TODO", &[client_calls(0, N0)])
+        .begins_after(words, &[client_calls(0, N0)])
         .never(kind!(call Command::Transactions))
 }
 
@@ -328,7 +328,11 @@ fn patterns() -> Model {
         commands.push(one_by_one(NOW, &pages));
     }
     let writes = keys.map(|key| on(key, set(key, Expiry::In(5))));
-    after(transaction(NOW, &writes), world(replica(1), commands))
+    after(
+        "the keys to scan are written",
+        transaction(NOW, &writes),
+        world(replica(1), commands),
+    )
 }
 
 pub(super) fn backlog() -> Model {
@@ -360,7 +364,12 @@ pub(super) fn backlog() -> Model {
         },
         commands,
     );
-    after(transaction(NOW, &writes), world).sometimes(
+    after(
+        "keys with deadlines are written",
+        transaction(NOW, &writes),
+        world,
+    )
+    .sometimes(
         observed("a named key is removed before an earlier one"),
         |it| {
             let has = |key: &str| it.ghost.keys.backlog.contains_key(&key.into());
@@ -539,7 +548,12 @@ fn transfers() -> Model {
         commands.extend([1, 2].map(|client| Command::Install(client, record.clone())));
         commands.push(Command::Forget(moment));
     }
-    after(Command::Forget(1), world(replica(0), commands)).never(kind!(call Command::Forget))
+    after(
+        "the sessions up to moment 1 are forgotten",
+        Command::Forget(1),
+        world(replica(0), commands),
+    )
+    .never(kind!(call Command::Forget))
 }
 
 #[rustfmt::skip]

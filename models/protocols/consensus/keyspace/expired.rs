@@ -1,4 +1,4 @@
-//! The worlds in which an expired key is freed although no command names it again.
+//! The world in which an expired key is freed although no command names it again.
 
 use quorate_consensus::raft::Role;
 use quorate_consensus::raft::server::{Call, Server};
@@ -59,9 +59,14 @@ fn writing() -> Model<Server> {
         })
 }
 
-pub(super) fn after_failures() -> Model<Server> {
+/// A key with a deadline is written, while the leader may change or crash.
+pub(super) fn world() -> Model<Server> {
+    under_cuts(after_failures(writing()))
+}
+
+fn after_failures(world: Model<Server>) -> Model<Server> {
     let all = NodeSet::first(3);
-    writing().recovers_with(
+    world.recovers_with(
         FREED,
         WITHIN,
         move |it| are_idle(it, all),
@@ -77,9 +82,9 @@ pub(super) fn after_failures() -> Model<Server> {
     )
 }
 
-pub(super) fn under_cuts() -> Model<Server> {
+fn under_cuts(world: Model<Server>) -> Model<Server> {
     let all = NodeSet::first(3);
-    writing().tolerates_cuts(
+    world.tolerates_cuts(
         FREED_UNDER_CUTS,
         WITHIN,
         Cut::partial(all),

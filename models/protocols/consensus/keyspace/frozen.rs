@@ -221,9 +221,10 @@ fn frozen() -> World<Variant<Member>, NoGhost> {
     World::new("", all.iter().map(member).collect(), NoGhost)
         .client_at(FROZEN, [Call::Freeze, Call::SetClock])
         .client_at(FROZEN, [Call::Lock, Call::Increment])
-        .timers_fire_if("TODO", |state, timer| {
-            *timer == Timer::GiveUp || state.volatile.comparison.round() < ROUNDS
-        })
+        .timers_fire_if(
+            &format!("a member sends {ROUNDS} rounds of probes"),
+            |state, timer| *timer == Timer::GiveUp || state.volatile.comparison.round() < ROUNDS,
+        )
         .always(NOT_EARLY, |it| {
             it.running().all(|(_, it)| {
                 let deadline = it.volatile.keyspace.deadline(&"lock".into());

@@ -84,13 +84,15 @@ fn replies(commands_per_moment: u64) -> Model {
         commands_per_moment,
         ..replica(5)
     };
-    after(transaction(NOW, &first), world(replica, commands)).sometimes(
-        observed("a reply is forgotten before its session"),
-        |it| {
-            let mut sessions = it.ghost.sessions.of.values();
-            sessions.any(|it| it.reply == Reply::Forgotten)
-        },
+    after(
+        "the quota is set, and x gets a long value",
+        transaction(NOW, &first),
+        world(replica, commands),
     )
+    .sometimes(observed("a reply is forgotten before its session"), |it| {
+        let mut sessions = it.ghost.sessions.of.values();
+        sessions.any(|it| it.reply == Reply::Forgotten)
+    })
 }
 
 fn flushes() -> Model {

@@ -1,8 +1,8 @@
 //! The model of [`quorate_values::keyspace`], on the machines that `quorate serve` runs.
 //!
 //! Raft and PBFT themselves have larger worlds of their own. The worlds here begin after the first
-//! election. Heartbeats, retries by timers and view changes happen only in *recoveries*: the fair
-//! runs without further faults that the checker starts from every reachable state to check
+//! election. Heartbeats, retries by timers and view changes happen only in *recoveries*: from
+//! every reachable state, the checker follows one fair schedule without further faults to check
 //! progress. The commands themselves are tried on one replica without consensus, in `commands.rs`.
 //! In both kinds of world, replies are compared with `specification.rs`.
 
@@ -224,7 +224,19 @@ struct Bounds {
 
 impl Bound<Server> for Bounds {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        let calls = if self.gives_up {
+            ""
+        } else {
+            ", timeout of a call"
+        };
+        if self.members == 2 {
+            return format!("no election, quorum check, heartbeat{calls} or retry takes place");
+        }
+        format!(
+            "only n1 campaigns, for term 2, and only n0 checks its quorum, n2 gets no request for \
+             a vote and only its forwarded calls arrive, and no heartbeat{calls} or retry takes \
+             place"
+        )
     }
 
     fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
@@ -328,7 +340,9 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
             reads,
             gives_up,
         };
-        server(node).within(bounds).bounded("TODO", bounds)
+        let words =
+            format!("from round {reads} of its heartbeats on, a leader drops forwarded reads");
+        server(node).within(bounds).bounded(&words, bounds)
     });
     // Once faults end, calls must return within two seconds. That is too short for a call to return
     // by being given up.
@@ -367,7 +381,10 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         .never(kind!(fire Timer::Raft, raft::Timer::Heartbeat))
         .never(kind!(fire Timer::Resend))
         .recovery_machines(all.iter().map(server).collect())
-        .begins_after("TODO", &PREFIX[..7])
+        .begins_after(
+            "n1 elects n0, and the two commit its first entry",
+            &PREFIX[..7],
+        )
 }
 
 /// A world in which the leader may crash between sending an entry and writing it.
@@ -409,7 +426,7 @@ fn expiry(error: i64) -> Model<Server> {
         ]
     };
     raft(2, &clients, false)
-        .begins_after("TODO", &PREFIX)
+        .begins_after("n0 is elected, and commits a key with a deadline", &PREFIX)
         .sometimes(observed("the key expires"), |it| it.ghost.has_expired)
 }
 
@@ -449,7 +466,7 @@ fn pbft() -> Model<Pbft<Symbolic>> {
         0,
         Duration::from_secs(10),
     )
-    .timers_fire_if("TODO", |_, _| false)
+    .timers_fire_if("no timer fires", |_, _| false)
     .never(kind!(fire pbft::Timer::Resend))
     .never(kind!(fire pbft::Timer::Retry))
     .never(kind!(fire pbft::Timer::Suspect))
@@ -524,15 +541,10 @@ pub fn protocol() -> Suite {
                 )
             }),
             Check::holds(|| {
-                expired::after_failures().named("expired-keys").describe(
-                    "three members; a key with a deadline is written while the leader \
-                           changes or crashes, and another key after that deadline",
+                expired::world().named("expired-keys").describe(
+                    "three members; a key with a deadline is written while the leader changes or \
+                     crashes, and another key after that deadline, also while a cut lasts",
                 )
-            }),
-            Check::holds(|| {
-                expired::under_cuts()
-                    .named("expired-keys-under-cuts")
-                    .describe("the same, and the second key is written while any partial cut lasts")
             }),
             Check::holds(|| {
                 scripts::lock().named("lock").describe(
@@ -643,12 +655,12 @@ pub fn protocol() -> Suite {
                     )
             }),
             Check::violates(expired::FREED, || {
-                in_recoveries(expired::after_failures(), Bug::ExpiresOnlyNamedKeys)
+                in_recoveries(expired::world(), Bug::ExpiresOnlyNamedKeys)
                     .named("expires-only-named-keys")
                     .describe("an expired key stays until a command names it")
             }),
             Check::violates(expired::FREED_UNDER_CUTS, || {
-                in_recoveries(expired::under_cuts(), Bug::ExpiresOnlyNamedKeys)
+                in_recoveries(expired::world(), Bug::ExpiresOnlyNamedKeys)
                     .named("expires-only-named-keys-under-cuts")
                     .describe("the same while a cut lasts")
             }),

@@ -427,9 +427,20 @@ fn unjudged(replica: Replica, commands: Vec<Command>, watchers: Option<Watchers>
         has_exceeded_size: false,
         watchers,
     };
-    World::new("", vec![Variant::correct(replica); 2], twin)
+    let words = format!(
+        "n1 is a client that sends any of {} commands",
+        commands.len()
+    );
+    let world = World::new("", vec![Variant::correct(replica); 2], twin)
         .byzantine_any_of(NodeId(1), commands)
         .contacts(NodeSet::first(1))
+        .bounded_by(&words);
+    match replica.commands_max {
+        Some(count) => world.bounded_by(&format!(
+            "the replica executes at most {count} commands that write or have a request id"
+        )),
+        None => world,
+    }
 }
 
 /// A world of these commands in any order, which checks the guarantees that watching clients have.

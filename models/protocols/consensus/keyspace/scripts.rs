@@ -94,12 +94,14 @@ pub(super) fn snapshots() -> Model<Server> {
     let world = with_client(world, 0, script);
     let delete = at(4, &[on("x", Action::Delete(Condition::Expiring))]);
     with_client(world, 0, vec![delete])
-        .timers_fire_if("TODO", |_, timer| *timer == Timer::Raft(Election))
+        .timers_fire_if("only the election timer fires", |_, timer| {
+            *timer == Timer::Raft(Election)
+        })
         .never(kind!(fire Timer::GiveUp))
         .never(kind!(fire Timer::Raft, raft::Timer::Heartbeat))
         .never(kind!(fire Timer::Raft, raft::Timer::Quorum))
         .crashes(all, 1)
-        .begins_after("TODO", &PREFIX[..1])
+        .begins_after("n0 elects itself", &PREFIX[..1])
         .sometimes("a snapshot holds a deadline", |it| {
             let mut keyspaces = it
                 .durable_states()

@@ -21,7 +21,7 @@ use super::properties::{
 use super::script::Op::{Get, Increment, Put, Retry};
 use super::script::Script;
 use super::{
-    Cluster, FIGURE_8, FOUR_TERMS, Model, NO_OPS, ONE_TERM, PAIR, READS, THREE, TWO_READ,
+    Cluster, DIVERGED, FIGURE_8, FOUR_TERMS, Model, NO_OPS, ONE_TERM, PAIR, READS, THREE, TWO_READ,
     drop_obsolete, fair_runs, reading_twice, serving, world,
 };
 
@@ -214,7 +214,7 @@ fn of_committing() -> Vec<Check> {
                 FOUR_TERMS,
                 &[&[Put("A"), Put("B")]],
             )
-            .begins_after("TODO", &FIGURE_8)
+            .begins_after(DIVERGED, &FIGURE_8)
             .describe("Figure 8 of the paper: an old entry is committed, but a new leader lacks it")
         }),
     ]

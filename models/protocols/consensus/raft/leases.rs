@@ -46,7 +46,7 @@ pub(super) const DRIFT: u64 = 1;
 pub(super) const TICK_MS: u32 = ELECTION_MIN_MS / 3;
 
 const SUCCESSOR: &str = "another leads after a lease";
-pub(super) const READ_BY_LEASE: &str = "a read is answered by a lease";
+const READ_BY_LEASE: &str = "a read is answered by a lease";
 
 const LEADER: NodeId = NodeId(0);
 
@@ -171,7 +171,15 @@ struct NodeBounds {
 
 impl Bound<Raft> for NodeBounds {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        let exception = match self.bounds.rival {
+            Rival::Follower => "",
+            Rival::Another => " except the first entry",
+        };
+        format!(
+            "heartbeats end with round {} of term 1, and n0 and n2 get no message from each \
+             other{exception}",
+            self.bounds.rounds
+        )
     }
 
     fn is_beyond(&self, state: &State<Raft>, timer: &Timer) -> bool {
@@ -251,7 +259,6 @@ where
         .always(observed(LEASE_EXCLUSIVE), |seen| {
             !seen.ghost.has_violated(LEASE_EXCLUSIVE)
         })
-        .sometimes(observed(SUCCESSOR), |seen| seen.ghost.has_successor)
 }
 
 fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
@@ -267,21 +274,25 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
             },
         }
     };
-    let more: &[_] = match bounds.rival {
-        Rival::Follower if bounds.has_clients => &FIRST_LEASE,
-        Rival::Follower => &[],
-        Rival::Another => &ENTRY_OF_ANOTHER,
+    let (more, words): (&[_], _) = match bounds.rival {
+        Rival::Follower if bounds.has_clients => (&FIRST_LEASE, ", and n0 obtains a lease"),
+        Rival::Follower => (&[], ""),
+        Rival::Another => (
+            &ENTRY_OF_ANOTHER,
+            ", which n2 gets before its clock counts a timeout",
+        ),
     };
+    let words = format!("n1 elects n0, and the two commit its first entry{words}");
     let members = LEASED.nodes().iter().map(member);
     let follower = NodeSet::from_iter([NodeId(1)]);
     let mut world = World::new(name, members.collect(), LeaseHistory::new(bounds.drift))
         .refines(refinement::<Raft>(Voters::Fixed))
         .crashes(follower, bounds.crashes)
-        .begins_after("TODO", &[&BEGINNING[..], more].concat())
+        .begins_after(&words, &[&BEGINNING[..], more].concat())
         .always(observed(ELECTION_SAFETY), |seen| {
             !seen.ghost.has_violated(ELECTION_SAFETY)
         });
-    world = with_leases(world);
+    world = with_leases(world).sometimes(observed(SUCCESSOR), |seen| seen.ghost.has_successor);
     if bounds.has_clients {
         world = world
             .client_at(follower, calls(0, &[Put("A")]))
@@ -311,13 +322,10 @@ pub(super) fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds_by_subsumption(|| {
-            leased("leases-two-candidates", RIVAL, &Variant::correct).describe(
-                "the same with one round; both followers campaign, and may vote for each other",
+            leased("leases-crash", CRASH, &Variant::correct).describe(
+                "the same with one round; both followers campaign, and the one on which the lease \
+                     rests crashes",
             )
-        }),
-        Check::holds_by_subsumption(|| {
-            leased("leases-crash", CRASH, &Variant::correct)
-                .describe("the same, and the follower on which the lease rests crashes")
         }),
         Check::holds_by_subsumption(|| {
             leased("leases-transfer", TRANSFER, &Variant::correct).describe(

@@ -15,7 +15,7 @@ use super::abstraction::{Voters, reads, refinement};
 use super::bugs::{change_progress, make};
 use super::history::History;
 use super::properties::{self, A_LEADER_COMMITS, SECOND_MAJORITY, SURVIVES, is_leader};
-use super::script::Op::Get;
+use super::script::Op::{Get, Put};
 use super::{
     Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Model, NO_OPS, OVERWRITTEN, ROUNDS, TWO_LEADERS,
     calls, drop_obsolete, world,
@@ -138,6 +138,21 @@ fn leader_of_four(name: &str, make: Make<'_, Raft>) -> Model {
         .crashes(NodeSet::first(1), 1)
 }
 
+/// The leader of three members takes a command, and replaces the voters by itself alone. The
+/// command may commit while the joint membership after it has not.
+fn joint_under_load(name: &str, make: Make<'_, Raft>) -> Model {
+    let cluster = Cluster {
+        terms: 2,
+        crashes: 0,
+        changes: MemberChanges::Joint,
+        ..SHRINKING
+    };
+    let replace = [MemberChange::Replace(NodeSet::first(1))];
+    drop_obsolete(changing(name, cluster, &[&replace], make), cluster)
+        .client(calls(0, &[Put("A")]))
+        .contacts(NodeSet::first(1))
+}
+
 /// A disk that is empty after every crash.
 #[derive(Debug)]
 struct ReplacedDisk;
@@ -172,10 +187,13 @@ fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     .map(|change| change(NodeId(1)));
     let replacement = [client_calls(0, N0), crash(N1), restart(N1)];
     changing(name, cluster, &[&changes], &|raft| {
-        make(raft).bounded("TODO", ReplacedDisk)
+        make(raft).bounded("a crash empties the disk", ReplacedDisk)
     })
     .contacts(NodeSet::first(1))
-    .begins_after("TODO", &[&FIRST_COMMIT[..], &replacement].concat())
+    .begins_after(
+        "n0 leads and appends the removal of n1, which restarts with an empty disk",
+        &[&FIRST_COMMIT[..], &replacement].concat(),
+    )
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -206,6 +224,12 @@ fn basic_changes() -> Vec<Check> {
                     "two members and a spare, two terms; a voter is replaced by joint consensus",
                 )
                 .except(OVERWRITTEN)
+        }),
+        Check::holds_by_subsumption(|| {
+            joint_under_load("joint-under-load", &Variant::correct).describe(
+                "three members, two terms; two are removed by joint consensus while a command is \
+                 in flight",
+            )
         }),
         Check::holds(|| {
             correct("removed-and-restarted", SHRINKING, &[&SHRINK])
@@ -276,7 +300,8 @@ fn corner_cases() -> Vec<Check> {
                      removals",
                 )
                 .except(OVERWRITTEN)
-        }),
+        })
+        .deep(),
     ]
 }
 
@@ -353,6 +378,13 @@ pub(super) fn bugs() -> Vec<Check> {
             changing("overlapping-changes", no_crash, &[&SHRINK], &make)
                 .describe("a change begins before the previous one is committed")
         }),
+        Check::violates(SECOND_MAJORITY, || {
+            let make = make(Bug::CompletesUncommittedChange);
+            joint_under_load("completes-uncommitted-change", &make).describe(
+                "a leader ends joint consensus at its next commit, even if that is of an earlier \
+                 entry",
+            )
+        }),
         Check::violates(SURVIVES, move || {
             let remove = [MemberChange::Remove(NodeId(0))];
             let make = make(Bug::RemovedLeaderCounts);
@@ -398,6 +430,7 @@ enum Bug {
     /// A change takes effect only once it is committed. Its entry is sent with the next heartbeat.
     CountsFromCommit,
     OverlappingChanges,
+    CompletesUncommittedChange,
     RemovedLeaderCounts,
     LearnerCounts,
     NewMajorityAlone,
@@ -472,7 +505,7 @@ impl Modification<Raft> for Bug {
     fn modify_output(
         &self,
         correct: &Raft,
-        _: &State<Raft>,
+        before: &State<Raft>,
         state: &mut State<Raft>,
         mut outputs: Vec<Output<Raft>>,
     ) -> Vec<Output<Raft>> {
@@ -492,6 +525,15 @@ impl Modification<Raft> for Bug {
             }),
             Self::NewMajorityAlone => {
                 state.volatile.members.membership.outgoing = NodeSet::EMPTY;
+            }
+            Self::CompletesUncommittedChange => {
+                let mut members = state.volatile.members.membership;
+                if members.is_joint() && state.volatile.commit > before.volatile.commit {
+                    members.outgoing = NodeSet::EMPTY;
+                    let mut out = Outbox::default();
+                    correct.propose(state, Command::Members(members), &mut out);
+                    outputs.extend(out.drain());
+                }
             }
             Self::RemovedLeaderCounts => {
                 let mut out = Outbox::default();
@@ -525,7 +567,8 @@ impl Bug {
                 Self::ChangesTooEarly => !is_pending,
                 Self::OverlappingChanges => has_committed,
                 Self::CountsFromCommit => has_committed && !is_pending,
-                Self::RemovedLeaderCounts
+                Self::CompletesUncommittedChange
+                | Self::RemovedLeaderCounts
                 | Self::LearnerCounts
                 | Self::NewMajorityAlone
                 | Self::RemovedNeverCampaigns

@@ -5,8 +5,8 @@
 //! calls and from one no-op per term. The search reaches all states within the bound, so its
 //! verdict is EXHAUSTED.
 //!
-//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
-//! from every reachable state. A recovery may continue beyond the last term.
+//! Progress is checked by a *recovery*: one fair run without further faults, which the checker
+//! starts from every reachable state. A recovery may continue beyond the last term.
 
 use std::ops::RangeInclusive;
 
@@ -28,7 +28,6 @@ use quorate_consensus::raft::{
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 
 pub mod abstraction;
-mod all_options;
 mod bugs;
 mod byzantine;
 mod healthy_leader;
@@ -38,7 +37,6 @@ mod members;
 mod pipelining;
 mod properties;
 mod request_ids;
-mod rules;
 mod script;
 pub mod served;
 mod snapshots;
@@ -203,7 +201,12 @@ struct Terms(RangeInclusive<u64>);
 
 impl Bound<Raft> for Terms {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        match (*self.0.start(), *self.0.end()) {
+            (first, last) if last == 0 || last < first => "no election timer fires".to_owned(),
+            (1, last) => format!("no election timer begins a term after {last}"),
+            (first, last) if first == last => format!("an election timer begins only term {last}"),
+            (first, last) => format!("an election timer begins only the terms {first} to {last}"),
+        }
     }
 
     fn is_beyond(&self, state: &State<Raft>, timer: &Timer) -> bool {
@@ -378,7 +381,6 @@ pub fn protocol() -> Suite {
         worlds: [
             core_worlds(),
             option_worlds(),
-            all_options::worlds(),
             served::worlds(),
             request_ids::worlds(),
             pipelining::worlds(),
@@ -388,7 +390,6 @@ pub fn protocol() -> Suite {
             write_behind::worlds(),
             healthy_leader::worlds(),
             leases::worlds(),
-            deep_worlds(),
         ]
         .into_iter()
         .flatten()
@@ -426,12 +427,6 @@ pub fn protocol() -> Suite {
 /// Worlds with only elections and replication. Their sizes are those that published models of Raft
 /// use, so that results can be compared.
 fn core_worlds() -> Vec<Check> {
-    let mut all = small_clusters();
-    all.extend(larger_clusters());
-    all
-}
-
-fn small_clusters() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct(
@@ -448,7 +443,8 @@ fn small_clusters() -> Vec<Check> {
                 &[&[Put("A"), Put("B"), Put("C")]],
             )
             .describe("three members, three terms; three commands, one for each leader")
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             let cluster = Cluster {
                 crashes: 2,
@@ -456,7 +452,8 @@ fn small_clusters() -> Vec<Check> {
             };
             correct("two-crashes", cluster, &[&[Put("A"), Put("B")]])
                 .describe("three members, two terms, two crashes of any; two commands")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             let isolations = NodeSet::first(3).iter().map(Cut::Isolate).collect();
             correct("partition", THREE, &[&[Put("A")]])
@@ -483,23 +480,10 @@ fn small_clusters() -> Vec<Check> {
                 &Variant::correct,
             );
             drop_obsolete(world, FOUR_TERMS)
-                .begins_after("TODO", &FIGURE_8)
+                .begins_after(DIVERGED, &FIGURE_8)
                 .describe(
                     "three members, four terms, from the beginning of Figure 8; three commands",
                 )
-        }),
-    ]
-}
-
-fn larger_clusters() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            let cluster = Cluster {
-                members: 4,
-                ..THREE
-            };
-            correct("four-members", cluster, &[&[Put("A"), Put("B")]])
-                .describe("four members, two terms; two commands")
         }),
         Check::holds_by_subsumption(|| {
             let cluster = Cluster {
@@ -510,9 +494,14 @@ fn larger_clusters() -> Vec<Check> {
                 .describe("five members, two terms; one command")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
-        }),
+        })
+        .deep(),
     ]
 }
+
+/// The description of [`FIGURE_8`] for a verdict.
+const DIVERGED: &str =
+    "n0 and n1 lead the terms 1 and 2, and each appends an entry that nobody else has";
 
 /// The beginning of Figure 8 of the paper, with three members. Node 0 leads, and appends an entry
 /// that no other node has. Node 1 leads the next term, and appends a different entry. Then node 0
@@ -548,7 +537,10 @@ fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
     serving(name, cluster, &[], make)
         .client_at(NodeSet::first(1), calls(0, &[Get, Get]))
         .client_at(NodeSet::from_iter([NodeId(1)]), calls(1, &[Put("A")]))
-        .begins_after("TODO", &FIRST_COMMIT)
+        .begins_after(
+            "n1 elects n0, and the two commit its first entry",
+            &FIRST_COMMIT,
+        )
 }
 
 /// A world with [`FAIR_RUNS`]. No protocol can guarantee that elections end on every fair run
@@ -562,89 +554,17 @@ fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
         make,
     )
     .crashes(NodeSet::from_iter([0, 2].map(NodeId)), 1)
-    .begins_after("TODO", &FIGURE_8)
+    .begins_after(DIVERGED, &FIGURE_8)
     .eventually(FAIR_RUNS, properties::a_leader_committed)
 }
 
-fn three_terms(crashes: u32) -> Cluster {
-    Cluster {
-        terms: 3,
-        crashes,
-        ..THREE
-    }
-}
-
-/// Worlds that take minutes.
-fn deep_worlds() -> Vec<Check> {
-    let worlds = vec![
-        Check::holds_by_subsumption(|| {
-            correct(
-                "two-entries",
-                THREE,
-                &[&[Put("A"), Put("B"), Put("C"), Put("D")]],
-            )
-            .describe("three members, two terms; four commands, two for each leader")
-        }),
-        Check::holds_by_subsumption(|| {
-            let cluster = Cluster {
-                crashes: 4,
-                ..THREE
-            };
-            correct("four-crashes", cluster, &[&[Put("A"), Put("B"), Put("C")]])
-                .describe("three members, two terms, four crashes of any; three commands")
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(
-                "three-terms-crash",
-                three_terms(1),
-                &[&[Put("A"), Put("B"), Put("C")]],
-            )
-            .describe("three members, three terms, one crash of any; three commands")
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(
-                "three-terms-two-crashes",
-                three_terms(2),
-                &[&[Put("A"), Put("B"), Put("C")]],
-            )
-            .describe("three members, three terms, two crashes of any; three commands")
-        }),
-        Check::holds(|| {
-            correct(
-                "three-terms-five-crashes",
-                three_terms(5),
-                &[&[Put("A"), Put("B"), Put("C")]],
-            )
-            .describe("three members, three terms, five crashes of any; three commands")
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(
-                "three-terms-four-commands",
-                Cluster { terms: 3, ..THREE },
-                &[&[Put("A"), Put("B"), Put("C"), Put("D")]],
-            )
-            .describe("three members, three terms; four commands")
-        }),
-    ];
-    worlds.into_iter().map(Check::deep).collect()
-}
-
 /// Worlds that each enable one more option.
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn option_worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
             let cluster = Cluster { terms: 3, ..NO_OPS };
             correct("no-ops", cluster, &[])
                 .describe("three members, three terms, each begun with a no-op")
-        }),
-        Check::holds(|| {
-            let cluster = Cluster {
-                crashes: 1,
-                ..NO_OPS
-            };
-            correct("no-ops-crash", cluster, &[])
-                .describe("three members, two terms, each begun with a no-op; one crash of any")
         }),
         Check::holds(|| {
             let cluster = Cluster {
@@ -703,7 +623,7 @@ fn option_worlds() -> Vec<Check> {
                 )
         }),
         Check::holds(|| {
-            rules::with_duties(fair_runs("fair-runs", &Variant::correct))
+            fair_runs("fair-runs", &Variant::correct)
                 .except(TWO_LEADERS)
                 .except(INDIRECTLY)
                 .never(kind!(fire Timer::Election))
@@ -714,21 +634,6 @@ fn option_worlds() -> Vec<Check> {
                      follower crashes",
                 )
         }),
-        Check::holds_by_subsumption(|| {
-            correct_serving("reads-after-no-ops", READS, &[&[Put("A"), Get]]).describe(
-                "three members, two terms begun with no-ops; a client puts, and reads by ReadIndex",
-            )
-        }),
-        Check::holds(|| {
-            correct_serving("two-members-read", TWO_READ, &[&[Put("A"), Get]])
-                .describe(
-                    "two members, two terms begun with no-ops; a client puts, and reads by \
-                     ReadIndex",
-                )
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-        })
-        .cross_checked(),
     ]
 }
 

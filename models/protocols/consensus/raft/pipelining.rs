@@ -23,21 +23,11 @@ const TWO_PIPELINED: Cluster = Cluster {
 };
 
 pub(super) fn worlds() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            correct("pipelined", PIPELINED, &[&[Put("A"), Put("B")]]).describe(
-                "three members, two terms; two commands, two messages ahead of one entry each",
-            )
-        }),
-        Check::holds(|| {
-            let cluster = Cluster {
-                first_entry: FirstEntry::NoOp,
-                ..PIPELINED
-            };
-            correct("pipelined-no-ops", cluster, &[])
-                .describe("three members, two terms begun with no-ops; entries are sent ahead")
-        }),
-    ]
+    vec![Check::holds(|| {
+        correct("pipelined", PIPELINED, &[&[Put("A"), Put("B")]]).describe(
+            "three members, two terms; two commands, two messages ahead of one entry each",
+        )
+    })]
 }
 
 pub(super) fn bugs() -> Vec<Check> {

@@ -295,13 +295,16 @@ pub(super) fn a_leader_committed<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_
 }
 
 /// True if more nodes have failed than the membership tolerates: the running nodes are not a quorum
-/// for the candidate with the most up-to-date log.
+/// for the candidate with the most up-to-date log, or for a committed membership in the most
+/// up-to-date log of all. The second case is that of a removed node, which does not campaign.
 pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     let up = snapshot.running().map(|(id, _)| id).collect();
-    let candidates =
-        running(snapshot).filter(|Running { id, volatile, .. }| may_campaign(*id, volatile));
-    let best = candidates.max_by_key(|Running { durable, .. }| durable.log.last());
-    best.is_none_or(|Running { volatile, .. }| !volatile.members.membership.is_quorum(up))
+    let is_short = |node: &Running<'_, _>| !node.volatile.members.membership.is_quorum(up);
+    let candidates = running(snapshot).filter(|node| may_campaign(node.id, node.volatile));
+    let best_candidate = candidates.max_by_key(|node| node.durable.log.last());
+    let best = running(snapshot).max_by_key(|node| node.durable.log.last());
+    best_candidate.is_none_or(|node| is_short(&node))
+        || best.is_some_and(|it| it.volatile.members.index <= it.volatile.commit && is_short(&it))
 }
 
 /// True for a voter, and for a removed node that does not yet know that its removal is committed.

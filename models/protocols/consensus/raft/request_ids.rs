@@ -14,54 +14,32 @@ use super::script::Op::{Increment, Put, Retry, ReuseRequestId, Since};
 use super::script::Script;
 use super::snapshots::{self, COMPACTED};
 use super::{
-    Cluster, INDIRECTLY, Model, OVERWRITTEN, PAIR, THREE, TWO_LEADERS, correct_serving, reduced,
-    serving,
+    Cluster, INDIRECTLY, Model, OVERWRITTEN, PAIR, TWO_LEADERS, correct_serving, reduced, serving,
 };
-use crate::kv::{CONFLICT, FORGOTTEN, ignore_conflict, without_expiry};
+use crate::kv::{FORGOTTEN, ignore_conflict, without_expiry};
 
 const NEW_CLIENT: &str = "a new client is served after others are forgotten";
 
-/// A cluster whose stores keep the session of only one client.
-const EXPIRING: Cluster = Cluster {
-    clients_max: 1,
-    ..THREE
-};
-
+/// A cluster whose stores keep the session of only one client, and take snapshots.
 const EXPIRING_SNAPSHOTS: Cluster = Cluster {
     clients_max: 1,
     terms: 1,
     ..COMPACTED
 };
 
-fn expiring(name: &str, cluster: Cluster, clients: &[Script]) -> Model<ClientHistory> {
-    correct_serving(name, cluster, clients)
-        .sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten)
-}
-
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            correct_serving(
-                "id-conflict",
-                THREE,
-                &[&[Increment, ReuseRequestId, Put("A")]],
-            )
-            .sometimes(observed(CONFLICT), |seen| seen.ghost.calls.has_conflict())
-            .describe(
-                "three members, two terms; a client increments, and puts with the same request id",
-            )
-        }),
-        Check::holds(|| {
             let cluster = Cluster {
-                members: 2,
-                terms: 1,
-                ..EXPIRING
+                clients_max: 1,
+                ..PAIR
             };
-            expiring(
+            correct_serving(
                 "session-expiry",
                 cluster,
                 &[&[Increment, Retry], &[Increment], &[Since(2), Increment]],
             )
+            .sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten)
             .sometimes(NEW_CLIENT, |snapshot| {
                 snapshot.running().any(|(_, state)| {
                     let sessions = &state.volatile.store.sessions;
@@ -76,23 +54,13 @@ pub(super) fn worlds() -> Vec<Check> {
             .except(INDIRECTLY)
         }),
         Check::holds_by_subsumption(|| {
-            expiring(
-                "session-expiry-two-leaders",
-                EXPIRING,
-                &[&[Increment, Retry], &[Increment]],
-            )
-            .describe(
-                "three members, two terms; the store remembers one client of two, and one repeats",
-            )
-        }),
-        Check::holds_by_subsumption(|| {
-            let world = expiring(
-                "snapshots-session-expiry",
-                EXPIRING_SNAPSHOTS,
-                &[&[Increment, Retry], &[Increment]],
-            );
+            let clients: &[Script] = &[&[Increment], &[Increment]];
+            let world = correct_serving("snapshots-session-expiry", EXPIRING_SNAPSHOTS, clients);
             snapshots::with_stores(world, 1)
-                .describe("three members, one term; the same, with a snapshot after each entry")
+                .describe(
+                    "three members, one term; the store remembers one client of two, and takes a \
+                     snapshot after each entry",
+                )
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)

@@ -2,32 +2,37 @@
 //!
 //! Pre-votes, quorum checks, no-ops, pipelining, snapshots, membership changes, forwarding of calls
 //! to the leader, and sending entries before they are on the leader's disk are on in every world
-//! here, and every world checks every property. A [`Scenario`] decides which features are
-//! exercised, since no search can exhaust all of them at once with three members. [`large`] is the
-//! world with five members and nearly all features, for random walks.
+//! here. No search can exhaust all that these features do at once, so a [`Setup`] withholds some
+//! inputs, and each verdict names them. `grid.rs` builds worlds for every pair of [`Feature`]s, and
+//! `worlds.rs` has those for what the grid cannot reach. [`large`] is a world for random walks.
 //!
-//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
-//! from every reachable state. The bounds of a scenario do not apply in a recovery.
+//! Progress is checked by a *recovery*: one fair run without further faults, which the checker
+//! starts from every reachable state. The bounds of a world do not apply in a recovery.
 
+mod beginnings;
 mod bugs;
 mod cuts;
+mod features;
+mod grid;
 mod history;
 mod impossible;
+mod kinds;
 mod progress;
 mod promotion;
 mod properties;
 mod refusals;
-mod rules;
 mod slow;
 mod worlds;
 
 use std::time::Duration;
 
 use quorate_checker::bounded::Bound;
+use quorate_checker::check::Check;
+use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::timed::{Timed, TimedEvent};
 use quorate_checker::variant::{Make, Modification, Variant};
-use quorate_checker::world::{AnyWorld, World};
+use quorate_checker::world::{AnyWorld, TransitionKind, World};
 use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_consensus::raft::{
     self, Flow, Log, MemberChange, NO_WINDOW, Operation, Raft, Reads, Role, Snapshots, Volatile,
@@ -38,35 +43,23 @@ use quorate_values::keyspace::Keyspace;
 use super::abstraction::{Voters, reads, refinement};
 use super::history::{OPERATOR, call_id};
 use super::leases::{self, HasTimers, LeaseHistory, Timeouts};
-use super::members::CHANGED;
 use super::properties::{
     A_LEADER_COMMITS, HasHistory, HasRaft, LINEARIZABLE, SECOND_MAJORITY, STORES, lacks_quorum,
     no_second_majority, stores, with_safety,
 };
 use super::script::Op::Put;
 use super::script::Script;
-use super::snapshots::INSTALLED;
-use super::transfer::TRANSFERRED;
 use super::{COMMITTED, NEW_CLIENT};
 pub(super) use bugs::bugs;
+pub use features::Feature;
+pub use grid::{DURING_CHANGE, REELECTED};
 use history::ServerHistory;
 use properties::HasServer;
 pub use worlds::large;
-pub(super) use worlds::worlds;
 
 const READ: &str = "a read returns";
-const RESTARTED: &str = "a member restarts";
 
-/// The features of `quorate serve` that only some worlds exercise. Each feature is paired with the
-/// `sometimes` property that shows it being exercised.
-pub const FEATURES: [(&str, &str); 6] = [
-    ("reads", READ),
-    ("leases", leases::READ_BY_LEASE),
-    ("snapshots", INSTALLED),
-    ("membership", CHANGED),
-    ("transfer", TRANSFERRED),
-    ("crashes", RESTARTED),
-];
+const CORRECT: Make<'static, Server> = &Variant::correct;
 
 /// The usual time within which a cluster must make progress once faults end. The limit is below the
 /// three seconds after which a member abandons a call, so abandoning does not count as progress.
@@ -76,6 +69,12 @@ const SOON: Duration = Duration::from_secs(2);
 type Member = Variant<Server>;
 type Model = World<Member, ServerHistory>;
 type TimedModel = World<Timed<Member, Timeouts>, LeaseHistory<Keyspace>>;
+
+pub(super) fn worlds() -> Vec<Check> {
+    let mut all = grid::worlds();
+    all.extend(worlds::worlds());
+    all
+}
 
 impl HasRaft for Member {
     type Application = Keyspace;
@@ -100,7 +99,7 @@ impl HasTimers for Member {
 
 /// The sizes and the bounds of a world.
 #[derive(Clone, Copy, Debug)]
-struct Scenario {
+struct Setup {
     members: usize,
     spares: usize,
     /// The smallest number of voters that the membership changes can lead to.
@@ -123,6 +122,7 @@ struct Scenario {
     lossy_links: &'static [(u64, u64)],
     snapshots: Snapshots,
     snapshot_bytes: usize,
+    kept_bytes_max: usize,
     batch_bytes_max: u32,
     messages_max: u32,
     window_bytes_max: u32,
@@ -135,19 +135,21 @@ struct Scenario {
     unserved: fn(&mut Raft<Keyspace>),
 }
 
-/// Three members, any of which may lead the only term.
-const THREE: Scenario = Scenario {
+/// Three members, of which n0 leads the only term. All timers that a setup can hold back fire only
+/// in recoveries.
+const QUIET: Setup = Setup {
     members: 3,
     spares: 0,
     voters_min: 3,
-    candidates: &[&[0, 1, 2]],
+    candidates: &[&[0]],
     rounds: 1,
     checks_quorum: false,
     gives_up: false,
-    repeats: true,
+    repeats: false,
     lossy_links: &[],
     snapshots: snapshots(2, 4),
     snapshot_bytes: 1_000,
+    kept_bytes_max: 100_000,
     batch_bytes_max: 1_000,
     messages_max: 2,
     window_bytes_max: NO_WINDOW,
@@ -157,6 +159,9 @@ const THREE: Scenario = Scenario {
     lease_drift_ms: None,
     unserved: |_| {},
 };
+
+/// Lossy links between n0 and n2: only forwarded calls and their answers get through.
+const APART: &[(u64, u64)] = &[(0, 2), (2, 0)];
 
 /// Settings that take a snapshot every `entries` entries, send the snapshot one piece (a value or a
 /// session) at a time, and keep the last `kept` entries that it covers in the log.
@@ -169,7 +174,7 @@ const fn snapshots(entries: u32, kept: u32) -> Snapshots {
     }
 }
 
-impl Scenario {
+impl Setup {
     fn nodes(self) -> NodeSet {
         NodeSet::first(self.members + self.spares)
     }
@@ -178,7 +183,6 @@ impl Scenario {
         let members = NodeSet::first(self.members);
         let Server {
             raft: mut served,
-            kept_bytes_max,
             timeouts,
             ..
         } = Server::new(me, members, 1, self.lease_drift_ms);
@@ -206,7 +210,7 @@ impl Scenario {
                 ..served
             },
             snapshot_bytes: self.snapshot_bytes,
-            kept_bytes_max,
+            kept_bytes_max: self.kept_bytes_max,
             timeouts,
         }
     }
@@ -221,13 +225,70 @@ impl Scenario {
 
     fn bounded(self, make: Make<'_, Server>) -> Vec<Member> {
         let member = |me| {
-            let bounds = Bounds { me, scenario: self };
-            make(self.server(me)).within(bounds).bounded("TODO", bounds)
+            let bounds = Bounds { me, setup: self };
+            let member = make(self.server(me)).within(bounds);
+            member.bounded(&self.describe_rounds(), bounds)
         };
         self.nodes().iter().map(member).collect()
     }
 
-    /// A world with every property, and without clients.
+    /// True if the node's election timer may begin a term after the first.
+    fn campaigns_again(self, node: NodeId) -> bool {
+        self.candidates
+            .iter()
+            .skip(1)
+            .any(|it| it.contains(&node.0))
+    }
+
+    /// True if the timer fires only in recoveries. With leases, [`Bounds`] limits the heartbeats.
+    fn holds_back(self, timer: Timer) -> bool {
+        match timer {
+            Timer::Raft(raft::Timer::Heartbeat) => !self.repeats && self.lease_drift_ms.is_none(),
+            Timer::Resend(_) => !self.repeats,
+            Timer::Raft(raft::Timer::Quorum) => !self.checks_quorum,
+            Timer::GiveUp(_) | Timer::Poll => !self.gives_up,
+            Timer::Raft(_) | Timer::Write => false,
+        }
+    }
+
+    fn describe_rounds(self) -> String {
+        let limit = format!("from round {} of its heartbeats on, a leader", self.rounds);
+        match self.lease_drift_ms {
+            None => format!("{limit} drops forwarded reads"),
+            Some(_) => format!(
+                "{limit} drops forwarded reads while it has no lease, and its heartbeat timer \
+                 stands still, as it does in every term after the first"
+            ),
+        }
+    }
+
+    /// Holds back the timers that fire only in recoveries, and describes the lossy links.
+    fn withholding<M: HasServer, G: Ghost<M>>(self, mut world: World<M, G>) -> World<M, G> {
+        let timers = [
+            (Timer::Raft(raft::Timer::Heartbeat), "heartbeats"),
+            (Timer::Resend(0), "retries of calls"),
+            (Timer::Raft(raft::Timer::Quorum), "quorum checks"),
+            (Timer::Poll, "timeouts of calls and polls"),
+        ];
+        let held = timers.into_iter().filter(|(it, _)| self.holds_back(*it));
+        let held: Vec<&str> = held.map(|(_, words)| words).collect();
+        if !held.is_empty() {
+            world = world.fires_only_in_recovery(&held.join(", "), move |timer| {
+                M::server_timer(timer).is_some_and(|it| self.holds_back(it))
+            });
+        }
+        if self.lossy_links.is_empty() {
+            return world;
+        }
+        let link = |(from, to): &(u64, u64)| format!("from n{from} to n{to}");
+        let links: Vec<String> = self.lossy_links.iter().map(link).collect();
+        let links = links.join(" or ");
+        world.bounded_by(&format!(
+            "only forwarded calls and their answers get {links}"
+        ))
+    }
+
+    /// A world with the properties that all served worlds have, and without clients.
     fn world(self, name: &str, make: Make<'_, Server>) -> Model {
         let world = World::new(name, self.bounded(make), ServerHistory::default())
             .refines(refinement::<Server>(Voters::Changing))
@@ -242,30 +303,27 @@ impl Scenario {
     }
 
     /// A world without clients whose nodes have the clocks that leases rely on. See [`leases`].
-    fn timed_world(self, name: &str, make: Make<'_, Server>) -> TimedModel {
-        let scenario = Self {
+    fn timed_world(self, name: &str) -> TimedModel {
+        let setup = Self {
             lease_drift_ms: Some(leases::TICK_MS),
             ..self
         };
         let with_clocks = |members: Vec<Member>| {
             let timed = |machine: Member| {
-                // A node that hears nothing from the first leader makes no lease promise.
-                let campaigns = !self.lossy_links.contains(&(0, machine.machine().raft.me.0));
+                let campaigns = self.campaigns_again(machine.machine().raft.me);
                 let timing = Timeouts { campaigns };
                 Timed { machine, timing }
             };
             members.into_iter().map(timed).collect()
         };
         let history = LeaseHistory::new(leases::DRIFT);
-        let world = World::new(name, with_clocks(scenario.bounded(make)), history)
+        let world = World::new(name, with_clocks(setup.bounded(CORRECT)), history)
             .refines(refinement::<Server>(Voters::Changing))
-            .recovery_machines(with_clocks(scenario.unbounded(make)))
+            .recovery_machines(with_clocks(setup.unbounded(CORRECT)))
             .always(observed(LINEARIZABLE), |seen| {
                 seen.ghost.clients.calls.linearizable
-            })
-            .sometimes(observed(leases::READ_BY_LEASE), |seen| seen.ghost.has_read)
-            .sometimes(observed(READ), |seen| seen.ghost.clients.calls.has_read());
-        scenario.with_properties(
+            });
+        setup.with_properties(
             leases::with_leases(world),
             |event| matches!(event, TimedEvent::Event(event) if is_new_reply(event)),
         )
@@ -283,7 +341,7 @@ impl Scenario {
         let all = self.nodes();
         let server = self.server(NodeId(0));
         let first = NodeSet::first(self.members);
-        with_safety(world, first)
+        with_safety(self.withholding(world), first)
             .always(STORES, move |snapshot| stores(snapshot, self.clients_max))
             .always(of_nodes(SECOND_MAJORITY), no_second_majority)
             .always(properties::SNAPSHOTS, move |snapshot| {
@@ -292,9 +350,6 @@ impl Scenario {
             .always(of_nodes(properties::BOUNDED), move |nodes| {
                 let mut running = nodes.iter().filter_map(|node| node.up());
                 running.all(|state| properties::is_bounded(&server, state))
-            })
-            .always(of_nodes(properties::TIMERS), |nodes| {
-                nodes.iter().all(|node| properties::timers_fit(node))
             })
             .sometimes(observed(COMMITTED), |seen| {
                 !seen.ghost.as_ref().committed.is_empty()
@@ -311,7 +366,7 @@ impl Scenario {
                         .despite(1, all);
                     // With only two voters, the node that stays down in the recovery may leave no
                     // quorum to serve a call.
-                    if 3 <= self.voters_min {
+                    if self.voters_min >= 3 {
                         recovery.then_serves(
                             all,
                             calls(NEW_CLIENT, &[Put("Z")]).remove(0),
@@ -332,34 +387,9 @@ pub fn timed_server(world: &AnyWorld) -> Option<&Server> {
     Some(timed.machine.machine())
 }
 
-/// Adds the `sometimes` properties named in `shown`. They show that the world exercises the
-/// corresponding [`FEATURES`].
-fn showing<M: HasServer, G: HasHistory<M>>(mut world: World<M, G>, shown: &[&str]) -> World<M, G> {
-    if shown.contains(&INSTALLED) {
-        world = world.sometimes(observed(INSTALLED), |seen| {
-            seen.ghost.as_ref().has_installed
-        });
-    }
-    if shown.contains(&CHANGED) {
-        world = world.sometimes(observed(CHANGED), |seen| {
-            seen.ghost.as_ref().memberships().next().is_some()
-        });
-    }
-    if shown.contains(&TRANSFERRED) {
-        world = world.sometimes(observed(TRANSFERRED), |seen| {
-            seen.ghost.as_ref().has_transferred
-        });
-    }
-    if shown.contains(&RESTARTED) {
-        let nodes = world.len();
-        let budget = world.fault_budget().crashes;
-        world = world.sometimes(RESTARTED, move |state| {
-            // The adversary counts the crashes that are left, so a lower count means that a node
-            // has crashed.
-            state.adversary.crashes < budget && state.running().count() == nodes
-        });
-    }
-    world
+/// Declares the kinds of steps that never change anything in a world.
+fn without<M: Machine, G: Ghost<M>>(kinds: &[TransitionKind], world: World<M, G>) -> World<M, G> {
+    kinds.iter().copied().fold(world, World::never)
 }
 
 /// Adds the `sometimes` property that a read returns, which shows that the world exercises reads.
@@ -418,49 +448,64 @@ fn transfer(to: u64) -> Call {
     }
 }
 
-/// Applies the bounds of a `Scenario` to one node: holds back its timers, and loses messages to it.
+/// Applies the bounds of a `Setup` to one node: limits its elections and rounds, and loses
+/// messages to it.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     me: NodeId,
-    scenario: Scenario,
+    setup: Setup,
 }
 
 impl Bounds {
     fn has_used_its_rounds(&self, state: &State<Server>) -> bool {
         let role = &state.volatile.raft.role;
-        matches!(role, Role::Leader(leader) if self.scenario.rounds <= leader.round)
+        matches!(role, Role::Leader(leader) if self.setup.rounds <= leader.round)
     }
 }
 
 impl Bound<Server> for Bounds {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        let candidates = self.setup.candidates;
+        let clause = |(term, nodes): (u64, &&[u64])| {
+            let nodes: NodeSet = nodes.iter().copied().map(NodeId).collect();
+            format!("term {term} only at {nodes}")
+        };
+        if candidates
+            .iter()
+            .all(|it| it.len() == self.setup.nodes().len())
+        {
+            return format!("no election timer begins a term after {}", candidates.len());
+        }
+        let clauses: Vec<String> = (1..).zip(candidates).map(clause).collect();
+        format!(
+            "an election timer begins {}, and no later term",
+            clauses.join(", ")
+        )
     }
 
     fn is_beyond(&self, state: &State<Server>, timer: &Timer) -> bool {
-        let scenario = &self.scenario;
+        let setup = &self.setup;
         match timer {
             Timer::Raft(raft::Timer::Election | raft::Timer::LongElection(_)) => {
                 let term = usize::try_from(state.durable.term.0).unwrap_or(usize::MAX);
-                let next = scenario.candidates.get(term);
+                let next = setup.candidates.get(term);
                 // The election timer also ends a follower's promise not to vote, on which leases
                 // rely. Ending that promise does not begin a term.
                 let only_ends_promise = state.volatile.raft.promised && term == 0;
                 !only_ends_promise && next.is_none_or(|nodes| !nodes.contains(&self.me.0))
             }
             // With leases, each heartbeat begins a round.
-            Timer::Raft(raft::Timer::Heartbeat) if scenario.lease_drift_ms.is_some() => {
+            Timer::Raft(raft::Timer::Heartbeat) if setup.lease_drift_ms.is_some() => {
                 1 < state.durable.term.0 || self.has_used_its_rounds(state)
             }
-            Timer::Raft(raft::Timer::Quorum) => !scenario.checks_quorum,
-            Timer::GiveUp(_) | Timer::Poll => !scenario.gives_up,
-            Timer::Raft(raft::Timer::Heartbeat) | Timer::Resend(_) => !scenario.repeats,
-            Timer::Raft(raft::Timer::Transfer | raft::Timer::Lease(_)) | Timer::Write => false,
+            Timer::Raft(_) | Timer::Resend(_) | Timer::GiveUp(_) | Timer::Poll | Timer::Write => {
+                false
+            }
         }
     }
 
     fn is_lost(&self, from: NodeId, message: &Message) -> bool {
-        self.scenario.lossy_links.contains(&(from.0, self.me.0))
+        self.setup.lossy_links.contains(&(from.0, self.me.0))
             && !matches!(message, Message::Forward(_) | Message::Answer(..))
     }
 }
@@ -486,6 +531,8 @@ impl Modification<Server> for Bounds {
         else {
             return Some(input);
         };
-        (!self.has_used_its_rounds(state)).then_some(input)
+        let role = &state.volatile.raft.role;
+        let needs_no_round = matches!(role, Role::Leader(leader) if leader.lease.held.is_some());
+        (needs_no_round || !self.has_used_its_rounds(state)).then_some(input)
     }
 }

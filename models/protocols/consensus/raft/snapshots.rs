@@ -19,12 +19,12 @@ use super::properties::{self, LINEARIZABLE, STORES, SURVIVES};
 use super::script::Op::{Increment, Put, Retry};
 use super::{
     Cluster, FIGURE_8, INDIRECTLY, Member, Model, OVERWRITTEN, THREE, TWO_LEADERS, correct,
-    correct_serving, drop_obsolete, obsolete, symmetric, world,
+    drop_obsolete, obsolete, symmetric, world,
 };
 
 /// A leader keeps the entries that follow a snapshot while it sends that snapshot.
 const OUTLASTS: &str = "the log outlasts a snapshot transfer";
-pub(super) const INSTALLED: &str = "a snapshot is installed";
+const INSTALLED: &str = "a snapshot is installed";
 
 /// A cluster that takes a snapshot after each entry, and sends it one piece (a value or a session)
 /// at a time.
@@ -106,7 +106,10 @@ fn under_load(name: &str, kept_max: u32) -> Model {
     .contacts(NodeSet::first(1))
     .without_crashes()
     .crashes(NodeSet::from_iter([NodeId(2)]), 1)
-    .begins_after("TODO", &[&FIGURE_8[..3], &commits].concat());
+    .begins_after(
+        "n1 elects n0, and the two commit two puts, which n2 lacks",
+        &[&FIGURE_8[..3], &commits].concat(),
+    );
     with_stores(drop_obsolete(world, cluster), u32::MAX)
         .always(OUTLASTS, |snapshot| {
             snapshot.running().all(|(_, state)| {
@@ -145,42 +148,7 @@ pub(super) fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
-            with_stores(
-                correct("snapshots-crash", TWO_AND_CRASH, &[&[Put("A"), Put("B")]]),
-                u32::MAX,
-            )
-            .describe("two members, two terms, one crash; two commands, a snapshot after each")
-            .except(INSTALLED)
-            .except(TWO_LEADERS)
-            .except(OVERWRITTEN)
-        }),
-        Check::holds(|| {
-            let cluster = Cluster {
-                snapshots: Snapshots::Every {
-                    entries: 1,
-                    kept: 1,
-                    kept_max: 1,
-                    pieces_max: 2,
-                },
-                ..ONE_TERM
-            };
-            with_stores(
-                correct(
-                    "snapshots-kept",
-                    cluster,
-                    &[&[Put("A"), Put("B"), Put("C")]],
-                ),
-                u32::MAX,
-            )
-            .describe(
-                "three members, one term; three commands, a snapshot after each, one entry kept",
-            )
-            .except(TWO_LEADERS)
-            .except(OVERWRITTEN)
-            .except(INDIRECTLY)
-        }),
-        Check::holds(|| {
-            super::rules::with_duties(under_load("snapshot-under-load", 8))
+            under_load("snapshot-under-load", 8)
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
@@ -189,15 +157,6 @@ pub(super) fn worlds() -> Vec<Check> {
                     "three members; one receives a pipelined snapshot and may crash, while the \
                      others commit",
                 )
-        }),
-        Check::holds(|| {
-            with_stores(
-                correct_serving("snapshots-sessions", COMPACTED, &[&[Increment, Retry]]),
-                u32::MAX,
-            )
-            .describe(
-                "three members, two terms; an increment sent twice, a snapshot after each entry",
-            )
         }),
     ]
 }

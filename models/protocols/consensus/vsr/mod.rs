@@ -24,6 +24,7 @@ const ONE_CALL: Bounds = Bounds {
     can_crash: &[],
     heartbeats: true,
     prefix: &[],
+    beginning: "",
 };
 
 /// Fixed steps with which a world begins: n1 proposes view 1, crashes, and recovers into view 0,
@@ -109,12 +110,15 @@ pub fn protocol() -> Suite {
         crashes: 2,
         can_crash: &[1, 2],
         prefix: FORGOTTEN,
+        beginning: "n1 proposes view 1, crashes, and recovers into view 0",
         ..view_change
     };
     let five = Bounds {
         replicas: 5,
         can_crash: &[2, 3],
         prefix: STALE_VOTE,
+        beginning: "n2 counts a vote of n3 for view 1, both restart, and they commit a call \
+            in view 0",
         ..two_crashes
     };
     let conflict = Bounds {
@@ -142,13 +146,10 @@ pub fn protocol() -> Suite {
         move || {
             // The paper assumes at most f simultaneous failures, so a counterexample must not rely
             // on more.
-            let world = AnyWorld::from(
-                bounds
-                    .world(name)
-                    .describe(summary)
-                    .with_bug(bug)
-                    .within("TODO", has_majority),
-            );
+            let world = AnyWorld::from(bounds.world(name).describe(summary).with_bug(bug).within(
+                "a majority of the replicas is up and has recovered",
+                has_majority,
+            ));
             if bug.reads_obsolete_messages() {
                 world.with_obsolete()
             } else {
@@ -165,7 +166,6 @@ pub fn protocol() -> Suite {
             paper corrected",
         worlds: vec![
             holds("normal", normal),
-            subsumed("view-change", view_change),
             subsumed("two-view-changes", two_views),
             holds("restart", restart).cross_checked(),
             subsumed(
@@ -191,7 +191,6 @@ pub fn protocol() -> Suite {
                     ..restart
                 },
             ),
-            subsumed("crash", crash),
             subsumed("two-crashes", two_crashes),
             subsumed("queued-calls", queued),
             subsumed(

@@ -46,6 +46,8 @@ pub struct Bounds {
     pub heartbeats: bool,
     /// The fixed steps after which the world begins.
     pub prefix: &'static [PrefixStep<Message, Timer>],
+    /// A description of those steps, for the verdict.
+    pub beginning: &'static str,
 }
 
 impl Bounds {
@@ -91,11 +93,15 @@ impl Bounds {
                 world = world.never(kind!(deliver Message::Request, Request));
             }
         }
+        let mut timers = format!("no replica times out in view {}", self.last_view);
+        if !self.heartbeats {
+            timers += ", and none sends heartbeats or resends a message";
+        }
         world
             .describe(&self.summary(can_crash))
-            .begins_after("TODO", self.prefix)
+            .begins_after(self.beginning, self.prefix)
             .crashes(can_crash, self.crashes)
-            .timers_fire_if("TODO", move |state, timer| match timer {
+            .timers_fire_if(&timers, move |state, timer| match timer {
                 Timer::Resend => self.heartbeats,
                 Timer::Timeout => state.volatile.view < self.last_view,
             })

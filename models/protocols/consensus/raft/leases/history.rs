@@ -5,7 +5,7 @@ use std::fmt;
 
 use quorate_checker::ghost::Ghost;
 use quorate_checker::timed::{Timed, TimedEvent};
-use quorate_consensus::raft::{Application, Call, Event, KeyValues, Timer};
+use quorate_consensus::raft::{Application, Call, Event, KeyValues, Reply, Timer};
 use quorate_machine::{CallId, Machine, NodeId};
 
 use super::super::history::{ClientHistory, History, KeyValueStore};
@@ -135,7 +135,10 @@ impl<A: Application> LeaseHistory<A> {
         }
     }
 
-    fn on_raft_event(&mut self, node: NodeId, event: &Event<A>) {
+    fn on_raft_event(&mut self, node: NodeId, event: &Event<A>)
+    where
+        A: KeyValueStore,
+    {
         match event {
             Event::Leased { .. } => {
                 self.was_leased |= node == LEADER;
@@ -150,7 +153,9 @@ impl<A: Application> LeaseHistory<A> {
                 violated.note(is_against, LEASE_EXCLUSIVE);
                 self.has_successor |= self.was_leased && !is_against;
             }
-            Event::Replied { .. } => self.has_read |= self.holders.contains(&node),
+            Event::Replied { reply, .. } => {
+                self.has_read |= matches!(reply, Reply::Value(_)) && self.holders.contains(&node);
+            }
             Event::Proposed { .. }
             | Event::Decided { .. }
             | Event::Committed { .. }
@@ -205,5 +210,10 @@ where
     fn on_crash(&mut self, node: NodeId) {
         self.holders.remove(&node);
         self.ticks.remove(&node);
+        // The lease timers end with the leader, and no clock is measured against them any more.
+        if node == LEADER {
+            self.counting.clear();
+            self.ticks.clear();
+        }
     }
 }

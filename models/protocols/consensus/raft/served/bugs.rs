@@ -4,26 +4,23 @@
 //! Their names begin with `server-`, since they need a whole [`Server`] and not Raft alone.
 
 use quorate_checker::check::Check;
-use quorate_checker::variant::{Make, Modification};
+use quorate_checker::variant::Modification;
 use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_consensus::raft::{self, Leadership, MemberChange, Reply, Role};
 use quorate_machine::{Input, Map, NodeSet, Outbox, Output, State};
 
 use super::super::properties::A_LEADER_COMMITS;
-use super::super::rules::DUE;
-use super::Model;
 use super::cuts::{FREED, SERVES, STAYS_ALIVE};
 use super::history::ANSWERS;
 use super::impossible::IGNORED;
 use super::progress::{CATCHES_UP, PROMPT, STAYS, STEPS_DOWN};
 use super::promotion::{FALLS_BEHIND, KEEPS_PACE};
-use super::properties::{BOUNDED, MESSAGES, ONE_ENTRY, SNAPSHOTS, TIMERS};
+use super::properties::{BOUNDED, MESSAGES, ONE_ENTRY, SNAPSHOTS};
 use super::refusals::REFUSALS;
 use super::slow::{GROWS, WINDOW};
 use super::worlds::{
-    backing_off, by_size, by_window, cut_while_writing, dead_voter, growing_one_by_one, inheriting,
-    lagging, lagging_with_window, promoting, promoting_under_writes, quorum_checks, shrinking,
-    without_quorum_checks,
+    Builder, backing_off, by_size, by_window, cut_while_writing, dead_voter, growing, lagging,
+    lagging_with_window, promoting, promoting_under_writes, quorum_checks, without_quorum_checks,
 };
 use crate::prelude::{name_of, with};
 
@@ -32,17 +29,17 @@ enum Bug {
     AnswersChangeAtOnce,
     SnapshotWithoutMembers,
     IgnoresSnapshotBytes,
+    NeverBoundsLog,
     IgnoresBatchBytes,
-    KeepsHeartbeatTimer,
     RemovesLastVoter,
     TrustsStrangers,
     NeverStepsDown,
+    EndlessGrace,
     HearsNobody,
     TransfersByHeartbeat,
     OneChunkPerHeartbeat,
     IgnoresTermOfPreVote,
     LearnerNeverCampaigns,
-    NoPipelining,
     ForgetsForwardedCalls,
     ChangesWithoutPoll,
     CountsEarlierAnswers,
@@ -50,6 +47,7 @@ enum Bug {
     DeafLeaderStays,
     KeepsUnansweredCalls,
     IgnoresWindow,
+    RecordsNoBytes,
     IgnoresWindowOfChunks,
     NeverResendsChunks,
     FixedElectionTimeout,
@@ -58,12 +56,7 @@ enum Bug {
 }
 
 /// A check that `bug` violates `property` in `world`.
-fn seeded(
-    bug: Bug,
-    world: fn(&str, Make<'_, Server>) -> Model,
-    property: &'static str,
-    description: &'static str,
-) -> Check {
+fn seeded(bug: Bug, world: Builder, property: &'static str, description: &'static str) -> Check {
     Check::violates(property, move || {
         world(&format!("server-{}", name_of(bug)), &with(bug)).describe(description)
     })
@@ -74,13 +67,13 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
     vec![
         seeded(
             Bug::AnswersChangeAtOnce,
-            shrinking,
+            growing,
             ANSWERS,
             "a leader answers a change of the members before the change is committed",
         ),
         seeded(
             Bug::SnapshotWithoutMembers,
-            growing_one_by_one,
+            growing,
             SNAPSHOTS,
             "a node installs a snapshot, and keeps the members that it had before",
         ),
@@ -91,26 +84,26 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
             "snapshots are due by the number of entries only, however large the entries are",
         ),
         seeded(
+            Bug::NeverBoundsLog,
+            by_size,
+            BOUNDED,
+            "the entries that the log keeps from before its snapshot are limited by number only",
+        ),
+        seeded(
             Bug::IgnoresBatchBytes,
             by_size,
             MESSAGES,
             "a message is limited by its number of entries or pieces only",
         ),
         seeded(
-            Bug::KeepsHeartbeatTimer,
-            quorum_checks,
-            TIMERS,
-            "a leader that steps down does not cancel its heartbeats",
-        ),
-        seeded(
             Bug::RemovesLastVoter,
-            shrinking,
+            growing,
             REFUSALS,
             "the last voter can be removed, after which nobody can ever lead",
         ),
         seeded(
             Bug::TrustsStrangers,
-            growing_one_by_one,
+            growing,
             IGNORED,
             "a member follows a leader that is neither a member nor a spare",
         ),
@@ -121,6 +114,12 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
             "every quorum check passes",
         ),
         seeded(
+            Bug::EndlessGrace,
+            backing_off,
+            STEPS_DOWN,
+            "a leader that was elected with a longer timeout may fail any number of quorum checks",
+        ),
+        seeded(
             Bug::HearsNobody,
             quorum_checks,
             STAYS,
@@ -128,7 +127,7 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
         ),
         seeded(
             Bug::TransfersByHeartbeat,
-            growing_one_by_one,
+            growing,
             PROMPT,
             "a leader asks the transferee to campaign only with its next heartbeat",
         ),
@@ -153,14 +152,8 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
              neither votes nor campaigns",
         ),
         seeded(
-            Bug::NoPipelining,
-            by_size,
-            DUE,
-            "a leader waits for each answer before it sends more",
-        ),
-        seeded(
             Bug::ForgetsForwardedCalls,
-            inheriting,
+            cut_while_writing,
             ONE_ENTRY,
             "a leader appends a forwarded command each time that it arrives",
         ),
@@ -199,6 +192,12 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
             by_window,
             WINDOW,
             "the entries in flight are limited by the number of their messages only",
+        ),
+        seeded(
+            Bug::RecordsNoBytes,
+            by_window,
+            WINDOW,
+            "a leader records each message in flight as empty, so its window never fills",
         ),
         seeded(
             Bug::IgnoresWindowOfChunks,
@@ -262,6 +261,7 @@ impl Bug {
         let mut server = correct.clone();
         match (self, input) {
             (Self::IgnoresSnapshotBytes, _) => server.snapshot_bytes = usize::MAX,
+            (Self::NeverBoundsLog, _) => server.kept_bytes_max = usize::MAX,
             (Self::IgnoresBatchBytes, _) => server.raft.batch_bytes_max = u32::MAX,
             (Self::IgnoresWindow, _)
             | (
@@ -274,7 +274,7 @@ impl Bug {
             (Self::NeverResendsChunks, _) => server.raft.timeouts.snapshot_resend_ms = u32::MAX,
             (Self::FixedElectionTimeout, _) => server.raft.election_doublings_max = 0,
             (Self::TrustsStrangers, _) => server.raft.spares = NodeSet::first(64),
-            (Self::OneChunkPerHeartbeat | Self::NoPipelining, _) => {
+            (Self::OneChunkPerHeartbeat, _) => {
                 server.raft.flow = raft::Flow::StopAndWait;
             }
             (
@@ -361,6 +361,11 @@ impl Modification<Server> for Bug {
                 change_presuming(correct, state, input, presumed_alive, out);
                 return None;
             }
+            (
+                Self::EndlessGrace,
+                Input::Timer(Timer::Raft(raft::Timer::Quorum)),
+                Role::Leader(leader),
+            ) if leader.grace_checks > 0 => leader.grace_checks += 1,
             (Self::HearsNobody, _, Role::Leader(leader)) => leader.heard = NodeSet::EMPTY,
             (Self::LearnerNeverCampaigns, Input::Message { message, .. }, _) => {
                 let is_behind = matches!(message, Message::RequestPreVote { last, .. }
@@ -399,15 +404,27 @@ impl Modification<Server> for Bug {
         if *self == Self::SnapshotWithoutMembers && outputs.iter().any(is_installed) {
             state.volatile.raft.members = before.volatile.raft.members;
         }
-        let heartbeat = Timer::Raft(raft::Timer::Heartbeat);
-        let is_heartbeat = outputs.contains(&Output::SetTimer(heartbeat));
-        outputs.retain(|output| match (self, output) {
-            (Self::KeepsHeartbeatTimer, Output::CancelTimer(timer)) => *timer != heartbeat,
-            (Self::TransfersByHeartbeat, Output::Send { message, .. }) => {
-                is_heartbeat || !matches!(message, Message::TimeoutNow { .. })
-            }
-            _ => true,
-        });
+        if *self == Self::RecordsNoBytes
+            && let Role::Leader(leader) = &mut state.volatile.raft.role
+        {
+            leader.change_progress(|progress| {
+                for message in &mut progress.in_flight {
+                    message.bytes = 0;
+                }
+            });
+        }
+        let heartbeat = Output::SetTimer(Timer::Raft(raft::Timer::Heartbeat));
+        if *self == Self::TransfersByHeartbeat && !outputs.contains(&heartbeat) {
+            outputs.retain(|output| {
+                !matches!(
+                    output,
+                    Output::Send {
+                        message: Message::TimeoutNow { .. },
+                        ..
+                    }
+                )
+            });
+        }
         outputs
     }
 }

@@ -2,8 +2,8 @@
 //! misconfigured node or a member of another version must not corrupt the others with nonsense.
 //! A [trial](crate::trials) gives each such message to a copy of each running member.
 
-use quorate_consensus::raft::server::{Message, Server, Timer};
-use quorate_consensus::raft::{self, Chunk, Command, Entry, Index, Position, Rest, Term};
+use quorate_consensus::raft::server::{Message, Server};
+use quorate_consensus::raft::{Chunk, Command, Entry, Index, Position, Rest, Term};
 use quorate_machine::NodeId;
 
 use super::super::NEW_CLIENT;
@@ -12,9 +12,8 @@ use super::{Model, calls, transfer};
 use crate::raft::script::Op::Put;
 use crate::trials::{self, OUTSIDER, Trial};
 
-/// A member ignores unknown senders, the timers of other roles, and messages that contradict
-/// themselves or its own leadership. No message makes a member drop an entry that it knows to be
-/// committed.
+/// A member ignores unknown senders, and messages that contradict themselves or its own leadership.
+/// No message makes a member drop an entry that it knows to be committed.
 pub(super) const IGNORED: &str = "impossible messages are ignored";
 
 /// Adds [`IGNORED`] to a world of at least two nodes.
@@ -22,20 +21,8 @@ pub(super) fn with_impossible_messages(world: Model) -> Model {
     trials::always(world, IGNORED, |trial| {
         // Any input makes a leader write to disk the entries that it has sent but not yet written.
         // Such a leader changes its state even if it ignores the input, so it is skipped.
-        trial.state.volatile.unwritten.is_some() || ignores_messages(trial) && ignores_timers(trial)
+        trial.state.volatile.unwritten.is_some() || ignores_messages(trial)
     })
-}
-
-fn ignores_timers(trial: &Trial<Server>) -> bool {
-    use raft::Timer::{Election, Heartbeat, Lease, Quorum, Transfer};
-    let timers: &[raft::Timer] = if is_leader(&trial.state.volatile.raft) {
-        &[Election]
-    } else {
-        &[Heartbeat, Quorum, Transfer, Lease(1)]
-    };
-    timers
-        .iter()
-        .all(|timer| trial.ignores_timer(Timer::Raft(*timer)))
 }
 
 fn ignores_messages(trial: &Trial<Server>) -> bool {

@@ -16,7 +16,7 @@ use super::properties::is_at_rest;
 use super::{Member, Model};
 
 /// If a majority of the members stay down, no member remains the leader for longer than two quorum
-/// checks.
+/// checks. Each doubling of the timeout of its election lengthens that time.
 pub(super) const STEPS_DOWN: &str = "a leader without a quorum steps down";
 /// Once faults end, some leader stays in office through two quorum checks, even if one member stays
 /// down.
@@ -30,31 +30,37 @@ pub(super) const CATCHES_UP: &str = "followers catch up within a few heartbeats"
 
 type State<'a> = Snapshot<'a, Member, ServerHistory>;
 
-/// Adds [`STEPS_DOWN`] and [`STAYS`] to a world of three members with leases.
-///
-/// `STAYS` must know how long a leader has led, but a property cannot read the time. With leases
-/// each heartbeat begins a round, so the round number serves as a clock: 25 heartbeats take at
-/// least 750 ms.
-pub(super) fn with_quorum_checks(world: Model) -> Model {
-    let all = NodeSet::first(3);
-    let has_stepped_down = |state: &State<'_>| {
-        2 <= state.running().count()
+/// Adds [`STEPS_DOWN`], which must happen within this number of quorum checks.
+pub(super) fn with_stepping_down(world: Model, checks: u32) -> Model {
+    let all = NodeSet::first(world.len());
+    let has_stepped_down = move |state: &State<'_>| {
+        state.running().count() >= all.majority()
             || !running(state).any(|Running { volatile, .. }| is_leader(volatile))
     };
+    let within = checks * Duration::from_millis(325);
+    world.recovers_with(STEPS_DOWN, within, has_stepped_down, |it| {
+        let too_many = all.len() - all.majority() + 1;
+        it.without_history()
+            .without_messages()
+            .despite(too_many, all)
+    })
+}
+
+/// Adds [`STAYS`] to a world of three members with leases.
+///
+/// The property must know how long a leader has led, but cannot read the time. With leases each
+/// heartbeat begins a round, so the round number serves as a clock: 25 heartbeats take at least
+/// 750 ms.
+pub(super) fn with_staying(world: Model) -> Model {
     let has_stayed = |state: &State<'_>| {
         running(state)
-            .any(|it| matches!(&it.volatile.role, Role::Leader(leader) if 25 <= leader.round))
+            .any(|it| matches!(&it.volatile.role, Role::Leader(leader) if leader.round >= 25))
     };
-    world
-        .recovers_with(
-            STEPS_DOWN,
-            Duration::from_millis(650),
-            has_stepped_down,
-            |it| it.without_history().without_messages().despite(2, all),
-        )
-        .recovers_with(STAYS, Duration::from_secs(2), has_stayed, |it| {
-            it.without_history().without_messages().despite(1, all)
-        })
+    world.recovers_with(STAYS, Duration::from_secs(2), has_stayed, |it| {
+        it.without_history()
+            .without_messages()
+            .despite(1, NodeSet::first(3))
+    })
 }
 
 /// Adds [`PROMPT`]. Its time limit of one millisecond lets only one timer fire: the one after which

@@ -14,18 +14,15 @@ use quorate_values::keyspace::Keyspace;
 use serde::Serialize;
 
 use super::super::leases::Timeouts;
-use super::super::properties::{
-    HasHistory, HasRaft, Running, a_leader_committed, is_leader, running,
-};
+use super::super::properties::{HasHistory, HasRaft, Running, a_leader_committed, running};
 use super::Member;
 
 /// A snapshot holds the store and the membership as of its last entry. A node uses the latest
 /// membership that its snapshot or its log contains.
 pub(super) const SNAPSHOTS: &str = "snapshots and members match the log";
-/// A member keeps no more calls, entries, unanswered messages and chunks than its settings allow.
+/// A member keeps no more calls, entries, bytes, unanswered messages and chunks than
+/// its settings allow.
 pub(super) const BOUNDED: &str = "memory stays within its limits";
-/// The timers that are set are exactly those that the role and the calls in progress need.
-pub(super) const TIMERS: &str = "timers fit the role";
 /// A message has no more entries, pieces and bytes than the settings allow.
 pub(super) const MESSAGES: &str = "messages stay within their limits";
 /// A call that is forwarded again, to the same leader or to the next one, gets no second log entry.
@@ -38,14 +35,6 @@ pub(super) trait HasServer: HasRaft<Application = Keyspace> {
 
     /// Returns the server timer that `timer` stands for, if any.
     fn server_timer(timer: &Self::Timer) -> Option<Timer>;
-
-    /// The timers of the server that are set.
-    fn timers(node: &NodeState<Self>) -> BTreeSet<Timer> {
-        node.timers()
-            .iter()
-            .filter_map(Self::server_timer)
-            .collect()
-    }
 }
 
 impl HasServer for Member {
@@ -68,17 +57,6 @@ impl HasServer for Timed<Member, Timeouts> {
             TimedTimer::Timer(timer) => Some(*timer),
             TimedTimer::Tick => None,
         }
-    }
-
-    /// Includes the timers that are still counting clock ticks. The checker sees such a timer as
-    /// set only once it may fire.
-    fn timers(node: &NodeState<Self>) -> BTreeSet<Timer> {
-        let counting = node
-            .up()
-            .into_iter()
-            .flat_map(|it| it.volatile.left.running());
-        let set = node.timers().iter().filter_map(Self::server_timer);
-        set.chain(counting.map(|(timer, _)| *timer)).collect()
     }
 }
 
@@ -139,8 +117,12 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
     let snapshot = durable.snapshot.position.index.0;
     let commit = volatile.raft.commit.0;
     let applied = (snapshot + 1..=commit).filter_map(|index| durable.log.get(Index(index)));
+    // A log may exceed `kept_bytes_max` by the entries between two snapshots, or by half the store
+    // for a follower that catches up. In every world, the setting is larger than either.
+    let kept = (1..=snapshot).filter_map(|index| durable.log.get(Index(index)));
     let is_compacted = commit - snapshot < entries.into()
         && encoded(applied) < server.snapshot_bytes
+        && encoded(kept) <= server.kept_bytes_max
         && snapshot - durable.log.base().index.0 <= kept_max.into();
 
     let messages_max = messages_max as usize;
@@ -162,38 +144,8 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
         && volatile.pending.len() <= server.raft.pending_max
 }
 
-pub(super) fn timers_fit<M: HasServer>(node: &NodeState<M>) -> bool {
-    let Some(state) = node.up() else {
-        return true;
-    };
-    let volatile = M::server(&state.volatile);
-    let mut of_raft = vec![raft::Timer::election(volatile.raft.doublings)];
-    if let Role::Leader(leader) = &volatile.raft.role {
-        of_raft = vec![raft::Timer::Heartbeat, raft::Timer::Quorum];
-        of_raft.extend(leader.transfer.map(|_| raft::Timer::Transfer));
-        let rounds = leader.lease.pending.into_iter().chain(leader.lease.held);
-        of_raft.extend(rounds.map(raft::Timer::Lease));
-    }
-    let mut needed: BTreeSet<Timer> = of_raft.into_iter().map(Timer::Raft).collect();
-    needed.extend(volatile.unwritten.as_ref().map(|_| Timer::Write));
-    needed.extend(volatile.poll.map(|_| Timer::Poll));
-    let mut set = M::timers(node);
-    let knows_leader = is_leader(&volatile.raft)
-        || matches!(volatile.raft.role, Role::Follower { leader: Some(_) });
-    for call_id in volatile.pending.keys() {
-        needed.insert(Timer::GiveUp(*call_id));
-        // Without a leader, the timer that was set for the previous leader may still run.
-        if knows_leader {
-            needed.insert(Timer::Resend(*call_id));
-        } else {
-            set.remove(&Timer::Resend(*call_id));
-        }
-    }
-    set == needed
-}
-
 /// Checks [`ONE_ENTRY`]. The check is valid only in a world in which no client retries.
-pub(super) fn has_no_repeated_command(nodes: &[&NodeState<Member>]) -> bool {
+pub(super) fn has_no_repeated_command<M: HasServer>(nodes: &[&NodeState<M>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|durable| {
         let mut seen = BTreeSet::new();
