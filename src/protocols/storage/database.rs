@@ -408,6 +408,19 @@ impl Database {
                 self.on_committed(state, from, operation, ballot, out);
             }
 
+            // Request ids.
+            Message::Recall {
+                operation,
+                key,
+                ballot,
+                client,
+            } => self.on_recall(state, &key, bid(operation, ballot), client, out),
+            Message::Recalled {
+                operation,
+                ballot,
+                excerpt,
+            } => self.on_recalled(state, from, operation, ballot, excerpt, out),
+
             // Turns.
             Message::Reserve {
                 operation,

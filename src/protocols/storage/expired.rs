@@ -22,6 +22,9 @@
 //! 2. **One history.** The records must come from versions on which the key's present version
 //!    builds. A replica notes only chosen versions, so its records stay valid. A leader notes its
 //!    writes before they are chosen, so it must drop the records when its term or epoch ends.
+//!
+//! For the same reason a replica's records are valid at any other node. A coordinator of the
+//! database that lacks them asks the replicas for an [`Excerpt`].
 
 use alloc::string::String;
 use core::fmt;
@@ -30,7 +33,7 @@ use core::mem::take;
 use serde::{Deserialize, Serialize};
 
 use quorate_machine::Map;
-use quorate_values::kv::{self, Operation, Records, RequestId, Seen};
+use quorate_values::kv::{self, Operation, Record, Records, RequestId, Seen};
 
 /// The number of expired records that a node keeps at least, for all keys together. It
 /// keeps at most twice as many, and at a replica of the database a few more.
@@ -60,7 +63,60 @@ struct Interval {
     end: u64,
 }
 
+/// All that one node knows about the commands of one client on one key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Excerpt {
+    /// The node knows every command that was executed after this moment, up to `upto`.
+    pub after: u64,
+    /// The last moment that the excerpt covers.
+    pub upto: u64,
+    /// The record of the client's latest command among those, if there is any.
+    pub latest: Option<Record>,
+}
+
 impl Expired {
+    /// The records of a node that knows nothing but this excerpt. They can tell only about the
+    /// commands of `client`.
+    pub fn from_excerpt(key: &str, client: u64, excerpt: Excerpt) -> Self {
+        let mut records = Records::default();
+        records.forget(excerpt.after);
+        if let Some(latest) = excerpt.latest {
+            records.insert(client, latest);
+        }
+        let mut expired = Self::default();
+        expired.young.len = records.len();
+        let end = excerpt.upto;
+        let interval = Interval { records, end };
+        expired.young.by_key.insert(key.into(), interval);
+        expired
+    }
+
+    /// Sums up a client's records: those that are `kept` by the key's version of the moment `upto`,
+    /// and the expired ones before them, as far back as there is no gap.
+    pub fn excerpt(&self, key: &str, client: u64, kept: &Records<u64>, upto: u64) -> Excerpt {
+        let mut after = kept.forgotten();
+        let mut latest = kept.get(&client);
+        for older in self.intervals(key) {
+            if older.end < after {
+                break;
+            }
+            after = after.min(older.records.forgotten());
+            let both = latest.into_iter().chain(older.records.get(&client));
+            latest = both.max_by_key(|record| record.serial);
+        }
+        Excerpt {
+            after,
+            upto,
+            latest: latest.cloned(),
+        }
+    }
+
+    /// The intervals of a key, youngest first.
+    fn intervals(&self, key: &str) -> impl Iterator<Item = &Interval> + use<'_> {
+        let intervals = [&self.young, &self.old].map(|it| it.by_key.get(key));
+        intervals.into_iter().flatten()
+    }
+
     /// The number of records.
     pub fn len(&self) -> usize {
         self.young.len + self.old.len
@@ -80,8 +136,7 @@ impl Expired {
         operation: &Operation,
         now: u64,
     ) -> Seen<'a> {
-        let expired = [&self.young, &self.old].map(|it| it.by_key.get(operation.key()));
-        let mut intervals = expired.into_iter().flatten();
+        let mut intervals = self.intervals(operation.key());
         let mut records = kept;
         loop {
             let seen = records.look(&id.client, id, operation, now);

@@ -6,6 +6,7 @@ use quorate_protocols::storage::database::{
     Accepted, Attempt, Call, Cell, CompareAndSet, Fence, Level, Message, OperationId, Reply, Stamp,
     Timer, Token, Version,
 };
+use quorate_protocols::storage::expired::Excerpt;
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Place;
 
@@ -50,6 +51,14 @@ pub(crate) fn cell() -> impl Strategy<Value = Cell> {
 
 pub(crate) fn accepted() -> impl Strategy<Value = Accepted> {
     any_of! { Accepted { ballot: stamp(), version: option::of(version()) } }
+}
+
+fn excerpt() -> impl Strategy<Value = Excerpt> {
+    (kv::records(), any::<u64>()).prop_map(|(records, upto)| Excerpt {
+        after: records.forgotten(),
+        upto,
+        latest: records.range(..).next().map(|(_, record)| record.clone()),
+    })
 }
 
 fn level() -> impl Strategy<Value = Level> {
@@ -114,6 +123,8 @@ pub(crate) fn ballot_message() -> BoxedStrategy<Message> {
         Message::Preempted { operation, ballot: stamp(), promised: stamp() },
         Message::Commit { operation, key, ballot: stamp(), version },
         Message::Committed { operation, ballot: stamp() },
+        Message::Recall { operation, key, ballot: stamp(), client: 0..3_u64 },
+        Message::Recalled { operation, ballot: stamp(), excerpt: excerpt() },
         Message::Reserve { operation, key, ballot: stamp() },
         Message::Release { key, ballot: stamp() },
     }

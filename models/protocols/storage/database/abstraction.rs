@@ -200,6 +200,13 @@ fn add_transaction(operation: OperationId, transaction: &Transaction, view: &mut
             accepted,
             version,
             swept,
+        }
+        | Phase::Recall {
+            promised,
+            accepted,
+            version,
+            swept,
+            ..
         } => {
             let found = (accepted.as_ref(), version.as_ref(), *swept);
             add_promises(*promised, ballot, found, view);
@@ -388,6 +395,8 @@ impl OneKey {
             | Message::Committed { .. }
             | Message::Reserve { .. }
             | Message::Release { .. }
+            | Message::Recall { .. }
+            | Message::Recalled { .. }
             | Message::Read { .. }
             | Message::Written { .. }
             | Message::TooOld { .. }

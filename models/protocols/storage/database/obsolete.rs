@@ -49,6 +49,9 @@ impl<'a> Replica<'a> {
             Message::Prepare {
                 operation, ballot, ..
             }
+            | Message::Recall {
+                operation, ballot, ..
+            }
             | Message::Propose {
                 operation, ballot, ..
             }
@@ -58,6 +61,7 @@ impl<'a> Replica<'a> {
             Message::Written { .. }
             | Message::Data { .. }
             | Message::Promised { .. }
+            | Message::Recalled { .. }
             | Message::Accepted { .. }
             | Message::Committed { .. }
             | Message::Preempted { .. }
@@ -74,6 +78,7 @@ impl<'a> Replica<'a> {
     }
 
     /// True if the receiver ignores the message, or only answers it.
+    #[expect(clippy::too_many_lines, reason = "an arm for each message")]
     pub(crate) fn is_obsolete_received(self, envelope: &Envelope<'_, Message>) -> bool {
         let Some(durable) = self.durable else {
             return true;
@@ -84,7 +89,7 @@ impl<'a> Replica<'a> {
         };
         let promise = |key| durable.promises.get(key);
         match envelope.message {
-            Message::Read { .. } => true,
+            Message::Read { .. } | Message::Recall { .. } => true,
             Message::Data { operation, .. } => !self.awaits_data(*operation, envelope.from),
             Message::Written { operation } => !self.awaits_written(*operation, envelope.from),
             Message::Write { writes, as_of, .. } => covers_all(writes, *as_of),
@@ -104,6 +109,9 @@ impl<'a> Replica<'a> {
             Message::Promised {
                 operation, ballot, ..
             }
+            | Message::Recalled {
+                operation, ballot, ..
+            }
             | Message::Accepted { operation, ballot }
             | Message::Committed { operation, ballot } => {
                 !self.awaits_in_ballot(*operation, *ballot, envelope)
@@ -114,7 +122,10 @@ impl<'a> Replica<'a> {
             Message::TooOld { operation, .. } => match self.task(*operation) {
                 Some(Task::Transact(transaction)) => match transaction.phase {
                     Phase::Commit { stored, .. } => stored.contains(envelope.from),
-                    Phase::Wait | Phase::Prepare { .. } | Phase::Propose { .. } => false,
+                    Phase::Wait
+                    | Phase::Prepare { .. }
+                    | Phase::Recall { .. }
+                    | Phase::Propose { .. } => false,
                 },
                 _ => !self.awaits_written(*operation, envelope.from),
             },
@@ -206,13 +217,19 @@ impl<'a> Replica<'a> {
             (Phase::Prepare { promised, .. }, Message::Promised { .. }) => {
                 !promised.contains(*from)
             }
+            (Phase::Recall { answered, .. }, Message::Recall { .. }) => !answered.contains(*to),
+            (Phase::Recall { answered, .. }, Message::Recalled { .. }) => !answered.contains(*from),
             (Phase::Propose { accepted, .. }, Message::Accepted { .. }) => {
                 !accepted.contains(*from)
             }
             (Phase::Commit { stored, .. }, Message::Commit { .. }) => !stored.contains(*to),
             (Phase::Commit { stored, .. }, Message::Committed { .. }) => !stored.contains(*from),
             // These messages belong to an earlier phase.
-            (Phase::Propose { .. } | Phase::Commit { .. }, Message::Promised { .. })
+            (Phase::Recall { .. }, Message::Promised { .. })
+            | (
+                Phase::Propose { .. } | Phase::Commit { .. },
+                Message::Promised { .. } | Message::Recall { .. } | Message::Recalled { .. },
+            )
             | (
                 Phase::Commit { .. },
                 Message::Prepare { .. } | Message::Propose { .. } | Message::Accepted { .. },

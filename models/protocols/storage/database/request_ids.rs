@@ -340,6 +340,20 @@ fn queued(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Mo
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }
 
+/// A world whose clients call a coordinator that is no replica. The two replicas remember one
+/// client, and the first may crash. Commands are retried without limit.
+fn recalling(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Model {
+    let cluster = Cluster {
+        coordinators: 1,
+        retries_max: None,
+        ..FORGETTING
+    };
+    world(name, cluster, clients, make)
+        .crashes(NodeSet::first(1), 1)
+        .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
+}
+
 /// A world in which a client makes a plain write with a fast clock, and then increments twice with
 /// a slow clock.
 fn fast_clock(name: &str, make: Make<'_, Database>) -> Model {
@@ -400,6 +414,14 @@ pub(super) fn worlds() -> Vec<Check> {
             )
             .never(kind!(fire Timer::Retry))
             .describe("the same with request ids that were issued before the first increment")
+        }),
+        Check::holds(|| {
+            let clients = &[LATE_RETRY, &[Increment]];
+            sees_retry(recalling("recalled-ids", clients, &Variant::correct))
+                .never(kind!(fire Timer::Retry))
+                .describe(
+                    "old request ids and a late retry at a node that is no replica; one crash",
+                )
         }),
         Check::holds(|| {
             sees_retry(sees_forgotten(correct(
@@ -513,7 +535,23 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     let mut all = coordination_bugs();
     all.extend(retry_bugs());
+    all.extend(recall_bugs());
     all
+}
+
+fn recall_bugs() -> Vec<Check> {
+    let buggy = |bug| recalling(&name_of(bug), &[LATE_RETRY], &with(bug));
+    vec![
+        Check::violates(NEW, move || {
+            buggy(Bug::NothingRecalled)
+                .describe("a coordinator that is no replica learns nothing of expired records")
+        }),
+        Check::violates(ONCE, move || {
+            buggy(Bug::ExcerptHidesGap)
+                .only(&[ONCE])
+                .describe("a restarted replica reports that it remembers all commands")
+        }),
+    ]
 }
 
 fn coordination_bugs() -> Vec<Check> {

@@ -347,7 +347,7 @@ impl Bug {
             Task::Transact(transaction) => {
                 let ballot = transaction.ballot;
                 let (done, answer) = match &transaction.phase {
-                    Phase::Wait => return None,
+                    Phase::Wait | Phase::Recall { .. } => return None,
                     Phase::Prepare { promised, .. } => {
                         let answer = database::Message::Promised {
                             operation,

@@ -162,6 +162,7 @@ fn is_answer(message: &database::Message) -> bool {
         | database::Message::Data { .. }
         | database::Message::Promised { .. }
         | database::Message::Accepted { .. }
+        | database::Message::Recalled { .. }
         | database::Message::Preempted { .. }
         | database::Message::Committed { .. } => true,
         database::Message::Write { .. }
@@ -169,6 +170,7 @@ fn is_answer(message: &database::Message) -> bool {
         | database::Message::Prepare { .. }
         | database::Message::Propose { .. }
         | database::Message::Commit { .. }
+        | database::Message::Recall { .. }
         | database::Message::Reserve { .. }
         | database::Message::Release { .. }
         | database::Message::Compare { .. }

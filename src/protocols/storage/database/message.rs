@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Accepted, Cell, Fence, Key, Level, Outcome, Stamp, Token, Value, Version};
+use crate::expired::Excerpt;
 use quorate_machine::{CallId, Map, NodeId, NodeSet};
 use quorate_values::kv::{self, RequestId};
 use quorate_values::merkle::keyed::Place;
@@ -231,6 +232,20 @@ pub enum Message {
         upto: Stamp,
         /// The keys, each with the stamp of its tombstone if it has one.
         keys: Vec<(Key, Option<Stamp>)>,
+    },
+    /// To a replica: report what you remember of this client's commands on the key.
+    Recall {
+        operation: OperationId,
+        key: Key,
+        ballot: Stamp,
+        /// The client that the command's request id names.
+        client: u64,
+    },
+    /// From a replica: what it remembers of the client's commands.
+    Recalled {
+        operation: OperationId,
+        ballot: Stamp,
+        excerpt: Excerpt,
     },
 }
 

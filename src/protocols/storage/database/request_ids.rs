@@ -9,16 +9,31 @@
 //! as this coordinator has not proposed it.
 //!
 //! A version keeps only a few records, so each replica also remembers those that it has seen
-//! [expire](crate::expired). A coordinator that is a replica of the key thus tells a new command
-//! from a retry, however many other commands have written the key since the request id was issued.
+//! [expire](crate::expired). A new command is thus told from a retry, however many other commands
+//! have written the key since the request id was issued.
+//!
+//! The coordinator may lack those records: it is no replica of the key, has restarted, or has
+//! missed versions. Before it refuses a command as forgotten, it therefore *recalls* them, between
+//! the two phases of its ballot:
+//!
+//! ```text
+//! coordinator  -- Recall -->    replicas    Names the client.
+//! coordinator  <-- Recalled --  a replica   The client's latest record, and the moments covered.
+//! ```
+//!
+//! The first answer that covers the age of the request id decides. If a majority has answered
+//! without one, the command is refused. So a recall needs no more replicas than the ballot does.
 
 use alloc::boxed::Box;
 
 use super::table::forgotten_until;
-use super::transaction::Next;
-use super::{Attempt, Cell, Database, Decision, Request, Stamp, Transaction, Version};
-use crate::expired::{EXPIRED_MIN, Expired};
-use quorate_machine::State;
+use super::transaction::{Next, find_ballot};
+use super::{
+    Attempt, Bid, Cell, Database, Decision, Message, OperationId, Phase, Request, Stamp, Task,
+    Transaction, Version,
+};
+use crate::expired::{EXPIRED_MIN, Excerpt, Expired};
+use quorate_machine::{NodeId, Outbox, State};
 use quorate_values::kv::{self, Record, Records, Reply, RequestId, Seen};
 
 impl Database {
@@ -34,9 +49,83 @@ impl Database {
             state.volatile.expired.note(key, before, after, EXPIRED_MIN);
         }
     }
+
+    /// At a replica: reports what it remembers of a client's commands on the key.
+    pub(super) fn on_recall(
+        &self,
+        state: &mut State<Self>,
+        key: &str,
+        bid: Bid,
+        client: u64,
+        out: &mut Outbox<Self>,
+    ) {
+        if !self.is_valid_key(key) {
+            return;
+        }
+        let own = state.durable.table.cells.get(key).and_then(Cell::version);
+        let excerpt = own.and_then(|own| {
+            let kept = own.completions.as_deref()?;
+            let expired = &state.volatile.expired;
+            Some(expired.excerpt(key, client, kept, own.stamp.moment()))
+        });
+        let answer = Message::Recalled {
+            operation: bid.operation,
+            ballot: bid.ballot,
+            excerpt: excerpt.unwrap_or_default(),
+        };
+        self.send(state, [bid.coordinator], answer, out);
+    }
+
+    /// At the coordinator: evaluates the command again, with what a replica remembers.
+    pub(super) fn on_recalled(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        id: OperationId,
+        ballot: Stamp,
+        excerpt: Excerpt,
+        out: &mut Outbox<Self>,
+    ) {
+        let Some((operation, mut transaction)) = find_ballot(state, id, ballot) else {
+            return; // An earlier ballot, or the transaction has ended.
+        };
+        let replicas = self.placement.replicas(&transaction.key);
+        let (
+            Some(request_id),
+            Phase::Recall {
+                version,
+                swept,
+                answered,
+                ..
+            },
+        ) = (transaction.request.id(), &mut transaction.phase)
+        else {
+            return; // The ballot is in a later phase.
+        };
+        if !replicas.contains(from) || !answered.insert(from) {
+            return; // Only replicas count, each once.
+        }
+        let is_last = self.placement.is_agreed(&transaction.key, *answered);
+        let (current, swept) = (version.clone(), *swept);
+        let expired = Expired::from_excerpt(&transaction.key, request_id.client, excerpt);
+        let next = transaction.next(self.clients_max, &expired, current.as_ref(), swept);
+        if is_last || !transaction.needs_recall(self.clients_max, current.as_ref(), &next) {
+            self.propose_result(state, operation, transaction, current, next, out);
+        } else {
+            operation.keep(state, Task::Transact(transaction));
+        }
+    }
 }
 
 impl Request {
+    /// The request id, if this is a command.
+    pub(super) fn id(&self) -> Option<RequestId> {
+        match self {
+            Self::Command { request_id, .. } => Some(*request_id),
+            Self::Read | Self::CompareAndSet(_) | Self::Finish => None,
+        }
+    }
+
     /// The request that executes a command. A get changes nothing, so it needs no request id.
     pub(super) fn of_command(
         request_id: RequestId,
@@ -101,6 +190,26 @@ impl Transaction {
             }
         };
         Next::Keep(Decision::Reply(reply))
+    }
+
+    /// True if `next` takes the command for forgotten, although a replica may remember. That needs
+    /// a version that is full of records. Any other has lost records only to a plain write or a
+    /// collection, and no replica keeps those.
+    pub(super) fn needs_recall(
+        &self,
+        clients_max: u32,
+        current: Option<&Version>,
+        next: &Next,
+    ) -> bool {
+        let is_forgotten = matches!(
+            next,
+            Next::Unknown | Next::Keep(Decision::Reply(Reply::Forgotten))
+        );
+        let kept = current.and_then(|it| it.completions.as_deref());
+        let may_have_expired = kept.zip(self.request.id()).is_some_and(|(kept, id)| {
+            kept.len() >= clients_max as usize && id.since < kept.forgotten()
+        });
+        is_forgotten && may_have_expired
     }
 
     /// The completion records of a key. Those of an absent key may have gone with its tombstone, in

@@ -118,8 +118,8 @@ quorate_values::timeouts! {
         /// ballot after its proposal was preempted. Each wait is drawn at random between this value
         /// and twice this value. A call has a limited number of retries, so this value also
         /// determines when a call fails. A coordinator's turn on a key may last five such waits,
-        /// and takes two round trips. Too small a value fails calls on a slow network. A larger
-        /// value makes each lost message cause a longer delay.
+        /// and takes two or three round trips. Too small a value fails calls on a slow network. A
+        /// larger value makes each lost message cause a longer delay.
         retry_ms = 100,
         /// The interval at which a coordinator resends its hints. Each interval is drawn at random
         /// between this value and twice this value. A shorter interval sends more traffic to a

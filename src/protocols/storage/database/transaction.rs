@@ -111,6 +111,20 @@ pub enum Phase {
         /// The latest stamp up to which any of those replicas has collected tombstones.
         swept: Option<Stamp>,
     },
+    /// A majority has promised, but the command's record may have expired. Waits for a replica that
+    /// remembers. The first four fields are the result of [`Phase::Prepare`].
+    Recall {
+        /// Replicas that promised.
+        promised: NodeSet,
+        /// Proposal accepted in the latest ballot. It needs no finishing.
+        accepted: Option<Accepted>,
+        /// The current version of the key.
+        version: Option<Version>,
+        /// The latest stamp up to which any of those replicas has collected tombstones.
+        swept: Option<Stamp>,
+        /// Replicas that have answered, and could not tell whether the command is new.
+        answered: NodeSet,
+    },
     /// Waits for a majority to accept.
     Propose {
         /// Version proposed. `None` proposes that the key stays empty.
@@ -231,7 +245,8 @@ impl Database {
                 version: version.take(),
                 swept: *swept,
             };
-            self.end_prepare(state, operation, transaction, found, out);
+            let promised = *promised;
+            self.end_prepare(state, operation, transaction, (promised, found), out);
         } else {
             operation.keep(state, Task::Transact(transaction));
         }
@@ -243,15 +258,15 @@ impl Database {
     fn end_prepare(
         &self,
         state: &mut State<Self>,
-        mut operation: Operation,
-        mut transaction: Box<Transaction>,
-        found: Promised,
+        operation: Operation,
+        transaction: Box<Transaction>,
+        (promised, found): (NodeSet, Promised),
         out: &mut Outbox<Self>,
     ) {
         let settled = stamp_of(found.version.as_ref());
-        let accepted = found.accepted.and_then(|accepted| accepted.version);
+        let accepted = found.accepted.as_ref().and_then(|it| it.version.as_ref());
         if let Some(unfinished) = accepted.filter(|it| Some(it.stamp) > settled) {
-            let phase = Phase::propose(Some(unfinished));
+            let phase = Phase::propose(Some(unfinished.clone()));
             return self.begin_phase(state, operation, transaction, phase, out);
         }
         if let Some(latest) = settled.max(found.swept)
@@ -265,12 +280,35 @@ impl Database {
         Self::keep_expired(state, &transaction.key, current);
         let expired = &state.volatile.expired;
         let next = transaction.next(self.clients_max, expired, current, found.swept);
+        if transaction.needs_recall(self.clients_max, current, &next) {
+            let phase = Phase::Recall {
+                promised,
+                accepted: found.accepted,
+                version: found.version,
+                swept: found.swept,
+                answered: NodeSet::EMPTY,
+            };
+            return self.begin_phase(state, operation, transaction, phase, out);
+        }
+        self.propose_result(state, operation, transaction, found.version, next, out);
+    }
+
+    /// Phase 2a for the transaction's own request, whose result on the `current` version is `next`.
+    pub(super) fn propose_result(
+        &self,
+        state: &mut State<Self>,
+        mut operation: Operation,
+        mut transaction: Box<Transaction>,
+        current: Option<Version>,
+        next: Next,
+        out: &mut Outbox<Self>,
+    ) {
         let (version, decision) = match next {
             Next::Propose(version, decision) => {
                 transaction.proposed.push(version.stamp);
                 (Some(version), decision)
             }
-            Next::Keep(decision) => (found.version, decision),
+            Next::Keep(decision) => (current, decision),
             Next::Unknown => return self.give_up(state, operation, &transaction, out),
         };
         transaction.decision = Some(decision);
@@ -343,7 +381,11 @@ impl Database {
             return self.begin_ballot(state, operation, transaction, out);
         }
         let expired = &state.volatile.expired;
-        match transaction.next(self.clients_max, expired, Some(&version), None) {
+        let next = transaction.next(self.clients_max, expired, Some(&version), None);
+        if transaction.needs_recall(self.clients_max, Some(&version), &next) {
+            return self.begin_ballot(state, operation, transaction, out);
+        }
+        match next {
             Next::Propose(..) => self.begin_ballot(state, operation, transaction, out),
             Next::Keep(decision) => Self::decide(state, operation, &transaction, decision, out),
             Next::Unknown => self.give_up(state, operation, &transaction, out),
@@ -364,7 +406,7 @@ impl Database {
         };
         let is_preparing = match transaction.phase {
             Phase::Prepare { .. } => true,
-            Phase::Propose { .. } => false,
+            Phase::Recall { .. } | Phase::Propose { .. } => false,
             // The proposal was chosen already, or no ballot was sent yet.
             Phase::Commit { .. } | Phase::Wait => return,
         };
@@ -538,7 +580,7 @@ impl Transaction {
     /// Evaluates the request against `version`, the newest version in a majority that has no
     /// unfinished proposal. `swept` is the latest stamp up to which any replica of that majority
     /// has collected tombstones.
-    fn next(
+    pub(super) fn next(
         &self,
         clients_max: u32,
         expired: &Expired,
@@ -607,6 +649,15 @@ impl Transaction {
                     ballot,
                 };
                 Some((request, promised))
+            }
+            Phase::Recall { answered, .. } => {
+                let request = Message::Recall {
+                    operation,
+                    key,
+                    ballot,
+                    client: self.request.id()?.client,
+                };
+                Some((request, answered))
             }
             Phase::Propose { version, accepted } => {
                 let request = Message::Propose {
@@ -684,7 +735,7 @@ impl Request {
 }
 
 /// The transaction with this id, if `ballot` is still its ballot.
-fn find_ballot(
+pub(super) fn find_ballot(
     state: &State<Database>,
     id: OperationId,
     ballot: Stamp,

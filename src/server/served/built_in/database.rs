@@ -199,6 +199,7 @@ pub(super) const PROFILE: Profile = Profile {
 
 impl FromSettings for Rebalance {
     const VERSION: &'static str = "database/4";
+    const REVISION: u32 = 1;
     type ClusterParameters = ClusterParameters;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {

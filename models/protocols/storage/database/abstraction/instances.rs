@@ -328,6 +328,7 @@ fn key_in(message: &Message) -> Option<&Key> {
 fn answered_in(message: &Message) -> Option<OperationId> {
     let (Message::Data { operation, .. }
     | Message::Promised { operation, .. }
+    | Message::Recalled { operation, .. }
     | Message::Accepted { operation, .. }) = message
     else {
         return None;
@@ -410,6 +411,9 @@ fn versions_in_phase(phase: &Phase) -> [Option<&Version>; 2] {
     match phase {
         Phase::Wait => [None, None],
         Phase::Prepare {
+            accepted, version, ..
+        }
+        | Phase::Recall {
             accepted, version, ..
         } => {
             let open = accepted.as_ref().and_then(|it| it.version.as_ref());

@@ -11,7 +11,7 @@
 use quorate_storage::database::{
     Accepted, Attempt, Call, Cell, Database, Event, Failure, Message, Request, Task, Timer, Version,
 };
-use quorate_storage::expired::{EXPIRED_MIN, Expired};
+use quorate_storage::expired::{EXPIRED_MIN, Excerpt, Expired};
 use quorate_values::clock::HybridTime;
 use quorate_values::kv::{Records, Reply};
 
@@ -51,6 +51,10 @@ pub(super) enum Bug {
     ExpiredNotKept,
     /// A replica takes the records that it has seen expire for all that have expired.
     MissedRecordsCountAsNone,
+    /// The replicas' answers to a recall are empty.
+    NothingRecalled,
+    /// A replica's answer to a recall claims to reach back to the first command.
+    ExcerptHidesGap,
     /// A coordinator keeps a ballot that is older than the version it finds.
     OldBallot,
     /// A command that proposed a change and timed out is reported as without effect.
@@ -90,6 +94,17 @@ impl Modification<Database> for Bug {
         if *self == Self::MissedRecordsCountAsNone {
             let [old, new] = [before, &*state].map(stored_records);
             state.volatile.expired.note(KEY, &old, &new, EXPIRED_MIN);
+        }
+        for output in &mut outputs {
+            if let Output::Send { message, .. } = output
+                && let Message::Recalled { excerpt, .. } = message
+            {
+                match self {
+                    Self::NothingRecalled => *excerpt = Excerpt::default(),
+                    Self::ExcerptHidesGap => excerpt.after = 0,
+                    _ => {}
+                }
+            }
         }
         if *self == Self::QueueNeverDrains {
             let pending = before.volatile.pending.iter();

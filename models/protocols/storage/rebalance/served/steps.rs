@@ -163,7 +163,7 @@ fn begins_anew(me: NodeId, state: &State<Rebalance>) -> bool {
         Task::Repair(Repair { holders, .. }) => *holders,
         Task::Transact(transaction) => match transaction.phase {
             Phase::Wait => NodeSet::EMPTY,
-            Phase::Prepare { promised, .. } => promised,
+            Phase::Prepare { promised, .. } | Phase::Recall { promised, .. } => promised,
             Phase::Propose { accepted, .. } => accepted,
             Phase::Commit { stored, .. } => stored,
         },
