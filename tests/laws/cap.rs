@@ -269,7 +269,8 @@ fn message() -> impl Strategy<Value = Message> {
         2 => Message::Pass {
             operation,
             oldest: 0..6_u64,
-            request_id,
+            epoch,
+            request_id: option::of(request_id()),
             command: strategies::operation(key, || "[AB]"),
         },
         1 => Message::Return { operation, tag: Just(Tag::default()), reply: Just(Reply::Done) },

@@ -1,4 +1,4 @@
-//! Without faults, a request id stays good while other clients write its key, at any member.
+//! Without faults, a request id stays good while other clients use its key, at any member.
 //!
 //! No world can require this across members, because a timer may fire at any moment there. These
 //! tests have the deployed settings and realistic timers.
@@ -8,37 +8,60 @@ use std::time::Duration;
 
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 use quorate_protocols::storage::cap::{self, Cap, Setting, Timeouts};
-use quorate_protocols::storage::database::{self, Attempt};
+use quorate_protocols::storage::database::{self, Attempt, Outcome};
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
 use crate::simulation::{FAST, Simulation};
 
-const MEMBERS: usize = 3;
+/// Two of these members are no replicas of the database's key.
+const MEMBERS: usize = 5;
+const KEY: &str = "n";
 const CLIENTS: u64 = 50;
-/// The number of commands of each client. It sends each of them twice.
+/// The number of increments of each client. Each takes two calls.
 const COMMANDS: u64 = 3;
+
+/// A call of a client.
+#[derive(Clone, Copy)]
+enum Request {
+    Read,
+    /// An increment without a token.
+    Increment,
+    /// An attempt at the increment with this request id.
+    Token(RequestId),
+}
+
+impl Request {
+    /// Call `n` is of client `n % CLIENTS`. Most clients send each request id twice. Every seventh
+    /// has no tokens, and reads and increments by turns.
+    fn of(call_id: CallId) -> Self {
+        let (client, calls) = (call_id % CLIENTS, call_id / CLIENTS);
+        match (client % 7, calls % 2) {
+            (0, 0) => Self::Read,
+            (0, _) => Self::Increment,
+            _ => Self::Token(RequestId::new(client, calls / 2 + 1)),
+        }
+    }
+}
 
 /// Lets all clients increment one key at once. Every request id dates from before the first write.
 /// Each command is retried at the next member, and must get the same sum there.
 ///
-/// `command` builds a call from its id, the time in milliseconds, and the request id. `replied`
-/// returns the id and the reply of the call that an event answers, and panics at a failure.
+/// `command` builds a call from its id and the time in milliseconds. `replied` returns the id and
+/// the reply of the call that an event answers, and panics at a failure.
 fn assert_all_tokens_are_good<M: Machine>(
     machine: impl Fn(NodeId, NodeSet) -> M,
     seed: u64,
-    command: impl Fn(CallId, u64, RequestId) -> M::Call,
+    command: impl Fn(CallId, u64) -> M::Call,
     replied: impl Fn(M::Event) -> Option<(CallId, Reply)>,
 ) {
     let members = NodeSet::first(MEMBERS);
     let machines = members.iter().map(|me| machine(me, members));
     let mut simulation = Simulation::new(machines, FAST, seed);
-    // Call `n` is of client `n % CLIENTS`, whose calls come in pairs with one request id.
-    let request_id = |call_id| RequestId::new(call_id % CLIENTS, call_id / CLIENTS / 2 + 1);
     let send = |simulation: &mut Simulation<M>, call_id: CallId| {
         let member = NodeId((call_id % CLIENTS + call_id / CLIENTS) % MEMBERS as u64);
         let now = u64::try_from(simulation.now.as_millis()).unwrap() + 1;
-        simulation.call(member, |_| command(call_id, now, request_id(call_id)));
+        simulation.call(member, |_| command(call_id, now));
     };
     (0..CLIENTS).for_each(|call_id| send(&mut simulation, call_id));
     let calls = 2 * COMMANDS * CLIENTS;
@@ -54,11 +77,14 @@ fn assert_all_tokens_are_good<M: Machine>(
             let Some((call_id, reply)) = replied(event) else {
                 return;
             };
-            let Reply::Value(Some(sum)) = reply else {
+            let Reply::Value(sum) = reply else {
                 panic!("seed {seed}: call {call_id} got {reply:?}");
             };
-            let sum: u64 = sum.parse().unwrap();
-            assert_eq!(*sums.entry(request_id(call_id)).or_insert(sum), sum);
+            if !matches!(Request::of(call_id), Request::Read) {
+                let sum: u64 = sum.unwrap().parse().unwrap();
+                let increment = (call_id % CLIENTS, call_id / CLIENTS / 2);
+                assert_eq!(*sums.entry(increment).or_insert(sum), sum);
+            }
             answered += 1;
             if call_id + CLIENTS < calls {
                 send(simulation, call_id + CLIENTS);
@@ -72,7 +98,7 @@ fn assert_all_tokens_are_good<M: Machine>(
 
 fn increment() -> Operation {
     Operation::Increment {
-        key: "n".into(),
+        key: KEY.into(),
         by: 1,
     }
 }
@@ -85,17 +111,26 @@ fn the_consistent_cap_store_honours_old_tokens_at_all_members() {
         setting: Setting::CP,
         timeouts: Timeouts::DEFAULT,
     };
-    let command = |call_id, _, request_id| cap::Call::Command {
-        call_id,
-        request_id,
-        operation: increment(),
+    let command = |call_id, _| match Request::of(call_id) {
+        Request::Read => cap::Call::Get {
+            call_id,
+            key: KEY.into(),
+        },
+        Request::Increment => cap::Call::Apply {
+            call_id,
+            operation: increment(),
+        },
+        Request::Token(request_id) => cap::Call::Command {
+            call_id,
+            request_id,
+            operation: increment(),
+        },
     };
     let replied = |event| match event {
         cap::Event::Replied { call_id, reply, .. } => Some((call_id, reply)),
+        cap::Event::Got { call_id, value, .. } => Some((call_id, Reply::Value(value))),
         cap::Event::Elected { .. } => None,
-        cap::Event::Done { .. } | cap::Event::Got { .. } | cap::Event::Refused { .. } => {
-            panic!("{event:?}")
-        }
+        cap::Event::Done { .. } | cap::Event::Refused { .. } => panic!("{event:?}"),
     };
     for seed in 0..5 {
         assert_all_tokens_are_good(machine, seed, command, replied);
@@ -103,20 +138,35 @@ fn the_consistent_cap_store_honours_old_tokens_at_all_members() {
 }
 
 #[test]
-fn the_database_honours_old_tokens_at_all_replicas() {
+fn the_database_honours_old_tokens_at_all_members() {
     let machine = |me, members| {
         Rebalance::new(me, members, NodeSet::EMPTY)
             .unwrap()
             .database
     };
-    let command = |call_id, now, request_id| database::Call::Command {
-        call_id,
-        now,
-        request_id,
-        attempt: Attempt::Retry,
-        operation: increment(),
+    let command = |call_id, now| {
+        let fresh = RequestId::new(CLIENTS + call_id, 1);
+        let (request_id, attempt, operation) = match Request::of(call_id) {
+            Request::Read => (fresh, Attempt::First, Operation::Get { key: KEY.into() }),
+            Request::Increment => (fresh, Attempt::First, increment()),
+            Request::Token(request_id) => (request_id, Attempt::Retry, increment()),
+        };
+        database::Call::Command {
+            call_id,
+            now,
+            request_id,
+            attempt,
+            operation,
+        }
     };
     let replied = |event| {
+        if let database::Event::Transacted {
+            call_id,
+            outcome: Outcome::Found(value),
+        } = event
+        {
+            return Some((call_id, Reply::Value(value)));
+        }
         let database::Event::Replied { call_id, reply } = event else {
             panic!("{event:?}");
         };

@@ -4,14 +4,17 @@
 //! consistent (CP) or available (AP). During a partition no configuration is both. That is the CAP
 //! theorem, and the model checker demonstrates it.
 //!
-//! **CP** ([`Setting::Leader`]). A node that receives a call must be the leader. If it is not, it
-//! first claims a new *epoch* (a Paxos ballot) that is later than any it has seen. A member that
-//! joins an epoch rejects the leaders of earlier epochs, and persists the epoch before it answers.
-//! Once a majority has joined, the leader writes by storing at a majority. To read a key that it
-//! wrote in its own epoch, the leader stores the same version at a majority again, which confirms
-//! that it still leads. To read a version from an earlier epoch, it first queries a majority, and
-//! then rewrites the version in its own epoch. A node that cannot reach a majority refuses the call
+//! **CP** ([`Setting::Leader`]). Only the leader executes calls. A node becomes the leader by
+//! claiming a new *epoch* (a Paxos ballot) that is later than any it has seen. A member that joins
+//! an epoch rejects the leaders of earlier epochs, and persists the epoch before it answers. Once a
+//! majority has joined, the leader writes by storing at a majority. To read a key that it wrote in
+//! its own epoch, the leader stores the same version at a majority again, which confirms that it
+//! still leads. To read a version from an earlier epoch, it first queries a majority, and then
+//! rewrites the version in its own epoch. A node that cannot reach a majority refuses the call
 //! after a timeout, and says whether the call may still take effect.
+//!
+//! A node that has joined another node's epoch passes its calls to that leader, and claims an epoch
+//! only if no reply comes in time. So clients may use all nodes at once: see `passing.rs`.
 //!
 //! A command with a request id ([`Call::Command`]) takes effect at most once, however often it is
 //! retried and whichever node leads. Its reply is stored in the key's version as a *completion
@@ -19,9 +22,7 @@
 //! can safely be a counter. A leader queries a key before each write, so that it finds out whether
 //! it has been deposed before it has stored anything. The leader remembers the records that
 //! [expire](crate::expired) in its epoch, so *a new command is not forgotten*, however many others
-//! write the key between the choice of its request id and its execution. A node that has joined
-//! another node's epoch passes such a command to that leader, and claims an epoch only if no reply
-//! comes in time. So clients with request ids may use all nodes at once.
+//! write the key between the choice of its request id and its execution.
 //!
 //! **AP** ([`Setting::AP`]). Every node answers at once from its own copy. Anti-entropy later sends
 //! the copy to the other nodes, a batch at a time. Of two versions of a key the later wins, by
@@ -41,7 +42,8 @@
 //!   and return, and each command at most once. *a minority never acknowledges*: an acknowledged
 //!   version, or a later one, is on the disks of a majority. *failed calls have no effect*. *an
 //!   epoch begins once*: no two elections share an epoch. *a majority serves*: a node connected to
-//!   a live majority answers in spite of cuts and crashes, if calls come one at a time. *calls
+//!   a live majority answers in spite of cuts and crashes, if calls come one at a time, and unless
+//!   the fault begins while the node has passed a write without a request id to the leader. *calls
 //!   return*: once faults have ended, every call at a live node is answered or refused. In AP:
 //!   *answers locally*: a live node answers every call in the step that receives it. *acknowledged
 //!   writes stay*: an acknowledged version, or a later one, is on the disk of its node. *answers do
@@ -60,18 +62,18 @@
 //!   (`cap/cp-in-a-minority`). AP is not linearizable (`cap/ap-is-not-linearizable`). A client that
 //!   moves between AP nodes has neither *read your writes* (`cap/ap-moving-writer`) nor *reads of a
 //!   client do not go back* (`cap/ap-moving-reader`). Neither setting is *linearizable and
-//!   available* during a cut. Also left out: passing reads, and writes without a request id, to
-//!   the leader (so their clients should all use the same node); handing the expired completion
-//!   records to the next leader, which refuses a request id that is older than any of them; leases;
-//!   removing tombstones, and digests instead of whole versions, for which see [`crate::gossip`].
+//!   available* during a cut. Also left out: handing the expired completion records to the next
+//!   leader, which refuses a request id that is older than any of them; leases; removing
+//!   tombstones, and digests instead of whole versions, for which see [`crate::gossip`].
 //! - **Limits of the check.** The worlds `cap/served-*` use [`Setting::CP`] and [`Setting::AP`]
 //!   unchanged, with up to three nodes and one crash, or five nodes and one put. Only in a cluster
-//!   of two do competing nodes use up all eight claims of a call. In CP, the worlds of lasting cuts
-//!   begin with a put under way; cuts that heal, and the expiry of request ids, are checked with
-//!   smaller limits. Two writers and a reader on three nodes are checked only in a deep world.
-//!   Worlds with commands check the replies, but not the tags. No world has oversized calls, a full
-//!   node or invalid messages: `cargo test --test laws cap::` tests those, and the size of the
-//!   batches of anti-entropy. Progress is checked on one fair schedule from each state.
+//!   of two do competing nodes use up all eight claims of a call, the first four in a fixed
+//!   beginning. In CP, the worlds of lasting cuts begin with a put under way; cuts that heal, and
+//!   the expiry of request ids, are checked with smaller limits. Two writers and a reader on three
+//!   nodes are checked only in a deep world. Worlds with commands check the replies, but not the
+//!   tags. No world has oversized calls, a full node or invalid messages: `cargo test --test laws
+//!   cap::` tests those, and the size of the batches of anti-entropy. Progress is checked on one
+//!   fair schedule from each state.
 //!
 //! # What is stored, and what frees it
 //!
@@ -140,7 +142,7 @@ quorate_values::timeouts! {
         /// 20% at random. A write in CP takes two round trips, each with up to two disk flushes; if
         /// they take longer than this, every write fails. A larger value keeps the clients of a
         /// minority waiting for longer. A node also waits this long for a leader to which it has
-        /// passed a command, before it claims an epoch of its own. AP does not use this timeout.
+        /// passed a call, before it claims an epoch of its own. AP does not use this timeout.
         give_up_ms = 1_000,
         /// In AP, the interval between two batches of anti-entropy to one peer. Each interval is
         /// drawn at random between this value and four times this value. A shorter interval costs
@@ -171,11 +173,11 @@ pub enum Setting {
     Leader {
         /// The maximum number of epochs that one call may claim, at least 1. If competing leaders
         /// depose the node more often than that, the call is refused with [`Refusal::Deposed`].
-        /// Passing a command to the leader counts as one claim, so with 1 no command is passed.
+        /// Passing a call to a leader counts as one claim, so with 1 no call is passed.
         claims_max: u32,
         /// The maximum number of clients for which each key keeps a completion record. With 0,
-        /// commands are refused and a leader puts without a query; if that leader has been deposed
-        /// without knowing it, the put times out.
+        /// commands are refused, no call is passed, and a leader puts without a query; if that
+        /// leader has been deposed without knowing it, the put times out.
         clients_max: u32,
     },
     /// Each operation needs a fixed number of replies, and there is no leader.
@@ -282,10 +284,10 @@ pub enum Message {
     },
     /// Acknowledges a store: this version or a later one is on disk.
     Stored { operation: Operation },
-    /// Rejects a request: the sender has joined a later epoch.
+    /// Rejects a request: the sender has joined a later epoch, or has ceased to lead its own.
     Behind {
         operation: Operation,
-        /// The later epoch that the sender has joined.
+        /// The epoch that the sender has joined.
         epoch: Epoch,
     },
     /// Anti-entropy: a batch of the sender's versions.
@@ -293,15 +295,17 @@ pub enum Message {
         /// Versions by key.
         versions: Vec<(String, Version)>,
     },
-    /// Asks the leader to execute a command. A node that does not lead answers with
+    /// Asks the leader to execute a command. A node that does not lead `epoch` answers with
     /// [`Message::Behind`].
     Pass {
         /// Identifies the operation at the sender.
         operation: Operation,
         /// The number of the oldest passed operation for which the sender still waits.
         oldest: u64,
-        /// The request id of the command.
-        request_id: RequestId,
+        /// The epoch in which the receiver may execute the command.
+        epoch: Epoch,
+        /// The request id of the command, if it has one.
+        request_id: Option<RequestId>,
         /// The command to execute.
         command: kv::Operation,
     },
@@ -321,8 +325,8 @@ pub enum Message {
 pub enum Timer {
     /// Resends the requests of a pending operation.
     Retry(u64),
-    /// Refuses the pending operation with this number, because it has taken too long. A command
-    /// that was passed to the leader begins at this node instead.
+    /// Refuses the pending operation with this number, because it has taken too long. A call that
+    /// was passed to the leader is taken back instead, if that is safe.
     GiveUp(u64),
     /// Sends the next batch of anti-entropy to a peer.
     Spread(NodeId),
@@ -400,7 +404,7 @@ pub struct Volatile {
     pub next: u64,
     /// Pending operations, by number.
     pub pending: Map<u64, Pending>,
-    /// The commands that this node has passed to the leader, by number. They count as pending.
+    /// The calls that this node has passed to the leader, by number. They count as pending.
     pub passed: Map<u64, Pending>,
     /// The commands that followers have passed to this node in the current epoch, by follower.
     pub taken: Map<NodeId, Taken>,
@@ -422,7 +426,7 @@ pub struct Pending {
     pub goal: Goal,
     /// The number of further epochs that the operation may claim.
     pub claims_left: u32,
-    /// The epoch in which the operation sends its requests.
+    /// The epoch in which the operation sends its requests, or to whose leader it is passed.
     pub epoch: Epoch,
     /// Current phase.
     pub phase: Phase,
@@ -448,6 +452,20 @@ pub enum Goal {
     },
     /// Executes a command that is not retried.
     Apply(kv::Operation),
+}
+
+impl Goal {
+    /// The goal of a command. A get changes nothing, so it needs no completion record.
+    fn of_command(request_id: Option<RequestId>, operation: kv::Operation) -> Self {
+        match request_id {
+            _ if matches!(operation, kv::Operation::Get { .. }) => Self::Get,
+            Some(request_id) => Self::Once {
+                request_id,
+                operation,
+            },
+            None => Self::Apply(operation),
+        }
+    }
 }
 
 impl Machine for Cap {
@@ -483,19 +501,7 @@ impl Machine for Cap {
                 operation,
             } => {
                 let key = operation.key().clone();
-                let goal = match operation {
-                    // Reads are idempotent and need no completion record.
-                    kv::Operation::Get { .. } => Goal::Get,
-                    operation @ (kv::Operation::Put { .. }
-                    | kv::Operation::Delete { .. }
-                    | kv::Operation::CompareAndSwap { .. }
-                    | kv::Operation::Increment { .. }
-                    | kv::Operation::Batch(_)) => Goal::Once {
-                        request_id,
-                        operation,
-                    },
-                };
-                (call_id, key, goal)
+                (call_id, key, Goal::of_command(Some(request_id), operation))
             }
             Call::Apply { call_id, operation } => {
                 (call_id, operation.key().clone(), Goal::Apply(operation))
@@ -554,16 +560,20 @@ impl Machine for Cap {
             Message::Pass {
                 operation,
                 oldest,
+                epoch,
                 request_id,
                 command,
-            } => self.on_pass(state, (from, operation), oldest, (request_id, command), out),
+            } => {
+                let command = (request_id, command);
+                self.on_pass(state, (from, operation), (oldest, epoch), command, out);
+            }
             Message::Return {
                 operation,
                 tag,
                 reply,
             } => {
                 if operation.incarnation == state.durable.incarnation {
-                    Self::on_return(state, operation.number, tag, reply, out);
+                    self.on_return(state, operation.number, tag, reply, out);
                 }
             }
         }
@@ -572,8 +582,7 @@ impl Machine for Cap {
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
         match timer {
             Timer::Retry(number) if state.volatile.passed.contains_key(&number) => {
-                out.set_timer(Timer::Retry(number));
-                self.pass(state, number, out);
+                self.retry_passed(state, number, out);
             }
             Timer::GiveUp(number) if state.volatile.passed.contains_key(&number) => {
                 self.take_back(state, number, out);

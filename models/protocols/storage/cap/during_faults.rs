@@ -2,8 +2,9 @@
 //!
 //! The usual progress properties end all faults first, so they say nothing of a call *during* a
 //! cut. Here every message on an open link arrives and retry timers fire, but nothing heals and no
-//! operation times out. The messages in flight are all lost, or all arrive: both are tried. If a
-//! call still gets no answer, the fault is what prevents it.
+//! operation times out. Only a follower stops waiting for its leader, and takes its call back. The
+//! messages in flight are all lost, or all arrive: both are tried. If a call still gets no answer,
+//! the fault is what prevents it.
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_storage::cap::{Event, Timer};
@@ -91,14 +92,25 @@ fn deliver(world: &Model, state: &mut WorldState) -> bool {
     }
 }
 
-/// Fires every retransmission timer.
+/// Fires every retransmission timer, and every timer that takes a call back from the leader.
 fn retry(world: &Model, state: &mut WorldState) {
     for action in world.actions(state) {
-        if let Action::Fire { timer, .. } = &action
-            && let Some(Timer::Retry(_) | Timer::Spread(_)) = timer.get()
+        if let Action::Fire { node, timer, .. } = &action
+            && timer.get().is_some_and(|timer| match timer {
+                Timer::Retry(_) | Timer::Spread(_) => true,
+                Timer::GiveUp(number) => {
+                    world.view(state, |state| can_take_back(state, *node, *number))
+                }
+            })
             && let Some(next) = world.apply(state, &action)
         {
             *state = next;
         }
     }
+}
+
+fn can_take_back(state: &State<'_>, node: NodeId, number: u64) -> bool {
+    let running = state.running().find(|(id, _)| *id == node);
+    let passed = running.and_then(|(_, it)| it.volatile.passed.get(&number));
+    passed.is_some_and(|pending| !pending.is_entrusted())
 }

@@ -24,7 +24,7 @@ const BOUND: Duration = Duration::from_secs(5);
 
 fn nothing_is_pending(state: &State<'_>) -> bool {
     let mut nodes = state.running();
-    nodes.all(|(_, node)| node.volatile.pending.is_empty())
+    nodes.all(|(_, node)| node.volatile.pending.is_empty() && node.volatile.passed.is_empty())
 }
 
 fn epochs(state: &State<'_>) -> Vec<Epoch> {
@@ -68,8 +68,8 @@ fn cp(nodes: usize, make: Make<'_, Cap>) -> Model {
         )
 }
 
-/// A world in which n0 leads and has a put in progress. Then n1 is called, and claims an epoch of
-/// its own.
+/// A world in which n0 leads and has a put in progress. Then n1 is called, and passes its put to n0
+/// or claims an epoch of its own.
 fn rivals(make: Make<'_, Cap>) -> Model {
     cp(3, make)
         .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
@@ -123,7 +123,6 @@ pub(super) fn worlds() -> Vec<Check> {
                     let roles = state.running().map(|(_, node)| node.volatile.role);
                     roles.filter(|role| *role == Role::Leader).count() > 1
                 })
-                .never(kind!(fire Timer::Retry))
                 .named("served-cp-lasting-cuts")
                 .describe(
                     "CP as served: three nodes; n0 has a put under way, and n1 gets another; then \

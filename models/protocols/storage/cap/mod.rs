@@ -9,6 +9,7 @@ use quorate_storage::cap::{
 };
 
 use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, pattern};
+use quorate_checker::property::Within;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::Client;
 use quorate_checker::world::AnyWorld;
@@ -73,6 +74,9 @@ const CP_ONCE: Setting = Setting::Leader {
 /// The number of timers that may fire between the last fault and the goal of a progress property.
 /// An operation that makes no progress is retried about ten times before its node gives up.
 const ROUNDS: u32 = 24;
+/// The same bound for the served setting, as a time. There a call may wait for a dead leader before
+/// it begins, and all waiting calls are resent meanwhile, so a number of timers says little.
+const TAKEOVER_MAX: Duration = Duration::from_secs(3);
 
 type Model = World<Variant<Cap>, History>;
 type State<'a> = Snapshot<'a, Variant<Cap>, History>;
@@ -150,9 +154,14 @@ fn world(
 /// Adds [`CALLS_RETURN`].
 fn recovering<G: Ghost<Variant<Cap>>>(world: World<Variant<Cap>, G>) -> World<Variant<Cap>, G> {
     let all = NodeSet::first(world.len());
+    let setting = world.machines().next().map(|node| node.machine().setting);
+    let within = match setting {
+        Some(Setting::CP) => Within::Time(TAKEOVER_MAX),
+        Some(_) | None => Within::Timers(ROUNDS),
+    };
     world.recovers_with(
         CALLS_RETURN,
-        ROUNDS,
+        within,
         |state| nobody_waits(state.clients),
         |recovery| {
             recovery

@@ -2,7 +2,7 @@
 //!
 //! [`World::drop_obsolete`]: quorate_checker::world::World::drop_obsolete
 
-use quorate_storage::cap::{Cap, Durable, Goal, Message, Operation, Pending, Phase, Version};
+use quorate_storage::cap::{Cap, Durable, Goal, Message, Operation, Pending, Phase, Role, Version};
 
 use crate::prelude::*;
 
@@ -74,8 +74,10 @@ pub(super) fn obsolete_at_receiver(
         Message::Stored { operation } => !pending(to, *operation).is_some_and(|(_, pending)| {
             matches!(pending.phase, Phase::Store { stored } if !stored.contains(sent.from))
         }),
-        // The receiver forgets in each epoch which commands it has taken.
-        Message::Pass { .. } => false,
+        Message::Pass { epoch, .. } => {
+            let has_role = to.up().is_some_and(|it| it.volatile.role != Role::Follower);
+            *epoch < durable.epoch || (*epoch == durable.epoch && !has_role)
+        }
         Message::Return { operation, .. } => !has_passed(to, *operation),
         Message::Behind { operation, .. } if has_passed(to, *operation) => false,
         Message::Behind { operation, epoch } => {

@@ -2,7 +2,7 @@
 //! leads and whatever is written between its attempts.
 
 use quorate_checker::prefix::{N0, N1, N2, client_calls, deliver, pattern};
-use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Origin, Setting, Timer};
+use quorate_storage::cap::{Call, Cap, Effect, Event, Message, Origin, Pending, Setting, Timer};
 use quorate_storage::expired::Expired;
 use quorate_values::kv::{self, Reply, RequestId};
 
@@ -191,6 +191,11 @@ fn led_by_n0(
         .begins_after(super::AFTER_FIRST_WRITE, super::FIRST_WRITE_DONE)
 }
 
+/// n0 leads, and may crash. A client of n1 increments without a request id, and one of n0 gets.
+fn passed_write(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
+    led_by_n0(&[(N1, &[Add]), (N0, &[Get])], make).crashes(NodeSet::first(1), 1)
+}
+
 /// n0 has executed two increments, of which the second has expired the record of the first. No
 /// other node has stored them. n1 has then executed two others in their place, and n0 knows that.
 fn discarded_writes(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
@@ -244,6 +249,19 @@ fn leader_worlds() -> Vec<Check> {
                 .sometimes(observed(RETRIED), |seen| seen.ghost.0.has_retried())
                 .named("cp-passed-commands")
                 .describe("CP: n0 leads; a client of n1 increments, retries that, and gets")
+        }),
+        Check::holds(|| {
+            passed_write(&Variant::correct)
+                .sometimes("a write is entrusted to the leader", |state| {
+                    let mut passed = state
+                        .running()
+                        .flat_map(|(_, it)| it.volatile.passed.values());
+                    passed.any(Pending::is_entrusted)
+                })
+                .named("cp-passed-write")
+                .describe("CP: n0 leads, gets, and may crash; n1 increments without a request id")
+                // The only command is in the fixed beginning.
+                .never(kind!(call Call::Command))
         }),
         Check::holds(|| {
             led_by_n0(&[(N0, &[Increment]), (N1, &[Add, Get])], &Variant::correct)
@@ -338,6 +356,21 @@ pub(super) fn bugs() -> Vec<Check> {
             .named("cp-passed-without-effect")
             .describe("a command that was passed to the leader is refused as without effect")
         }),
+        Check::violates(LINEARIZABLE, || {
+            led_by_n0(&[(N1, &[Add])], &with(Bug::TakenForgotten))
+                .named("cp-taken-forgotten")
+                .describe("a leader executes every copy of a passed write")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            passed_write(&with(Bug::PassOutlivesEpoch))
+                .named("cp-pass-outlives-epoch")
+                .describe("a node that leads again takes a write that was passed to it before")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            led_by_n0(&[(N1, &[Add])], &with(Bug::EntrustedTakenBack))
+                .named("cp-entrusted-taken-back")
+                .describe("a follower executes a write without a request id that it has passed on")
+        }),
     ]);
     all
 }
@@ -419,6 +452,32 @@ enum Bug {
     IdsExpireUnused,
     ExpiredOutliveEpoch,
     RepetitionHasNoEffect,
+    TakenForgotten,
+    PassOutlivesEpoch,
+    EntrustedTakenBack,
+}
+
+impl Bug {
+    fn modify_pass(self, state: &mut State<Cap>, message: &mut Message) {
+        let Message::Pass { epoch, command, .. } = message else {
+            return;
+        };
+        if self == Self::PassOutlivesEpoch {
+            *epoch = state.durable.epoch;
+        }
+        if self == Self::TakenForgotten && matches!(command, kv::Operation::Increment { .. }) {
+            state.volatile.taken = Map::new();
+        }
+    }
+}
+
+/// The same node in a setting without completion records, in which a leader puts without a query.
+fn without_records(cap: &Cap) -> Cap {
+    let setting = Setting::Leader {
+        claims_max: 1,
+        clients_max: 0,
+    };
+    Cap { setting, ..*cap }
 }
 
 impl Modification<Cap> for Bug {
@@ -457,16 +516,14 @@ impl Modification<Cap> for Bug {
                     return None;
                 }
             }
-            (Self::BlindPuts, Input::Call(call @ Call::Put { .. })) => {
-                let setting = Setting::Leader {
-                    claims_max: 1,
-                    clients_max: 0,
-                };
-                Cap {
-                    setting,
-                    ..*correct
+            (_, Input::Message { message, .. }) => self.modify_pass(state, message),
+            (Self::EntrustedTakenBack, Input::Timer(Timer::GiveUp(number))) => {
+                if let Some(passed) = state.volatile.passed.get_mut(number) {
+                    passed.origin = Origin::Call;
                 }
-                .on_call(state, call.clone(), out);
+            }
+            (Self::BlindPuts, Input::Call(call @ Call::Put { .. })) => {
+                without_records(correct).on_call(state, call.clone(), out);
                 return None;
             }
             _ => {}

@@ -1,8 +1,9 @@
 //! The CAP store as `quorate serve` runs it: [`Setting::CP`] as `cap-cp`, and [`Setting::AP`] as
 //! `cap-ap`. No limit is scaled down.
 
+use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_storage::cap::{
-    Call, Cap, Event, KEY_BYTES_MAX, Role, Setting, Timer, VALUE_BYTES_MAX,
+    Call, Cap, Event, KEY_BYTES_MAX, Message, Role, Setting, Timer, VALUE_BYTES_MAX,
 };
 use quorate_values::kv::{Operation, RequestId};
 
@@ -99,6 +100,32 @@ fn long_puts() -> Vec<Call> {
     ]
 }
 
+/// Both nodes are called. Twice over, each learns that it is deposed, passes its call to the other
+/// in vain, and takes over.
+fn duel() -> Vec<PrefixStep<Message, Timer>> {
+    let first = (
+        pattern!(Message::Query { operation, .. } if operation.number == 0),
+        pattern!(Message::Behind { operation, .. } if operation.number == 0),
+        pattern!(Timer::GiveUp(1)),
+    );
+    let second = (
+        pattern!(Message::Query { operation, .. } if operation.number == 2),
+        pattern!(Message::Behind { operation, .. } if operation.number == 2),
+        pattern!(Timer::GiveUp(3)),
+    );
+    let mut steps = vec![client_calls(0, N0), client_calls(1, N1)];
+    for (query, behind, give_up) in [first, second] {
+        for (node, rival) in [(N0, N1), (N1, N0)] {
+            steps.extend([
+                deliver(node, rival, query),
+                deliver(rival, node, behind),
+                fire(node, give_up),
+            ]);
+        }
+    }
+    steps
+}
+
 pub(super) fn worlds() -> Vec<Check> {
     [cp_worlds(), ap_worlds()].into_iter().flatten().collect()
 }
@@ -117,6 +144,9 @@ fn cp_worlds() -> Vec<Check> {
             cp(2, &[], &Variant::correct)
                 .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
                 .client_at(NodeId(1), [call(Get, 1, KEY)])
+                .begins_after("each node has used half of its claims", &duel())
+                .never(kind!(call Call::Put))
+                .never(kind!(call Call::Get))
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .sometimes(
                     observed("the nodes depose each other again and again"),
@@ -151,7 +181,6 @@ fn cp_worlds() -> Vec<Check> {
                 .client_at(NodeId(0), [increment(0)])
                 .client_at(NodeId(2), calls)
                 .begins_after(super::AFTER_FIRST_WRITE, super::FIRST_WRITE_DONE)
-                .never(kind!(fire Timer::Retry))
                 .named("served-cp-two-keys")
                 .describe(
                     "CP as served: three nodes, after an increment that n2 has missed; n2 puts \

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::too_long;
 use super::{
     Cap, Effect, Epoch, Event, Goal, Level, Message, Operation, Origin, Pending, Phase, Refusal,
-    Setting, Timer, Version, Volatile,
+    Setting, Tag, Timer, Version, Volatile,
 };
 use crate::expired::{EXPIRED_MIN, Expired};
 use quorate_machine::{CallId, Map, NodeId, NodeSet, Outbox, State};
@@ -346,27 +346,14 @@ impl Cap {
         if !self.suffices(self.level(&pending.goal), stored) {
             return false;
         }
-        let call_id = pending.call_id;
         let tag = pending.version.tag;
-        let reply = pending.reply.clone().unwrap_or(Reply::Forgotten);
+        let value = || Reply::Value(pending.version.value.clone());
+        let reply = pending.reply.clone().unwrap_or_else(value);
         if let Origin::Follower { node, operation } = pending.origin {
             Self::end_taken(state, (node, operation), tag, reply, out);
-            Self::end(state, number, out);
-            return true;
+        } else {
+            out.emit(pending.answer(tag, reply));
         }
-        out.emit(match &pending.goal {
-            Goal::Put(_) => Event::Done { call_id, tag },
-            Goal::Once { .. } | Goal::Apply(_) => Event::Replied {
-                call_id,
-                tag,
-                reply,
-            },
-            Goal::Get => Event::Got {
-                call_id,
-                tag,
-                value: pending.version.value.clone(),
-            },
-        });
         Self::end(state, number, out);
         true
     }
@@ -379,11 +366,9 @@ impl Cap {
         epoch: Epoch,
         out: &mut Outbox<Self>,
     ) {
-        if let Some(asked) = state.volatile.passed.get(&number).map(|it| it.epoch) {
+        if state.volatile.passed.contains_key(&number) {
             Self::join(state, epoch);
-            if asked != state.durable.epoch {
-                self.pass(state, number, out);
-            }
+            self.take_back(state, number, out);
         } else if let Some(has_stored) =
             state.volatile.pending.get(&number).map(Pending::has_stored)
             && self.claims_max() > 0
@@ -566,6 +551,25 @@ impl Pending {
         }
     }
 
+    /// The event that answers the call with this reply.
+    pub(super) fn answer(&self, tag: Tag, reply: Reply) -> Event {
+        let call_id = self.call_id;
+        match (&self.goal, reply) {
+            (Goal::Put(_), _) => Event::Done { call_id, tag },
+            (Goal::Get, Reply::Value(value)) => Event::Got {
+                call_id,
+                tag,
+                value,
+            },
+            // No correct leader gives a get any other reply.
+            (Goal::Get | Goal::Once { .. } | Goal::Apply(_), reply) => Event::Replied {
+                call_id,
+                tag,
+                reply,
+            },
+        }
+    }
+
     /// Returns the effect that the operation may have if it is refused now. A get has none, because
     /// it only stores values that were written before.
     pub fn effect(&self) -> Effect {
@@ -582,7 +586,7 @@ impl Pending {
     }
 
     /// True if the operation may be attempted again although this attempt may take effect.
-    pub(super) fn is_repeatable(&self) -> bool {
+    fn is_repeatable(&self) -> bool {
         matches!(self.goal, Goal::Once { .. }) && self.claims_left > 0
     }
 }

@@ -34,7 +34,7 @@ pub(super) const AVAILABLE: Profile = Profile {
 
 impl FromSettings for Cap {
     const VERSION: &'static str = "cap/2";
-    const REVISION: u32 = 1;
+    const REVISION: u32 = 2;
     type ClusterParameters = (NodeSet, Setting);
 
     fn cluster_parameters(cluster: &Cluster) -> (NodeSet, Setting) {
