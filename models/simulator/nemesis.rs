@@ -245,31 +245,15 @@ fn run_client(
 ) {
     let mut rng = Rng::with_seed(plan.seed * 1000 + client as u64);
     let contacts = workload.map_or((0..servers.len()).collect(), |it| it.contacts(client));
-    let mut shared = servers.iter().cycle().peekable();
     let mut servers = contacts.iter().map(|id| &servers[*id]).cycle().skip(client);
     let mut replies = 0;
     let mut remote: Option<Remote> = None;
-    let began = Instant::now();
-    let mut turn = 0;
     for count in 0.. {
         if stop.load(Ordering::Relaxed) {
             return;
         }
-        // In cap-cp, any member that receives a call deposes the leader. So all clients use the
-        // same member, and move to the next one every three seconds.
-        let shares = plan.protocol == BuiltIn::CapCp;
-        if shares && turn < began.elapsed().as_secs() / 3 {
-            turn += 1;
-            remote = None;
-            shared.next();
-        }
         if remote.is_none() {
-            let server = if shares {
-                shared.peek().copied()
-            } else {
-                servers.next()
-            };
-            remote = server.and_then(|server| {
+            remote = servers.next().and_then(|server| {
                 Remote::connect(*server, workload.map_or(CLIENT_TIMEOUT, |_| RECOVERY_MAX)).ok()
             });
         }

@@ -55,7 +55,7 @@ pub(crate) struct Promises {
     pub(super) concurrency: Concurrency,
     /// True if the protocol keeps items on purpose for longer than a steady load lasts.
     pub(super) keeps_items_long: bool,
-    /// True if a token stays good while other clients write its key, as long as one member leads.
+    /// True if a token stays good while other clients write its key, as long as nothing fails.
     pub(super) keeps_tokens_good: bool,
     /// Events of this protocol that some run must meet, by their names in the report.
     pub(super) rare_events: &'static [&'static str],
@@ -65,8 +65,6 @@ pub(crate) struct Promises {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Concurrency {
     Anywhere,
-    /// Members that get calls at the same time depose each other, unless all calls have tokens.
-    AtOneMember,
     /// A second call at the same time is refused as busy.
     OneClient,
 }
@@ -88,7 +86,7 @@ impl Promises {
         };
         match protocol {
             None | Some(BuiltIn::Register) => usual,
-            Some(BuiltIn::Store) => Self {
+            Some(BuiltIn::Store | BuiltIn::CapCp) => Self {
                 keeps_tokens_good: true,
                 ..usual
             },
@@ -101,12 +99,8 @@ impl Promises {
                 ..usual
             },
             Some(BuiltIn::Database) => Self {
-                rare_events: &["tombstones freed inside a call"],
-                ..usual
-            },
-            Some(BuiltIn::CapCp) => Self {
-                concurrency: Concurrency::AtOneMember,
                 keeps_tokens_good: true,
+                rare_events: &["tombstones freed inside a call"],
                 ..usual
             },
             Some(BuiltIn::CapAp) => local,

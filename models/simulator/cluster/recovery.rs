@@ -111,7 +111,7 @@ impl Simulation {
     pub(super) fn share_out(&mut self, groups: Vec<Vec<Task>>) -> Result<(), Violation> {
         let clients = match self.plan.protocol.promises().concurrency {
             Concurrency::Anywhere => self.clients.len().min(SCRIPTED_CLIENTS_MAX),
-            Concurrency::AtOneMember | Concurrency::OneClient => 1,
+            Concurrency::OneClient => 1,
         };
         for (number, group) in groups.into_iter().enumerate() {
             self.clients[number % clients].script.extend(group);

@@ -506,15 +506,6 @@ impl Swarm<'_> {
         }
         match self.protocol.promises().concurrency {
             Concurrency::Anywhere => {}
-            // Only commands with tokens are passed to the leader, and the others would depose it.
-            Concurrency::AtOneMember
-                if load.members > 1
-                    && nuisance.is_none()
-                    && load.forms.iter().any(|form| form.has_id) =>
-            {
-                load.forms.retain(|form| form.has_id);
-            }
-            Concurrency::AtOneMember => load.members = 1,
             Concurrency::OneClient => load.clients = 1,
         }
         load
