@@ -23,7 +23,12 @@ fn main() -> ExitCode {
     let protocols = Protocols::built_in();
     let matches = Command::offer(Arguments::command(), &protocols).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    arguments
-        .command
-        .run(&quorate_models::registry(), &protocols)
+    // The registry builds every world, which takes longer than many a simulation.
+    let needs_worlds = matches!(
+        arguments.command,
+        Command::Replay { .. } | Command::RunNode { .. }
+    );
+    let registry = needs_worlds.then(quorate_models::registry);
+    let registry = registry.unwrap_or_default();
+    arguments.command.run(&registry, &protocols)
 }
