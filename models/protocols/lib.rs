@@ -63,7 +63,14 @@ pub fn export(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
 /// Every protocol with its worlds, seeded bugs and pinned [counts], in the order in which the
 /// protocols are best read.
 pub fn registry() -> Vec<Suite> {
-    let protocols = [
+    let suites = unpinned_registry().into_iter();
+    suites.map(|suite| Table::built_in().pin(suite)).collect()
+}
+
+/// The [`registry`] without its counts. To pin a check builds its world, so a program that needs
+/// only one world starts sooner with this list.
+pub fn unpinned_registry() -> Vec<Suite> {
+    vec![
         register::protocol(),
         raft_paper::protocol(),
         raft::protocol(),
@@ -94,8 +101,7 @@ pub fn registry() -> Vec<Suite> {
         batch::protocol(),
         cache::protocol(),
         backoff::protocol(),
-    ];
-    protocols.map(|suite| Table::built_in().pin(suite)).into()
+    ]
 }
 
 /// Every specification, with the protocols whose worlds refine it, in the order in which the

@@ -14,17 +14,17 @@ use quorate_checker::engine::{
     Options, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
 };
 use quorate_checker::error::{CheckError, Rule};
+use quorate_models::counts::Table;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let registry = quorate_models::registry();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if arguments.is_empty() {
-        registry.iter().for_each(list);
-    } else if let Some(check) = find(&registry, &arguments) {
-        println!("{}", verdict(check));
+        quorate_models::registry().iter().for_each(list);
+    } else if let Some(check) = find(&arguments) {
+        println!("{}", verdict(&check));
     } else {
         eprintln!("no such world. This program is for `cargo adequacy`: use `cargo model check`");
         return ExitCode::FAILURE;
@@ -44,12 +44,21 @@ fn list(protocol: &Suite) {
     }
 }
 
-fn find<'a>(registry: &'a [Suite], arguments: &[String]) -> Option<&'a Check> {
+/// Builds no other world, since that would take longer than most searches, and would execute code
+/// that has no bearing on this one.
+fn find(arguments: &[String]) -> Option<Check> {
     let [name, number] = arguments else {
         return None;
     };
-    let protocol = registry.iter().find(|protocol| protocol.name == name)?;
-    protocol.worlds.get(number.parse::<usize>().ok()?)
+    let mut registry = quorate_models::unpinned_registry().into_iter();
+    let protocol = registry.find(|protocol| protocol.name == name)?;
+    let world = protocol.worlds.into_iter().nth(number.parse().ok()?)?;
+    let alone = Suite {
+        worlds: vec![world],
+        bugs: Vec::new(),
+        ..protocol
+    };
+    Table::built_in().pin(alone).worlds.pop()
 }
 
 fn verdict(check: &Check) -> String {

@@ -11,9 +11,10 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use rayon::prelude::*;
 
+use crate::judges::{self, Judge, SECONDS_MAX, Verdict};
+use crate::process::output;
 use crate::source::Source;
 use crate::subjects::{self, Subject};
-use crate::worlds::{self, Program};
 use crate::{Scope, percent};
 
 /// The least percentage of the lines of each served protocol that must be executed.
@@ -78,12 +79,15 @@ pub fn run(scope: &Scope) -> Result<bool> {
     Ok(is_adequate)
 }
 
-fn measure(subjects: &[Subject], states_max: Option<usize>) -> Result<Lines> {
+fn measure(subjects: &[Subject], states_max: Option<u32>) -> Result<Lines> {
     let profdata = llvm_tool("llvm-profdata")?;
     let cov = llvm_tool("llvm-cov")?;
     let folder = crate::scratch("coverage")?;
     let target = folder.join("target");
-    let mut cargo = worlds::build(crate::root(), &target);
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(crate::root());
+    cargo.args(["build", "-p", "quorate-models", "--bin", "check-world"]);
+    cargo.env("CARGO_TARGET_DIR", &target);
     cargo.env("RUSTC_WRAPPER", env::current_exe()?);
     let status = cargo.env(WRAPPING, "1").status()?;
     ensure!(status.success(), "the models do not compile");
@@ -92,14 +96,13 @@ fn measure(subjects: &[Subject], states_max: Option<usize>) -> Result<Lines> {
     if counters.exists() {
         fs::remove_dir_all(&counters)?;
     }
-    let mut program = Program::in_target(&target);
-    // With `%4m`, all processes add their counters to four files.
-    program.profile = Some(counters.join("%4m.profraw"));
-    let worlds = program.worlds(subjects, states_max)?;
+    let program = target.join("debug/check-world");
+    let mut worlds = judges::worlds(&program, states_max)?;
+    worlds.retain(|world| subjects.iter().any(|subject| world.concerns(subject)));
     ensure!(!worlds.is_empty(), "no world fits the options");
     eprintln!("Searching {} worlds.", worlds.len());
     let each = worlds.par_iter().with_max_len(1);
-    each.try_for_each(|world| program.check_correct(world).map(drop))?;
+    each.try_for_each(|world| search(world, &counters))?;
 
     let merged = folder.join("merged.profdata");
     let mut merge = Command::new(profdata);
@@ -115,15 +118,22 @@ fn measure(subjects: &[Subject], states_max: Option<usize>) -> Result<Lines> {
         "-skip-functions",
         "-instr-profile",
     ]);
-    export.args([&merged, &program.path, &crate::protocols()]);
+    export.args([&merged, &program, &crate::protocols()]);
     Ok(parse_lcov(&output(&mut export)?))
 }
 
-fn output(command: &mut Command) -> Result<String> {
-    let output = command.output()?;
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?} failed: {complaint}");
-    Ok(String::from_utf8(output.stdout)?)
+/// Searches a world, in which every property must hold, and adds to the counters in a folder.
+fn search(world: &Judge, counters: &Path) -> Result<()> {
+    // With `%4m`, all processes add their counters to four files.
+    let files = counters.join("%4m.profraw");
+    let run = world.run(&[("LLVM_PROFILE_FILE", files.as_os_str())], SECONDS_MAX)?;
+    ensure!(
+        run.verdict == Verdict::Passes,
+        "{} does not hold ({:?}): mend what `cargo model check` reports",
+        world.name,
+        run.verdict
+    );
+    Ok(())
 }
 
 /// The path of a tool of the compiler's own LLVM. Other versions cannot read its counters.

@@ -1,13 +1,18 @@
-//! `cargo adequacy`: measures how much of the protocols the correct default worlds check.
+//! `cargo adequacy`: measures how much of the protocols is checked.
 //!
-//! See `models/book/internals/adequacy.md` for the method, and `README.md` for the results.
+//! See `models/book/internals/adequacy.md` for the method.
 
 mod coverage;
+mod judges;
 mod mutants;
+mod process;
+mod report;
+mod runs;
+mod sample;
 mod source;
 mod subjects;
 mod switched;
-mod worlds;
+mod trial;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -15,7 +20,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Parser};
 
-/// Measures the worlds: the lines of src/protocols that they execute, and the mistakes that they
+/// Measures the lines of src/protocols that the worlds execute, and the mistakes that the checks
 /// catch
 #[derive(Parser)]
 #[command(bin_name = "cargo adequacy")]
@@ -23,12 +28,12 @@ enum Command {
     /// List the lines that no correct default world executes. Needs `rustup component add
     /// llvm-tools`
     Coverage(Scope),
-    /// Change one token of a protocol at a time, and see whether a property is violated
+    /// Make one small mistake at a time, and see whether a world, the simulator or a law fails
     Mutants {
         #[command(flatten)]
         scope: Scope,
         #[command(flatten)]
-        sample: mutants::Sample,
+        options: mutants::Options,
     },
 }
 
@@ -39,7 +44,7 @@ struct Scope {
     subjects: Vec<String>,
     /// Leave out the worlds with more states than this. Faster, and can only lower the result
     #[arg(long, value_name = "STATES")]
-    skip_above: Option<usize>,
+    skip_above: Option<u32>,
 }
 
 fn main() -> ExitCode {
@@ -48,7 +53,7 @@ fn main() -> ExitCode {
     } else {
         match Command::parse() {
             Command::Coverage(scope) => coverage::run(&scope),
-            Command::Mutants { scope, sample } => mutants::run(&scope, &sample),
+            Command::Mutants { scope, options } => mutants::run(&scope, &options),
         }
     };
     match result {

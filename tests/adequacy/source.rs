@@ -1,4 +1,4 @@
-//! A source file of the protocols: its functions, and the one-token mutations that it allows.
+//! A source file of the protocols: its functions, and the mutations that it allows.
 
 use std::fs;
 use std::ops::{Range, RangeInclusive};
@@ -38,7 +38,6 @@ pub struct Source {
     pub text: String,
     /// Each function comes before the functions inside it.
     pub functions: Vec<Function>,
-    /// Each mutation comes before the mutations inside its range.
     pub mutations: Vec<Mutation>,
 }
 
@@ -51,11 +50,40 @@ pub struct Function {
 pub struct Mutation {
     /// The function and the change. The name is unique, and stays when other lines change.
     pub name: String,
-    pub line: usize,
+    pub lines: RangeInclusive<usize>,
     /// The bytes of the expression or statement that changes.
     pub range: Range<usize>,
-    /// The changed expression; nothing if a statement is deleted.
-    pub replacement: Option<String>,
+    pub change: Change,
+    /// True for a forgotten test or operand, as opposed to a wrong token or a deleted statement.
+    pub is_forgotten: bool,
+}
+
+pub enum Change {
+    /// The statement is deleted.
+    Delete,
+    /// This code replaces the expression.
+    Replace(String),
+    /// The condition is evaluated with all its side effects, but this value is used in its place.
+    Force(bool),
+    /// A comparison such as `<` becomes `<=`, or the reverse.
+    Compare {
+        /// The bytes of the operator.
+        operator: Range<usize>,
+        new: &'static str,
+        /// The changed expression, for people to read.
+        code: String,
+    },
+}
+
+impl Mutation {
+    /// The code that takes the place of the mutation's range, for people to read.
+    pub fn mutated_code(&self) -> String {
+        match &self.change {
+            Change::Delete => "(deleted)".to_owned(),
+            Change::Force(value) => value.to_string(),
+            Change::Replace(code) | Change::Compare { code, .. } => code.clone(),
+        }
+    }
 }
 
 impl Source {
@@ -112,13 +140,13 @@ impl Visitor {
         self.function = outer;
     }
 
-    fn add(&mut self, node: &impl Spanned, change: &str, replacement: Option<String>) {
+    fn add(&mut self, node: &impl Spanned, verb: &str, change: Change) {
         let Some(function) = &self.function else {
             return;
         };
         let words: Vec<&str> = self.text(node).split_whitespace().collect();
         let excerpt: String = words.join(" ").chars().take(EXCERPT_MAX).collect();
-        let first = format!("{function}: {change} `{excerpt}`");
+        let first = format!("{function}: {verb} `{excerpt}`");
         let mutations = &mut self.source.mutations;
         let name = match mutations
             .iter()
@@ -130,29 +158,71 @@ impl Visitor {
         };
         mutations.push(Mutation {
             name,
-            line: node.span().start().line,
+            lines: node.span().start().line..=node.span().end().line,
             range: node.span().byte_range(),
-            replacement,
+            change,
+            is_forgotten: verb.starts_with("forget"),
         });
     }
 
     /// Adds the mutation that replaces one token of an expression.
-    fn replace(&mut self, expression: &Expr, token: &impl Spanned, new: &str) {
+    fn replace(&mut self, expression: &Expr, token: &impl Spanned, new: &'static str) {
         let whole = expression.span().byte_range();
         let part = token.span().byte_range();
         let text = &self.source.text;
         let before = &text[whole.start..part.start];
         let after = &text[part.end..whole.end];
-        // After a cast, as in `a as usize < b`, the compiler would read the start of generics.
-        let replacement = match new {
-            "<" => format!("({before}){new}{after}"),
-            _ => format!("{before}{new}{after}"),
-        };
+        let code = format!("{before}{new}{after}");
         let change = match new {
+            "<" | "<=" | ">" | ">=" => Change::Compare {
+                operator: part,
+                new,
+                code,
+            },
+            _ => Change::Replace(code),
+        };
+        let verb = match new {
             "" => format!("drop {} of", self.text(token)),
             _ => format!("{} to {new} in", self.text(token)),
         };
-        self.add(expression, &change, Some(replacement));
+        self.add(expression, &verb, change);
+    }
+
+    /// Adds the mutation in which the test of an `if` without `else` is forgotten. A block that
+    /// leaves, as in `if is_stale { return; }`, then never runs, and any other block always does.
+    fn forget_test(&mut self, branch: &syn::ExprIf) {
+        if branch.else_branch.is_some() || binds(&branch.cond) {
+            return;
+        }
+        let leaves = matches!(
+            branch.then_branch.stmts.last(),
+            Some(Stmt::Expr(
+                Expr::Return(_) | Expr::Continue(_) | Expr::Break(_),
+                _
+            ))
+        );
+        self.add(&branch.cond, "forget test", Change::Force(!leaves));
+    }
+
+    /// Adds the mutations in which one operand of `&&` or `||`, or a `+ 1` or `- 1`, is forgotten.
+    fn forget_operands(&mut self, binary: &syn::ExprBinary) {
+        let neutral = match binary.op {
+            BinOp::And(_) => true,
+            BinOp::Or(_) => false,
+            BinOp::Add(_) | BinOp::Sub(_) if self.text(&binary.right) == "1" => {
+                let rest = self.text(&binary.left).to_owned();
+                return self.add(binary, "forget the 1 in", Change::Replace(rest));
+            }
+            _ => return,
+        };
+        for operand in [&*binary.left, &*binary.right] {
+            // `a && b && c` has three operands, although the parser sees `a && b` as one.
+            let is_chain =
+                matches!(operand, Expr::Binary(it) if self.text(&it.op) == self.text(&binary.op));
+            if !is_chain && !binds(operand) {
+                self.add(operand, "forget operand", Change::Force(neutral));
+            }
+        }
     }
 
     /// Adds the negation of a condition, unless another mutation of it has the same effect.
@@ -165,7 +235,7 @@ impl Visitor {
         };
         if !is_repeated && !binds(condition) {
             let replacement = format!("!({})", self.text(condition));
-            self.add(condition, "negate", Some(replacement));
+            self.add(condition, "negate", Change::Replace(replacement));
         }
     }
 }
@@ -220,7 +290,7 @@ impl<'ast> Visit<'ast> for Visitor {
             Some(_),
         ) = statement
         {
-            self.add(statement, "delete", None);
+            self.add(statement, "delete", Change::Delete);
         }
         visit::visit_stmt(self, statement);
     }
@@ -234,12 +304,17 @@ impl<'ast> Visit<'ast> for Visitor {
 
     fn visit_expr(&mut self, expression: &'ast Expr) {
         match expression {
-            Expr::If(branch) => self.negate(&branch.cond),
-            Expr::Binary(binary) if !binds(expression) => {
+            Expr::If(branch) => {
+                self.negate(&branch.cond);
+                self.forget_test(branch);
+            }
+            Expr::Binary(binary) => {
                 let operator = self.text(&binary.op);
-                if let Some(new) = OPERATORS.iter().find_map(|pair| other(operator, *pair)) {
+                let new = OPERATORS.iter().find_map(|pair| other(operator, *pair));
+                if let Some(new) = new.filter(|_| !binds(expression)) {
                     self.replace(expression, &binary.op, new);
                 }
+                self.forget_operands(binary);
             }
             Expr::Unary(unary) if matches!(unary.op, UnOp::Not(_)) => {
                 self.replace(expression, &unary.op, "");
@@ -266,24 +341,42 @@ impl<'ast> Visit<'ast> for Visitor {
 mod tests {
     use super::*;
 
-    fn changes(text: &str) -> Vec<(String, Option<String>)> {
+    fn changes(text: &str) -> Vec<(String, String)> {
         let source = Source::parse("f.rs", text.to_owned()).unwrap();
-        let mutations = source.mutations.into_iter();
-        mutations.map(|it| (it.name, it.replacement)).collect()
+        let change = |it: &Mutation| (it.name.clone(), it.mutated_code());
+        source.mutations.iter().map(change).collect()
     }
 
     #[test]
     fn each_token_is_mutated_once() {
         let found = changes("impl<T> A<T> { fn f() { /* é */ if a < b && !c { g(x.min(1)); } } }");
         let expected = [
-            ("negate `a < b && !c`", Some("!(a < b && !c)")),
-            ("&& to || in `a < b && !c`", Some("a < b || !c")),
-            ("< to <= in `a < b`", Some("a <= b")),
-            ("drop ! of `!c`", Some("c")),
-            ("delete `g(x.min(1));`", None),
-            ("min to max in `x.min(1)`", Some("x.max(1)")),
+            ("negate `a < b && !c`", "!(a < b && !c)"),
+            ("forget test `a < b && !c`", "true"),
+            ("&& to || in `a < b && !c`", "a < b || !c"),
+            ("forget operand `a < b`", "true"),
+            ("forget operand `!c`", "true"),
+            ("< to <= in `a < b`", "a <= b"),
+            ("drop ! of `!c`", "c"),
+            ("delete `g(x.min(1));`", "(deleted)"),
+            ("min to max in `x.min(1)`", "x.max(1)"),
         ];
-        let expected = expected.map(|(it, new)| (format!("f.rs A::f: {it}"), new.map(Into::into)));
+        let expected = expected.map(|(it, new)| (format!("f.rs A::f: {it}"), new.to_owned()));
+        assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn a_forgotten_guard_lets_everything_pass() {
+        let mut found = changes("fn f() { if a || b || c { return d - 1; } if e {} else {} }");
+        found.retain(|(name, _)| name.contains("forget"));
+        let expected = [
+            ("test `a || b || c`", "false"),
+            ("operand `c`", "false"),
+            ("operand `a`", "false"),
+            ("operand `b`", "false"),
+            ("the 1 in `d - 1`", "d"),
+        ];
+        let expected = expected.map(|(it, new)| (format!("f.rs f: forget {it}"), new.to_owned()));
         assert_eq!(found, expected);
     }
 
@@ -296,7 +389,7 @@ mod tests {
     #[test]
     fn invariants_constants_and_bindings_are_left_alone() {
         let text = "const A: bool = true; fn holds() { a && b } const fn g() { 1 + 1 }
-                    fn f() { if let Some(true) = a && b {} }";
+                    fn f() { if let Some(true) = a && let B = b {} }";
         assert_eq!(changes(text), []);
     }
 }

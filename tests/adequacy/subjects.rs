@@ -13,13 +13,16 @@ use serde::Deserialize;
 pub struct Subject {
     #[serde(skip)]
     pub name: String,
-    /// True of a protocol that `quorate serve` runs, so that the bars apply to it.
+    /// True of a protocol that `quorate serve` runs, so that it is measured by default.
     pub served: bool,
     /// Modules of `src/protocols`, such as `consensus/raft`, each with its submodules. A file
     /// belongs to the subject that names the longest part of its path.
     modules: Vec<String>,
     /// The protocols of `cargo model list` whose worlds execute this code.
     pub models: Vec<String>,
+    /// The protocols of `quorate serve` whose simulated members execute this code.
+    #[serde(default)]
+    pub simulated: Vec<String>,
     #[serde(default)]
     pub unexecuted: Vec<Unexecuted>,
     #[serde(default)]
@@ -40,7 +43,7 @@ pub struct Unexecuted {
     pub reason: String,
 }
 
-/// The judgement of a mutant that violates no property.
+/// The judgement of a mutant that nothing catches.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Survivor {
@@ -48,18 +51,18 @@ pub struct Survivor {
     pub mutant: String,
     pub kind: Kind,
     pub reason: String,
+    /// The words of a second reader, who has read the code and agrees that the mutant is harmless.
+    pub confirmation: Option<String>,
 }
 
-/// The reason why a mutant survives.
+/// The consequence of a mutant for the users of its protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// No node sends, answers or does anything else than before.
-    Equivalent,
-    /// Some run differs, but the mutant keeps every documented guarantee, so no property may fail.
+    /// A user would see a wrong answer, lost data, a standstill or unbounded growth.
+    Serious,
+    /// A user would see none of these. The mutant may even be equivalent to the original.
     Harmless,
-    /// The mutant breaks a promise, and the worlds miss that.
-    Missed,
 }
 
 /// Reads the subjects with these names, or all served ones if there is no name.
@@ -130,17 +133,23 @@ mod tests {
     /// A reason must not outlive the code that it is about.
     #[test]
     fn every_reason_is_about_code_that_exists() {
+        let mut stale = Vec::new();
         for subject in read_all().unwrap() {
             let read = |file: &String| Source::read(file).unwrap();
             let sources: Vec<Source> = subject.files.iter().map(read).collect();
-            for Unexecuted { function, .. } in &subject.unexecuted {
+            for Unexecuted { function, .. } in subject.unexecuted {
                 let mut functions = sources.iter().flat_map(|source| &source.functions);
-                assert!(functions.any(|it| it.name == *function), "{function}");
+                if !functions.any(|it| it.name == function) {
+                    stale.push(function);
+                }
             }
-            for Survivor { mutant, .. } in &subject.survivor {
+            for Survivor { mutant, .. } in subject.survivor {
                 let mut mutations = sources.iter().flat_map(|source| &source.mutations);
-                assert!(mutations.any(|it| it.name == *mutant), "{mutant}");
+                if !mutations.any(|it| it.name == mutant) {
+                    stale.push(mutant);
+                }
             }
         }
+        assert!(stale.is_empty(), "delete or rename: {stale:#?}");
     }
 }
