@@ -26,7 +26,7 @@ use super::super::script::Script;
 use super::beginnings::{ELECTED, FIRST_COMMIT, first_commit, two_commands};
 use super::features::Feature::{Crash, Leases, Membership, Reads, Snapshots, Transfer, Window};
 use super::features::{Feature, HasReads, triggering};
-use super::kinds::{ELECTIONS, HEARTBEATS};
+use super::kinds::{COMMANDS, ELECTIONS, HEARTBEATS};
 use super::properties::{HasServer, ONE_ENTRY, has_no_repeated_command};
 use super::{APART, CORRECT, QUIET, Setup, calls, changes, reading, snapshots, transfer, without};
 
@@ -175,6 +175,7 @@ const DEEP: [Row; 4] = [
         name: "snapshots-membership-transfer-crash",
         features: &[Snapshots, Membership, Transfer, Crash],
         script: &[],
+        never: &[COMMANDS],
         ..LED
     },
     Row {
