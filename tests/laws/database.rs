@@ -8,6 +8,7 @@ use quorate_protocols::storage::database::{
 use quorate_protocols::values::merkle::keyed::Shape;
 
 mod contention;
+mod limits;
 pub(crate) mod strategies;
 
 use strategies::{ballot_message, call, replica_message, timer};
