@@ -10,7 +10,7 @@ use std::fmt::Debug;
 use quorate_checker::check::Check;
 use quorate_checker::variant::Variant;
 use quorate_checker::world::AnyWorld;
-use quorate_machine::{Machine, NodeId, NodeSet, Quorums};
+use quorate_machine::{Machine, NodeId, Quorums};
 use quorate_models::{causal, pbft::Symbolic, raft};
 use quorate_protocols::clients::{batch::Batch, cache::Cache};
 use quorate_protocols::consensus::{pbft::Pbft, pbft::Sizes, raft::server::Server};
@@ -78,18 +78,14 @@ fn without_numbers(line: &str) -> String {
     line.replace(|letter: char| letter.is_ascii_digit(), "")
 }
 
-/// True if the quorums and the replication factor are those that `serve` gives a cluster of this
-/// size.
+/// True if the quorums are those that `serve` gives a cluster of this size. The database's
+/// replication factor is a setting, so it may be any.
 fn has_served_quorums(world: &AnyWorld) -> bool {
     if let Some(register) = correct::<Register>(world) {
         let members = register.quorums.members();
         Quorums::new(members, members.majority(), members.majority()) == Ok(register.quorums)
     } else if let Some(pbft) = correct::<Pbft<Symbolic>>(world) {
         pbft.sizes == Sizes::of(pbft.sizes.replicas.len())
-    } else if let Some(rebalance) = correct::<Rebalance>(world) {
-        let members = rebalance.database.placement.members();
-        let served = Rebalance::new(NodeId(0), members, NodeSet::EMPTY);
-        served.is_ok_and(|served| served.first.factor() == rebalance.first.factor())
     } else {
         true
     }

@@ -35,20 +35,16 @@
 //!   node keeps a cell that it does not replicate; and *calls return*, at live nodes. *nodes learn
 //!   the same steps*, and *answers to changes are true*. Even if a minority of the members is gone
 //!   permanently, *the ring can change*, and *a change can be aborted*.
-//! - **Of a deployment**, with the settings of [`Rebalance::new`], the following is also checked.
-//!   *answers are those of one map*: for keys that only one client changes, the database behaves
-//!   like a single map. *nothing is lost or comes back*: the newest cell of a key is the last
-//!   acknowledged change, or a later one. *acknowledged writes are visible* to every majority,
-//!   including majorities with replicas that got the key by streaming. *keys are placed as
-//!   specified* by the [ring](quorate_values::ring). *refusals have their reason*, and have no
-//!   effect. *stray messages are ignored*: these are messages from unknown nodes, from earlier
-//!   boots and stages, and from nodes with other settings. *hints keep their limits*. *timers match
-//!   the state*. *a healthy cluster waits for no timer*. Once faults end *the cluster comes to
-//!   rest*: each cell is at exactly its replicas, no call or hint or open proposal is left, no node
-//!   has a promise for a key that it does not replicate, and without spares no tombstone is left.
-//!   In particular *tombstones are freed*, *promises are freed* and *hints are freed*, and
-//!   *orphaned proposals are finished* although their coordinator stays down. *changes that lack
-//!   members are refused*, and no others.
+//! - **Of a deployment**, with the settings of [`Rebalance::in_racks`], the following is also
+//!   checked. *answers are those of one map*: a key is linearizable if only transactions change it,
+//!   or if one client writes it plainly. *nothing is lost or comes back*: the newest cell of a key
+//!   is the last acknowledged change, or a later one. *acknowledged writes are visible* to every
+//!   majority, including majorities with replicas that got the key by streaming. *a healthy cluster
+//!   waits for no timer*. Once faults end *the cluster comes to rest*: each cell is at exactly its
+//!   replicas, no call or hint or open proposal is left, no node has a promise for a key that it
+//!   does not replicate, and without spares no tombstone is left, nor a promise of a key without a
+//!   value. *hints are freed* when their replica is removed, and *orphaned proposals are finished*
+//!   although their coordinator stays down. *changes that lack members are refused*, and no others.
 //! - **While a cut lasts.** With one link or one direction down, or with one node that cannot
 //!   receive, cannot send or is isolated, the cluster *serves while a cut lasts*, at QUORUM. It
 //!   *cleans up while a cut lasts*: connected replicas converge and finish orphaned proposals, and
@@ -64,11 +60,11 @@
 //!   quorums.
 //! - **Limits of the check.** In most worlds a single node stands for the log;
 //!   `rebalance/replicated`, `rebalance/race`, `rebalance/race-crash` and `rebalance/dead-spare`
-//!   have the replicated log that is deployed. The worlds `rebalance/served-*` have all deployed
-//!   settings, with smaller sizes and a shorter interval between collections. None of them explores
-//!   every order of all messages and timers. Each explores those that concern one feature, and runs
-//!   the others only in the single fair schedule that follows each state. Most begin with cells on
-//!   their disks, and none has more than five nodes.
+//!   have the replicated log that is deployed. The worlds `rebalance/served-*` have the deployed
+//!   settings, with shorter intervals for cleaning up. In them each pair of features meets, but
+//!   none explores every order of all messages and timers: the book's page
+//!   `models/book/protocols/rebalance.md` says what is left to the simulator. Progress is checked
+//!   on one fair schedule from each state.
 //!
 //! # Why a replica of an old epoch cannot answer
 //!

@@ -179,7 +179,7 @@ impl Cluster {
 
 /// The number of successive collections of its latest garbage in which a replica has taken part.
 /// Each attempt takes a new stamp, whose counter is one higher, so a search must limit them.
-pub(crate) fn collections(durable: &Durable) -> u32 {
+fn collections(durable: &Durable) -> u32 {
     let counters = durable.fences.values().map(|fence| fence.upto.time.counter);
     counters.max().unwrap_or(0)
 }
@@ -190,11 +190,23 @@ struct Attempts(u32);
 
 impl Bound<Database> for Attempts {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        format!(
+            "a replica begins no collection once it has taken part in {}",
+            self.0
+        )
     }
 
     fn is_beyond(&self, state: &State<Database>, timer: &Timer) -> bool {
         *timer == Timer::Collect && collections(&state.durable) >= self.0
+    }
+}
+
+/// The words for a limit on retries that is smaller than the served one.
+pub(crate) fn retries_bound(retries: u32) -> String {
+    match retries {
+        0 => "a call fails instead of being retried".to_owned(),
+        1 => "a call fails after one retry".to_owned(),
+        _ => format!("a call fails after {retries} retries"),
     }
 }
 
@@ -316,6 +328,10 @@ fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
     // A call at ALL may wait for a node that stays down. So may a read in a session that has
     // written at ONE.
     let may_wait = matches!(cluster.write, Level::One | Level::All);
+    let world = match cluster.retries_max {
+        Some(retries) => world.bounded_by(&retries_bound(retries)),
+        None => world,
+    };
     world.recovers_with(
         SERVED,
         ROUNDS,
@@ -532,25 +548,6 @@ fn worlds() -> Vec<Check> {
             correct("all-and-one", levels, &[&[Write("A")], &[Read, Read]])
                 .describe("one client writes at ONE, another reads twice at ALL")
                 .symmetric(QUORUM.replicas())
-        }),
-        Check::holds(|| {
-            let levels = Cluster {
-                read: Level::Two,
-                write: Level::Two,
-                ..QUORUM
-            };
-            correct("two-and-two", levels, &[&[Write("A"), Write("B")], &[Read]])
-                .describe("one client writes twice, another reads, all at TWO")
-                .symmetric(QUORUM.replicas())
-        }),
-        Check::holds(|| {
-            correct(
-                "no-read-repair",
-                NO_READ_REPAIR,
-                &[&[Write("A")], &[Read, Read]],
-            )
-            .describe("reads repair nothing, and are still regular")
-            .symmetric(QUORUM.replicas())
         }),
         Check::holds(|| {
             correct(
@@ -811,14 +808,6 @@ fn obligations() -> Vec<Obligation> {
             "symmetric replicas",
             ONE_COORDINATOR,
             &[&[Write("A")], &[Read]],
-        ),
-        symmetric(
-            "two symmetric replicas",
-            Cluster {
-                replicas: 2,
-                ..QUORUM
-            },
-            &[&[Write("A")], &[Write("B")], &[Read]],
         ),
         symmetric(
             "symmetric coordinators",

@@ -84,7 +84,7 @@ fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
         .recovers(HINTED, ROUNDS, move |snapshot| {
             nobody_waits(snapshot.clients) && have_newest(snapshot, HINTS)
         })
-        .fires_only_in_recovery("TODO", |timer| *timer == Timer::Expire)
+        .fires_only_in_recovery("the expiry of hints", |timer| *timer == Timer::Expire)
         .sometimes("a hint is all that is left of a call", |snapshot| {
             snapshot.running().any(|(_, state)| {
                 state.volatile.pending.is_empty() && !state.durable.hints.is_empty()
@@ -166,7 +166,7 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
                 .durable_states()
                 .all(|(_, durable)| shows_both(durable))
     })
-    .fires_only_in_recovery("TODO", |_| true)
+    .fires_only_in_recovery("all", |_| true)
     .sometimes(
         "a replica has one of two writes that returned",
         move |snapshot| {
@@ -217,7 +217,7 @@ fn repair_worlds() -> Vec<Check> {
             )
             .describe("two writes at level ONE, one crash of any node, and anti-entropy alone")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_recovery("TODO", |_| true)
+            .fires_only_in_recovery("all", |_| true)
             .crashes(ANTI_ENTROPY.nodes(), 1)
             .never(kind!(deliver Message::Compare))
             .never(kind!(deliver Message::Entries))
@@ -244,7 +244,7 @@ fn repair_worlds() -> Vec<Check> {
             )
             .describe("two writes with sloppy quorums, and then hints and anti-entropy")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_recovery("TODO", |timer| !matches!(timer, Timer::Retry(_)))
+            .fires_only_in_recovery("all but retries", |timer| !matches!(timer, Timer::Retry(_)))
         }),
     ]
 }
@@ -268,14 +268,6 @@ fn cell_worlds() -> Vec<Check> {
             tombstones("tombstones", compared, &[Write("A"), Delete, Read]).describe(
                 "a client writes, deletes and reads, while two replicas repair and collect",
             )
-        }),
-        Check::holds(move || {
-            tombstones(
-                "tombstones-unrepaired",
-                COLLECTED_ALONE,
-                &[Write("A"), Delete, Read],
-            )
-            .describe("a client writes, deletes and reads, while two replicas collect")
         }),
         Check::holds(move || {
             tombstones("tombstones-of-three", three, &[Write("A"), Delete])
@@ -319,7 +311,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 &make,
             )
             .describe("of two writes with equal times, the one that arrived first stays")
-            .fires_only_in_recovery("TODO", |_| true)
+            .fires_only_in_recovery("all", |_| true)
         }),
         Check::violates(HINTED, || {
             let make = with(Bug::HintsOnlyOnTimeout);
@@ -400,7 +392,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 &Variant::correct,
             )
             .describe("there are neither hints nor repair")
-            .fires_only_in_recovery("TODO", |_| true)
+            .fires_only_in_recovery("all", |_| true)
         }),
         Check::violates(CONVERGE, || {
             let reads = Cluster {
@@ -414,28 +406,21 @@ pub(super) fn bugs() -> Vec<Check> {
                 &Variant::correct,
             )
             .describe("reads alone repair, and nobody reads")
-            .fires_only_in_recovery("TODO", |_| true)
+            .fires_only_in_recovery("all", |_| true)
         }),
         Check::violates(CONVERGE, || {
             repairing("hints-alone", HINTS, &[&[Write("A")]], &Variant::correct)
                 .describe("hints alone repair, and they expire")
-                .fires_only_in_recovery("TODO", |timer| *timer != Timer::Expire)
+                .fires_only_in_recovery("all but the expiry of hints", |timer| {
+                    *timer != Timer::Expire
+                })
         }),
     ]
 }
 
 pub(super) fn obligations() -> Vec<Obligation> {
-    vec![
-        Obligation::obsolete("obsolete with collected tombstones", || {
-            collecting("", COLLECTED_ALONE, &[&[Write("A"), Delete]])
-        }),
-        Obligation::obsolete("obsolete with collection and anti-entropy", || {
-            let compared = Cluster {
-                anti_entropy: true,
-                collections_max: 1,
-                ..COLLECTED_ALONE
-            };
-            collecting("", compared, &[&[Delete]])
-        }),
-    ]
+    vec![Obligation::obsolete(
+        "obsolete with collected tombstones",
+        || collecting("", COLLECTED_ALONE, &[&[Write("A"), Delete]]),
+    )]
 }

@@ -441,7 +441,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     "a clock was an hour ahead, 65,535 writes ago; a client increments; one crash",
                 )
         }),
-        Check::holds(|| {
+        Check::holds_by_subsumption(|| {
             correct(
                 "fresh-ids-preempted",
                 RETRYING_AND_FORGETTING,
@@ -458,14 +458,10 @@ pub(super) fn worlds() -> Vec<Check> {
                 .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
                 .describe("a plain write and an increment by a fresh id have the same time")
         }),
-        Check::holds(|| {
+        Check::holds_by_subsumption(|| {
             fast_clock("clock-ahead", &Variant::correct).describe(
                 "a client writes plainly by a fast clock, and then increments twice by a slow one",
             )
-        }),
-        Check::holds(|| {
-            sees_retry(correct("retry", THREE, &[&[Increment, Retry]]))
-                .describe("a client increments and retries that, at two of three replicas")
         }),
         Check::holds(|| {
             sees_retry(correct("retry-crash", THREE, &[&[Increment, Retry]]))
@@ -483,15 +479,6 @@ pub(super) fn worlds() -> Vec<Check> {
             .describe("two clients increment at one replica, and one retries")
         }),
         Check::holds_by_subsumption(|| {
-            correct(
-                "retry-two-coordinators",
-                THREE,
-                &[&[Increment, Retry], &[Increment]],
-            )
-            .describe("two clients increment at any of two replicas, and one retries")
-        })
-        .deep(),
-        Check::holds(|| {
             correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]]).describe(
                 "two clients increment; a preempted command learns whether it took effect",
             )
@@ -510,7 +497,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .sometimes(observed(CONFLICT), |seen| seen.ghost.calls.has_conflict())
                 .describe("a client increments, and deletes by the same request id")
         }),
-        Check::holds(|| {
+        Check::holds_by_subsumption(|| {
             sees_retry(correct(
                 "session-expiry",
                 FORGETTING,

@@ -427,7 +427,8 @@ pub(super) fn worlds() -> Vec<Check> {
                 &[&[SetIfAbsent("A")], &[SerialRead]],
             )
             .describe("one client sets a key, another reads it by a transaction; two ballots each")
-        }),
+        })
+        .deep(),
     ]
 }
 

@@ -6,7 +6,7 @@
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, pattern};
-use quorate_storage::database;
+use quorate_storage::database::{self, Database};
 use quorate_storage::rebalance::{
     Call, Durable, Log, Message, Proposal, Rebalance, Step, Timer, View, Volatile,
 };
@@ -22,9 +22,9 @@ use crate::database::History;
 use crate::prelude::*;
 
 /// No two nodes learn different steps after the same stage.
-pub(super) const AGREE: &str = "nodes learn the same steps";
+const AGREE: &str = "nodes learn the same steps";
 /// A call is acknowledged if and only if its change is chosen.
-pub(super) const TRUE: &str = "answers to changes are true";
+const TRUE: &str = "answers to changes are true";
 /// Once faults end a node can join, even if a member fails permanently.
 const CAN_CHANGE: &str = "the ring can change";
 /// Once faults end the join of a dead node can be aborted, even if a member fails permanently.
@@ -58,7 +58,10 @@ struct Ballots(u64);
 
 impl Bound<Rebalance> for Ballots {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        format!(
+            "no timer begins a ballot of the log beyond number {}",
+            self.0
+        )
     }
 
     fn is_beyond(&self, state: &State<Rebalance>, timer: &Timer) -> bool {
@@ -70,11 +73,11 @@ impl Bound<Rebalance> for Ballots {
 /// A bound that loses all `Ready` messages, so that the steps which wait for them happen only after
 /// faults end, when progress is checked.
 #[derive(Debug)]
-struct ReadyIsLost;
+pub(super) struct ReadyIsLost;
 
 impl Bound<Rebalance> for ReadyIsLost {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        "reports that a node is ready are lost, so no new ring is settled".to_owned()
     }
 
     fn is_beyond(&self, _: &State<Rebalance>, _: &Timer) -> bool {
@@ -136,23 +139,34 @@ fn world(
         worlds::world(name, scenario, &make)
             .never(kind!(fire Timer::Database, database::Timer::Deliver))
     };
-    let proposals = scenario.proposals();
-    let world = can_propose(scenario.reduce(world), CAN_CHANGE, proposals[0]);
+    logged(can_propose(
+        scenario.reduce(world),
+        CAN_CHANGE,
+        scenario.proposals()[0],
+    ))
+}
+
+/// Adds the properties of the replicated log.
+pub(super) fn logged<G: Ghost<Variant<Database>>>(world: Model<G>) -> Model<G> {
+    let calls = world.clients().flat_map(|(_, calls)| calls);
+    let proposals = calls.filter_map(|call| match call {
+        Call::Change { call_id, proposal } => Some((*call_id, *proposal)),
+        Call::Database(_) => None,
+    });
+    let proposals: BTreeMap<CallId, Proposal> = proposals.collect();
     world
         .always(of_nodes(AGREE), agree)
         .always(TRUE, move |state| {
-            (FIRST_CHANGE..).zip(&proposals).all(|(call_id, proposal)| {
-                state.ghost.answers.get(&call_id).is_none_or(|answer| {
-                    let durable = state.node(answer.node).and_then(NodeState::durable);
-                    answer.is_chosen
-                        == (durable.and_then(|durable| durable.changes.get(&answer.stage))
-                            == Some(proposal))
-                })
+            let mut answers = state.ghost.answers.iter();
+            answers.all(|(call_id, answer)| {
+                let durable = state.node(answer.node).and_then(NodeState::durable);
+                let chosen = durable.and_then(|durable| durable.changes.get(&answer.stage));
+                answer.is_chosen == (chosen == proposals.get(call_id))
             })
         })
 }
 
-pub(super) fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> bool {
+fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> bool {
     let disks = || nodes.iter().filter_map(|node| node.durable());
     disks()
         .flat_map(|durable| durable.changes.iter())
@@ -200,7 +214,10 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
     world(name, scenario, ballots, &|machine| {
         make(machine).within(ReadyIsLost)
     })
-    .begins_after("TODO", RACE)
+    .begins_after(
+        "the join is announced, n3 has its keys and proposes the switch, and n1 proposes to abort",
+        RACE,
+    )
     .except(OVER)
     .never(kind!(call Call::Change))
     .never(kind!(deliver Message::Chunk))
@@ -216,7 +233,7 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
 fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
     let make = |machine: Rebalance| {
         if machine.database.me == SPARE {
-            make(machine).bounded("TODO", Dead)
+            make(machine).bounded("the node never starts, not even once faults end", Dead)
         } else {
             make(machine)
         }

@@ -8,7 +8,7 @@
 //! replicating the key, the joining node starts to, and the other replicas keep it. [`ablation`]
 //! tries leaving out each subset of the rules of a change. In most worlds a single node stands in
 //! for the log of steps. The worlds in `log` use the replicated log that is deployed. The worlds in
-//! `served` have all settings of a deployment, and several keys.
+//! `served` have the settings of a deployment, and several keys.
 
 use quorate_storage::database::{
     self, Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
@@ -337,7 +337,7 @@ fn changing<G: Ghost<Variant<Database>>>(
         .crashes(scenario.can_crash, scenario.crashes)
         // A poll only asks for messages that may arrive anyway, so polls are left out until faults
         // end.
-        .fires_only_in_recovery("TODO", |timer| *timer == Timer::Poll);
+        .fires_only_in_recovery("polls", |timer| *timer == Timer::Poll);
     let changes = scenario.proposals().into_iter().zip(FIRST_CHANGE..);
     let mut changes = changes.map(|(proposal, call_id)| Call::Change { call_id, proposal });
     let mut scripts: Vec<Vec<Call>> = scripts
@@ -353,6 +353,9 @@ fn changing<G: Ghost<Variant<Database>>>(
             Some(contact) => world.client_at(NodeSet::from_iter([contact]), script),
             None => world.client(script),
         };
+    }
+    if let Some(retries) = scenario.retries_max {
+        world = world.bounded_by(&crate::database::retries_bound(retries));
     }
     let last = scenario.last();
     world
@@ -458,6 +461,7 @@ pub fn protocol() -> Suite {
             worlds::obligation(),
             transactions::obligation(),
             log::obligation(),
+            served::obligation(),
         ],
     }
 }

@@ -2,7 +2,7 @@
 //! the log.
 //!
 //! The *change* is the join of node 3. A *proposal* is the value that a transaction proposes by
-//! Paxos. The lists of strings are fixed runs, from which the worlds begin.
+//! Paxos. The lists of steps are fixed runs, from which the worlds begin.
 
 use quorate_checker::prefix::{
     N0, N1, N2, N3, Pattern, PrefixStep, client_calls, deliver, fire, pattern,
@@ -11,6 +11,7 @@ use quorate_storage::database;
 use quorate_storage::rebalance::{Call, Log, Message, Rebalance, Step, Timer};
 
 use super::bugs::Bug;
+use super::log::ReadyIsLost;
 use super::{Change, Model, Scenario, changing, scenario};
 use crate::database::properties::{LINEARIZABLE, SETTLED};
 use crate::database::script::TransactionOp::{SerialRead, SetIfAbsent};
@@ -29,6 +30,8 @@ struct Contention {
     clients: &'static [TransactionScript],
     contacts: [u64; 2],
     prefix: &'static [&'static [PrefixStep<Message, Timer>]],
+    /// The outcome of the prefix, in words.
+    beginning: &'static str,
 }
 
 /// Node 1 asks for the change, and then begins a transaction, whose ballot a majority promises.
@@ -130,6 +133,7 @@ const CHOSEN_BEFORE: Contention = Contention {
         &[deliver(N1, N2, pattern!(Message::Propose { .. }))],
         STREAMED,
     ],
+    beginning: "n1 and n2 accept a proposal, the join is announced, and n3 streams its keys",
 };
 
 /// A superseded proposal must not be finished by replicas that know nothing of the later ballot.
@@ -140,6 +144,8 @@ const OVERTAKEN: Contention = Contention {
     ],
     contacts: [1, 2],
     prefix: &[SUPERSEDED, STREAMED, READY],
+    beginning: "a proposal that only n2 has accepted is superseded, n3 streams its keys, and the \
+                log switches reads",
 };
 
 /// A node that knows of no change continues its transaction, while the new replicas run another
@@ -152,6 +158,7 @@ const CONTINUES: Contention = Contention {
         &[deliver(N1, N2, pattern!(Message::Propose { .. }))],
         STREAMED,
     ],
+    beginning: "n2 promises a ballot of n1, the join is announced, and n3 streams its keys",
 };
 
 /// A transaction runs when the joining node has its keys, but does not serve reads yet.
@@ -159,6 +166,7 @@ const MEANWHILE: Contention = Contention {
     clients: &[&[SetIfAbsent("A")], &[SerialRead]],
     contacts: [0, 2],
     prefix: &[PROPOSED, STREAMED, READY],
+    beginning: "the join is announced, n3 streams its keys, and the log switches reads",
 };
 
 impl Contention {
@@ -173,7 +181,7 @@ impl Contention {
 
     fn correct(self, name: &str) -> Model<History> {
         correct(name, self.scenario(), self.clients)
-            .begins_after("TODO", &self.prefix.concat())
+            .begins_after(self.beginning, &self.prefix.concat())
             // The change was already requested in the fixed run from which the world begins.
             .never(kind!(call Call::Change))
     }
@@ -181,7 +189,7 @@ impl Contention {
     fn buggy(self, name: &str, bug: Bug) -> Model<History> {
         let scenario = self.scenario();
         let world = scenario.reduce_bug(world(name, scenario, self.clients, &with(bug)), bug);
-        world.begins_after("TODO", &self.prefix.concat())
+        world.begins_after(self.beginning, &self.prefix.concat())
     }
 }
 
@@ -216,7 +224,7 @@ fn correct(name: &str, scenario: Scenario, clients: &[TransactionScript]) -> Mod
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(|| {
+        Check::holds_by_subsumption(|| {
             CHOSEN_BEFORE
                 .correct("chosen-before")
                 .describe("a change was chosen by the old replicas alone, and another is tried")
@@ -235,7 +243,8 @@ pub(super) fn worlds() -> Vec<Check> {
             MEANWHILE.correct("transactions-during-switch").describe(
                 "one client sets a key, another reads it by a transaction, while reads switch",
             )
-        }),
+        })
+        .deep(),
     ]
 }
 
@@ -270,6 +279,7 @@ pub(super) fn obligation() -> Obligation {
             log: Some(Log::Node(NodeId(0))),
             ..scenario(Change::Join, &[])
         };
-        correct("", join.at(0), &[&[SetIfAbsent("A")]])
+        let make = |machine| Variant::correct(machine).within(ReadyIsLost);
+        join.reduce(world("", join.at(0), &[&[SetIfAbsent("A")]], &make))
     })
 }

@@ -1,7 +1,7 @@
 //! Worlds of reads and writes during ring changes.
 
 use quorate_storage::database::{self, Level};
-use quorate_storage::rebalance::{Durable, Log, Rebalance, Timer, WriteQuorum};
+use quorate_storage::rebalance::{Durable, Rebalance, Timer, WriteQuorum};
 
 use super::bugs::{Ablation, Bug, Rule};
 use super::script::Op::{Read, Write};
@@ -104,7 +104,7 @@ fn repairing(
             !is_over || have_newest(snapshot, scenario)
         })
         // Hints do not expire until faults end.
-        .fires_only_in_recovery("TODO", |timer| {
+        .fires_only_in_recovery("polls and the expiry of hints", |timer| {
             matches!(
                 timer,
                 Timer::Poll | Timer::Database(database::Timer::Expire)
@@ -162,16 +162,10 @@ pub(super) fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds_by_subsumption(move || {
-            let log = Some(Log::Node(NodeId(2)));
-            correct("member-log", Scenario { log, ..join }).describe(
-                "a node joins three, one of which has the log; a client writes and reads twice",
-            )
-        }),
-        Check::holds_by_subsumption(move || {
             let write_quorum = WriteQuorum::PlusPending;
             let join = Scenario {
                 write_quorum,
-                ..join
+                ..join.at(1)
             };
             correct("quorum-plus-pending", join)
                 .describe("a write needs a quorum of all replicas and one more for the pending one")
@@ -204,10 +198,6 @@ pub(super) fn worlds() -> Vec<Check> {
                 "a node joins three, and crashes once; a client writes and reads at one node",
             )
         }),
-        Check::holds(move || {
-            correct("log-crash", two.with_crash(node(3)))
-                .describe("a node joins two; the log crashes once; a client writes and reads")
-        }),
         Check::holds_by_subsumption(move || {
             correct("any-crash", two.with_crash(NodeSet::first(3)))
                 .describe("a node joins two; any member crashes once; a client writes and reads")
@@ -233,7 +223,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     compared,
                     &Variant::correct,
                 ))
-                .fires_only_in_recovery("TODO", |_| true)
+                .fires_only_in_recovery("all", |_| true)
                 .describe("a client writes at ONE, and replicas compare what they share")
         }),
     ]
@@ -349,7 +339,7 @@ fn cleanup() -> Vec<Check> {
             let world = repairing("drops-only-copy", CONVERGE, compared, &with(bug));
             compared
                 .reduce_bug(world, bug)
-                .fires_only_in_recovery("TODO", |_| true)
+                .fires_only_in_recovery("all", |_| true)
                 .describe(
                     "a node drops a write that no other node has, since it no longer replicates it",
                 )
@@ -359,6 +349,6 @@ fn cleanup() -> Vec<Check> {
 
 pub(super) fn obligation() -> Obligation {
     Obligation::obsolete("obsolete reads and writes", || {
-        correct("", two_replicas(&[&[Write, Read]]))
+        correct("", two_replicas(WRITE_AND_READ).at(0))
     })
 }

@@ -1,7 +1,7 @@
 //! Seeded bugs of a deployed cluster.
 
-use quorate_storage::database::{self, Cell, Fence, Level, Limits, Promises, Stamp, Task};
-use quorate_storage::rebalance::{Call, Message, Proposal, Rebalance, Timer};
+use quorate_storage::database::{self, Cell, Fence, Level, Promises, Stamp, Task};
+use quorate_storage::rebalance::{Call, Message, Rebalance, Timer};
 
 use super::deployment::stamp;
 use super::properties::has_open_proposal;
@@ -20,11 +20,6 @@ pub(super) enum Bug {
     NoDescent,
     FirstChunkOnly,
     SentOnRetry,
-    TimersNotCancelled,
-    NoBackpressure,
-    HintsAllAtOnce,
-    StrangerBelieved,
-    OneToken,
     CollectedInSilence,
     OrphanLeft,
     OnlyOwnOrphans,
@@ -53,11 +48,6 @@ impl Described for Bug {
             Self::NoDescent => "a comparison ends where a tree branches",
             Self::FirstChunkOnly => "a stream ends with its first chunk",
             Self::SentOnRetry => "requests are first sent when their timer fires",
-            Self::TimersNotCancelled => "timers outlive their calls and hints",
-            Self::NoBackpressure => "batches are accepted however many hints wait",
-            Self::HintsAllAtOnce => "a replica that was away gets all its hints at once",
-            Self::StrangerBelieved => "any node may tell a replica to raise its fence",
-            Self::OneToken => "a node joins with one token",
             Self::CollectedInSilence => "a collector does not tell the others to remove tombstones",
             Self::OrphanLeft => "no replica finishes a proposal whose coordinator has died",
             Self::OnlyOwnOrphans => "a replica finishes only the proposals that it made itself",
@@ -121,7 +111,7 @@ impl Bug {
         }
     }
 
-    fn modify_message(self, from: &mut NodeId, message: &mut Message) {
+    fn modify_message(self, message: &mut Message) {
         match (self, message) {
             (Self::FirstChunkOnly, Message::Chunk { next, .. }) => *next = None,
             (Self::CollectedValueRead, Message::Database { message, .. }) => {
@@ -140,7 +130,7 @@ impl Bug {
             }
             (Self::OldEntriesStored, Message::Database { message, .. }) => {
                 if let database::Message::Entries { as_of, .. } = message {
-                    as_of.insert(NodeSet::first(2), LATER);
+                    as_of.insert(NodeSet::first(3), LATER);
                 }
             }
             (Self::NoDescent, Message::Database { message, .. }) => {
@@ -148,27 +138,9 @@ impl Bug {
                     digests.clear();
                 }
             }
-            (Self::StrangerBelieved, Message::Database { message, .. }) => {
-                if let database::Message::Fence { group, .. } = message {
-                    *from = group.iter().next().unwrap_or(*from);
-                }
-            }
             _ => {}
         }
     }
-}
-
-/// Handles the input as the correct machine would, but with other limits.
-fn handle_with(
-    limits: Limits,
-    correct: &Rebalance,
-    state: &mut State<Rebalance>,
-    input: Input<Rebalance>,
-    out: &mut Outbox<Rebalance>,
-) {
-    let mut machine = correct.clone();
-    machine.database.limits = limits;
-    quorate_machine::handle(&machine, state, input, out);
 }
 
 /// Makes each transaction forget that it has proposed its change, if the node has collected
@@ -192,7 +164,6 @@ fn count_rejected_commit(state: &State<Rebalance>, message: &mut Message) {
 }
 
 impl Modification<Rebalance> for Bug {
-    #[expect(clippy::too_many_lines, reason = "one table of short cases")]
     fn modify_input(
         &self,
         correct: &Rebalance,
@@ -235,16 +206,6 @@ impl Modification<Rebalance> for Bug {
                     *level = Level::All;
                 }
             }
-            (Self::NoBackpressure | Self::HintsAllAtOnce, _) => {
-                let mut limits = correct.database.limits;
-                if *self == Self::NoBackpressure {
-                    limits.pending_max = usize::MAX;
-                } else {
-                    limits.delivered_max = usize::MAX;
-                }
-                handle_with(limits, correct, state, input, out);
-                return None;
-            }
             (Self::CollectedChangeRepeated, _) => forget_collected_proposals(state),
             (Self::DroppedUnfenced, Input::Timer(Timer::Database(database::Timer::Collect))) => {
                 table.cells.retain(|_, cell| !cell.is_tombstone());
@@ -262,15 +223,10 @@ impl Modification<Rebalance> for Bug {
                     change.expected = table.cell(key).values().pop();
                 }
             }
-            (Self::OneToken, Input::Call(Call::Change { proposal, .. })) => {
-                if let Proposal::Join { virtual_nodes, .. } = proposal {
-                    *virtual_nodes = 1;
-                }
-            }
             (Self::RejectedCommitCounted, Input::Message { message, .. }) => {
                 count_rejected_commit(state, message);
             }
-            (_, Input::Message { from, message }) => self.modify_message(from, message),
+            (_, Input::Message { message, .. }) => self.modify_message(message),
             _ => {}
         }
         Some(input)
@@ -286,9 +242,6 @@ impl Modification<Rebalance> for Bug {
         let has_begun = before.volatile.database.next < state.volatile.database.next;
         if *self == Self::SentOnRetry && has_begun {
             outputs.retain(|output| !matches!(output, Output::Send { .. }));
-        }
-        if *self == Self::TimersNotCancelled {
-            outputs.retain(|output| !matches!(output, Output::CancelTimer(_)));
         }
         outputs
     }

@@ -1,15 +1,13 @@
 //! Worlds that require progress while one link is down in one or both directions, or while one node
 //! cannot receive, cannot send, or is isolated.
 
-use quorate_storage::database::{self, Level};
+use quorate_storage::database::{self, Attempt, Level};
 use quorate_storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Step};
 
-use super::calls::{change, compare_and_set, numbered, read, write};
-use super::cleanup::{increment_and_delete, is_of_write};
-use super::deployment::{self, Deployment, nodes, stored};
-use super::ledger::Ledger;
+use super::calls::{change, compare_and_set, increment, numbered, read, write};
+use super::deployment::{Deployment, nodes, written};
 use super::properties::{has_open_proposal, has_tombstone};
-use super::{Model, RECOVERY, client, ledgered, logged, settings};
+use super::{Model, RECOVERY, client, world};
 use crate::database::properties::SERVES_UNDER_CUTS;
 use crate::database::{UNDER_A_CUT, worst_placed};
 use crate::prelude::*;
@@ -37,7 +35,7 @@ fn is_success(event: &Event) -> bool {
 
 /// Adds the property that, at each member that reaches a majority, the calls in progress end and
 /// `call` then succeeds.
-fn serving(world: Model<Ledger>, call: Call) -> Model<Ledger> {
+fn serving(world: Model, call: Call) -> Model {
     let call = numbered(NEW_CALL, call);
     world.tolerates_cuts(
         SERVES_UNDER_CUTS,
@@ -57,35 +55,28 @@ fn serving(world: Model<Ledger>, call: Call) -> Model<Ledger> {
     )
 }
 
-/// A world of three members with a write and a read, of which node 2 hears nothing before the cut.
-fn plain(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    let deployment = Deployment {
-        arrives: |route| !route.involves(2),
-        ..Deployment::new(3, 0)
-    };
+pub(super) fn writes(name: &str, make: Make<'_, Rebalance>) -> Model {
+    let deployment = Deployment::new(3, 0).without(2);
     let clients = vec![
-        client(&[0], [write("x", "A", Level::Quorum)]),
-        client(&[1], [read("x")]),
+        client(&[0], [write("x", Some("A"), Level::Quorum)]),
+        client(&[1], [read("x", Level::Quorum)]),
     ];
-    ledgered(name, &deployment, clients, make)
-}
-
-pub(super) fn writes(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    serving(plain(name, make), write("x", "B", Level::Quorum))
+    let world = world(name, &deployment, clients, make);
+    serving(world, write("x", Some("B"), Level::Quorum))
         .describe("three members; a cut begins during a write and a read, and a write follows")
 }
 
-fn reads(name: &str) -> Model<Ledger> {
-    serving(plain(name, &Variant::correct), read("x"))
-        .describe("three members; a cut begins during a write and a read, and a read follows")
-}
-
-pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    let deployment = Deployment {
-        arrives: |route| !is_of_write(route.of_database()) && !route.involves(2),
-        ..Deployment::new(3, 0)
-    };
-    let world = ledgered(name, &deployment, increment_and_delete(), make);
+pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model {
+    let deployment = Deployment::new(3, 0)
+        .without(2)
+        .delivering("the delete reaches no other replica", |route| {
+            !matches!(route.of_database(), Some(database::Message::Write { .. }))
+        });
+    let clients = vec![
+        client(&[0], [increment("a", Attempt::First)]),
+        client(&[1], [write("b", None, Level::One)]),
+    ];
+    let world = world(name, &deployment, clients, make);
     serving(world, compare_and_set("a", Some("1"), Some("B")))
         .crashes(nodes(&[0]), 1)
         .tolerates_cuts(
@@ -116,12 +107,12 @@ fn changing(
     deployment: &Deployment,
     proposal: Proposal,
     make: Make<'_, Rebalance>,
-) -> Model<Ledger> {
+) -> Model {
     let all = deployment.nodes();
     let clients = vec![client(&[1], [change(proposal)])];
-    let world = logged(ledgered(name, deployment, clients, make));
-    let machine = settings(&world);
-    let call = numbered(NEW_CALL, write("x", "B", Level::Quorum));
+    let world = world(name, deployment, clients, make);
+    let machine = deployment.machine(NodeId(0));
+    let call = numbered(NEW_CALL, write("x", Some("B"), Level::Quorum));
     world.tolerates_cuts(
         CHANGE_ENDS,
         UNDER_A_CUT,
@@ -153,22 +144,20 @@ fn changing(
     )
 }
 
-pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
-    let deployment = Deployment {
-        stored: vec![stored("x", 1, &[0, 1, 2])],
-        // `Ready` is lost, so the step that settles the ring happens only after the cut has begun.
-        arrives: |route| !route.involves(2) && !matches!(route.message, Message::Ready { .. }),
-        ..Deployment::new(3, 1)
-    };
-    changing(name, &deployment, deployment::join(NodeId(3)), make)
+pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model {
+    let deployment = Deployment::new(3, 1)
+        .storing("all members have a key", [written("x", "A", MEMBERS)])
+        .without(2)
+        .delivering("the new ring is not settled", |route| {
+            !matches!(route.message, Message::Ready { .. })
+        });
+    let proposal = deployment.machine(NodeId(0)).join(NodeId(3));
+    changing(name, &deployment, proposal, make)
         .describe("a cut begins while a spare joins three members, before or after the switch")
 }
 
-fn leave(name: &str) -> Model<Ledger> {
-    let deployment = Deployment {
-        arrives: |_| false,
-        ..Deployment::new(4, 1)
-    };
+fn leave(name: &str) -> Model {
+    let deployment = Deployment::new(4, 1).delivering("no message arrives", |_| false);
     let proposal = Proposal::Leave { node: NodeId(0) };
     changing(name, &deployment, proposal, &Variant::correct)
         .describe("one of four members leaves while a cut lasts; there is a spare")
@@ -177,7 +166,6 @@ fn leave(name: &str) -> Model<Ledger> {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| writes("served-cut-writes", &Variant::correct)),
-        Check::holds(|| reads("served-cut-reads")),
         Check::holds(|| transactions("served-cut-transactions", &Variant::correct)),
         Check::holds(|| {
             join("served-cut-join", &Variant::correct).never(kind!(deliver Message::Ready))

@@ -3,25 +3,16 @@
 //! A *recovery* is the fair, fault-free run that the checker makes from every reachable state, to
 //! check progress. The bounds on messages and timers apply only before it.
 
+use std::sync::Arc;
+
 use quorate_checker::bounded::Bound;
 use quorate_storage::database::{
-    self, Accepted, Cell, Database, Fence, Key, Promise, Stamp, Version,
+    self, Cell, Database, Durable, Hint, Key, OperationId, Stamp, Value, Version, Volatile,
 };
-use quorate_storage::rebalance::{
-    Durable, Message, Proposal, Rebalance, Timer, VIRTUAL_NODES, View, Volatile,
-};
+use quorate_storage::rebalance::{self, FACTOR, Message, Rebalance, Timer};
 use quorate_values::clock::HybridTime;
-use quorate_values::ring::Rack;
 
-use super::steps;
-use crate::database::collections;
 use crate::prelude::*;
-
-/// The stamp of the values and ballots that are on the disks when a world begins.
-pub(super) const EARLIER: Stamp = stamp(1);
-
-/// The number of collections of the same garbage after which a replica begins no further one.
-const COLLECTIONS_MAX: u32 = 2;
 
 /// The first stamp that node 0 gives at this clock reading.
 pub(super) const fn stamp(physical: u64) -> Stamp {
@@ -38,86 +29,70 @@ pub(super) fn nodes(ids: &[u64]) -> NodeSet {
     ids.iter().copied().map(NodeId).collect()
 }
 
-/// The proposal that `quorate serve` makes to add a node.
-pub(super) fn join(node: NodeId) -> Proposal {
-    Proposal::Join {
-        node,
-        rack: Rack(0),
-        virtual_nodes: VIRTUAL_NODES,
-    }
-}
-
-/// The data that a call from before the world's start has left on the disks. The coordinator's hint
-/// for that call has expired, so no hint repairs the replicas that missed it.
+/// A write or delete from before the world's start, and what it has left on the disks.
 #[derive(Clone, Debug)]
 pub(super) struct Stored {
     pub(super) key: Key,
-    /// The written value. `None` stands for a transaction that found no value, and left only its
-    /// ballot.
-    pub(super) value: Option<String>,
-    /// The nodes that took part in the call.
+    /// The written value, or `None` for a delete.
+    pub(super) value: Value,
+    pub(super) stamp: Stamp,
+    /// The replicas that have stored the write.
     pub(super) holders: NodeSet,
-    /// The nodes that have accepted the value in Paxos, but have not stored it. If `value` is
-    /// `None`, the nodes that took part only in an earlier ballot.
-    pub(super) lagging: NodeSet,
-    /// The nodes that have a tombstone from a later delete, which has returned.
-    pub(super) deleted: NodeSet,
+    /// The coordinator, if it still has its hint, and the replica that the hint is for.
+    pub(super) hint: Option<(NodeId, NodeId)>,
 }
+
+/// The operation whose hint is on a disk when a world begins. No boot has the number 0.
+pub(super) const HINTED_EARLIER: OperationId = OperationId {
+    incarnation: 0,
+    number: 0,
+};
 
 impl Stored {
-    fn put_on(&self, node: NodeId, durable: &mut database::Durable) {
-        if self.deleted.contains(node) {
-            let tombstone = Version {
-                stamp: stamp(2),
-                value: None,
-                completions: None,
-            };
-            durable.time = durable.time.max(tombstone.stamp.time);
-            durable.table.merge(&self.key, &Cell::Last(tombstone));
-            return;
-        }
-        let is_holder = self.holders.contains(node);
-        if !is_holder && !self.lagging.contains(node) {
-            return;
-        }
-        durable.time = durable.time.max(EARLIER.time);
-        let version = self.value.is_some().then(|| Version {
-            stamp: EARLIER,
+    pub(super) fn cell(&self) -> Cell {
+        Cell::Last(Version {
+            stamp: self.stamp,
             value: self.value.clone(),
             completions: None,
-        });
-        let ballot = match (&version, is_holder) {
-            (Some(version), true) => {
-                durable.table.merge(&self.key, &Cell::Last(version.clone()));
-                return;
-            }
-            (Some(_), false) | (None, true) => EARLIER,
-            (None, false) => stamp(0),
-        };
-        let promise = Promise {
-            promised: ballot,
-            accepted: Some(Accepted { ballot, version }),
-        };
-        durable.promises.insert(self.key.clone(), promise);
+        })
+    }
+
+    fn put_on(&self, node: NodeId, durable: &mut Durable) {
+        if self.holders.contains(node) {
+            durable.time = durable.time.max(self.stamp.time);
+            durable.table.merge(&self.key, &self.cell());
+        }
+        if let Some((coordinator, replica)) = self.hint
+            && coordinator == node
+        {
+            let hint = Hint {
+                writes: vec![(self.key.clone(), self.cell())],
+                missing: replica.into(),
+                lasts: false,
+            };
+            durable.time = durable.time.max(self.stamp.time);
+            durable.hints.insert(HINTED_EARLIER, hint);
+        }
     }
 }
 
-/// A write of a value of length `bytes` that reached the `holders`.
-pub(super) fn stored(key: &str, bytes: usize, holders: &[u64]) -> Stored {
+/// A write at time 1 that reached the `holders`, and whose hint has expired.
+pub(super) fn written(key: &str, value: &str, holders: NodeSet) -> Stored {
     Stored {
         key: key.into(),
-        value: Some("o".repeat(bytes)),
-        holders: nodes(holders),
-        lagging: NodeSet::EMPTY,
-        deleted: NodeSet::EMPTY,
+        value: Some(value.into()),
+        stamp: stamp(1),
+        holders,
+        hint: None,
     }
 }
 
-/// A key whose tombstone is at the `holders`.
-pub(super) fn deleted(key: &str, holders: &[u64]) -> Stored {
+/// A delete at time 2 that reached the `holders`, and whose hint has expired.
+pub(super) fn deleted(key: &str, holders: NodeSet) -> Stored {
     Stored {
-        deleted: nodes(holders),
-        ..stored(key, 1, holders)
+        value: None,
+        stamp: stamp(2),
+        ..written(key, "", holders)
     }
 }
 
@@ -143,48 +118,154 @@ impl<'a> Route<'a> {
     }
 }
 
+/// The kinds of timers that a world may let fire before its recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Timers {
+    Retries,
+    Turns,
+    Hints,
+    Comparisons,
+    Collections,
+    /// The timer at which a replica finishes the proposals of dead coordinators.
+    Orphans,
+}
+
+impl Timers {
+    pub(super) fn of(timer: &Timer) -> Option<Self> {
+        let Timer::Database(timer) = timer else {
+            return None;
+        };
+        match timer {
+            database::Timer::Retry(_) => Some(Self::Retries),
+            database::Timer::Turn(_) => Some(Self::Turns),
+            database::Timer::Deliver => Some(Self::Hints),
+            database::Timer::Compare(_) => Some(Self::Comparisons),
+            database::Timer::Collect | database::Timer::Resume(_) => Some(Self::Collections),
+            database::Timer::Finish => Some(Self::Orphans),
+            database::Timer::Expire | database::Timer::Pardon => None,
+        }
+    }
+
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Retries => "retries",
+            Self::Turns => "the ends of turns",
+            Self::Hints => "the delivery of hints",
+            Self::Comparisons => "anti-entropy",
+            Self::Collections => "collections",
+            Self::Orphans => "the finishing of orphaned proposals",
+        }
+    }
+}
+
+type MayArrive = dyn Fn(Route<'_>) -> bool + Send + Sync;
+type MayFire = dyn Fn(u64, &Durable, &Volatile) -> bool + Send + Sync;
+
+/// A test that messages, or timers of one kind, must pass before a recovery.
+#[derive(Clone)]
+enum Filter {
+    Messages(Arc<MayArrive>),
+    Timers(Timers, Arc<MayFire>),
+}
+
 /// The nodes of a world, their initial disks, and the bounds on messages and timers. Members come
 /// first, and the spares, which may join later, after them.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Deployment {
     pub(super) members: usize,
     pub(super) spares: usize,
+    /// The setting `replication_factor`.
+    pub(super) factor: usize,
+    /// The nodes of the second rack. All other nodes are in the first one.
+    pub(super) remote: NodeSet,
     /// Scales down the sizes in the settings. The function must change nothing else.
-    pub(super) sizes: fn(Database) -> Database,
-    /// Scales down the number of polls after which a silent node counts as unreachable.
-    pub(super) missed_polls_max: Option<u32>,
-    /// The interval at which replicas compare their trees.
-    pub(super) comparisons: Range<Duration>,
+    sizes: Option<(&'static str, fn(&mut Database))>,
+    /// The earlier writes, oldest first.
     pub(super) stored: Vec<Stored>,
-    /// A key, and the stamp up to which its replicas have collected their tombstones.
-    pub(super) collected: Option<(&'static str, Stamp)>,
-    /// The nodes whose disks show that the first spare has joined. The other nodes have missed
-    /// every step of that join.
-    pub(super) joined: NodeSet,
-    /// True for the messages that may arrive before a recovery. The others are lost.
-    pub(super) arrives: fn(Route<'_>) -> bool,
-    /// True for the timers that may fire before a recovery.
-    pub(super) fires: fn(&Timer) -> bool,
-    /// Further restricts `fires`: true if the node with this id may fire this timer in this state.
-    pub(super) fires_at: fn(u64, &State<Rebalance>, &Timer) -> bool,
+    /// The description of `stored`.
+    beginning: String,
+    /// The timers that fire before a recovery.
+    pub(super) timers: Vec<Timers>,
+    filters: Vec<(String, Filter)>,
 }
 
 impl Deployment {
-    /// A deployment with empty disks and the real size limits. Every message may arrive, and no
+    /// A deployment with empty disks and the default settings. Every message may arrive, and no
     /// timer fires before a recovery.
     pub(super) fn new(members: usize, spares: usize) -> Self {
         Self {
             members,
             spares,
-            sizes: |database| database,
-            missed_polls_max: None,
-            comparisons: Duration::from_secs(1)..Duration::from_secs(2),
+            factor: members.min(FACTOR as usize),
+            remote: NodeSet::EMPTY,
+            sizes: None,
             stored: Vec::new(),
-            collected: None,
-            joined: NodeSet::EMPTY,
-            arrives: |_| true,
-            fires: |_| false,
-            fires_at: |_, _, _| true,
+            beginning: String::new(),
+            timers: Vec::new(),
+            filters: Vec::new(),
+        }
+    }
+
+    /// Scales sizes down. Here and below, `words` states the bound as a clause for the verdict.
+    pub(super) fn scaling(mut self, words: &'static str, sizes: fn(&mut Database)) -> Self {
+        self.sizes = Some((words, sizes));
+        self
+    }
+
+    /// Puts earlier writes on the disks, after those that are there.
+    pub(super) fn storing(mut self, words: &str, stored: impl IntoIterator<Item = Stored>) -> Self {
+        if !self.beginning.is_empty() {
+            self.beginning += ", and ";
+        }
+        self.beginning += words;
+        self.stored.extend(stored);
+        self
+    }
+
+    /// Loses the messages for which `arrives` is false.
+    pub(super) fn delivering(
+        mut self,
+        words: &str,
+        arrives: impl Fn(Route<'_>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let filter = Filter::Messages(Arc::new(arrives));
+        self.filters.push((words.to_owned(), filter));
+        self
+    }
+
+    /// Loses all messages from and to `node`.
+    pub(super) fn without(self, node: u64) -> Self {
+        let words = format!("n{node} exchanges no message");
+        self.delivering(&words, move |route| !route.involves(node))
+    }
+
+    /// Lets these timers fire at any time.
+    pub(super) fn firing(mut self, timers: Timers) -> Self {
+        if !self.timers.contains(&timers) {
+            self.timers.push(timers);
+        }
+        self
+    }
+
+    /// Lets these timers fire whenever `may_fire` is true for a node's id and its state.
+    pub(super) fn firing_if(
+        mut self,
+        timers: Timers,
+        words: &str,
+        may_fire: impl Fn(u64, &Durable, &Volatile) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let filter = Filter::Timers(timers, Arc::new(may_fire));
+        self.filters.push((words.to_owned(), filter));
+        self.firing(timers)
+    }
+
+    /// The timers that fire only in a recovery, in words.
+    pub(super) fn late_timers(&self) -> String {
+        let nouns: Vec<&str> = self.timers.iter().map(|timers| timers.noun()).collect();
+        match &nouns[..] {
+            [] => "all".to_owned(),
+            [one] => format!("all but those for {one}"),
+            [others @ .., last] => format!("all but those for {} and {last}", others.join(", ")),
         }
     }
 
@@ -192,47 +273,78 @@ impl Deployment {
         NodeSet::first(self.members + self.spares)
     }
 
-    pub(super) fn machines(&self, make: Make<'_, Rebalance>) -> Vec<Variant<Rebalance>> {
+    /// The settings of a node.
+    pub(super) fn machine(&self, me: NodeId) -> Rebalance {
         let members = NodeSet::first(self.members);
         let spares = self.nodes().difference(members);
+        let mut racks = vec![self.nodes().difference(self.remote), self.remote];
+        racks.retain(|rack| !rack.is_empty());
+        let factor = u32::try_from(self.factor).expect("a small factor");
+        let mut machine =
+            Rebalance::in_racks(me, members, spares, factor, racks).expect("enough members");
+        if let Some((_, sizes)) = self.sizes {
+            sizes(&mut machine.database);
+        }
+        machine
+    }
+
+    pub(super) fn machines(&self, make: Make<'_, Rebalance>) -> Vec<Variant<Rebalance>> {
         let machine = |me| {
-            let served = Rebalance::new(me, members, spares).expect("there is a member");
-            let scaled = Rebalance {
-                database: (self.sizes)(served.database),
-                missed_polls_max: self.missed_polls_max.or(served.missed_polls_max),
-                ..served
-            };
-            let host = Host {
-                me,
-                deployment: self.clone(),
-            };
-            make(scaled).within(host.clone()).bounded("TODO", host)
+            let mut variant = make(self.machine(me)).bounded(&self.scaled(), FasterCleanup);
+            if !self.stored.is_empty() {
+                let words = format!("at the start, {}", self.beginning);
+                let stored = self.stored.clone();
+                variant = variant.bounded(&words, Disk { me, stored });
+            }
+            for (words, filter) in self.filters.clone() {
+                variant = variant.within(Filtered { me, words, filter });
+            }
+            variant
         };
         self.nodes().iter().map(machine).collect()
     }
+
+    /// The differences from the served sizes and intervals, in words.
+    fn scaled(&self) -> String {
+        let intervals = "replicas clean up five times as often as by default";
+        match self.sizes {
+            Some((sizes, _)) => format!("{sizes}, and {intervals}"),
+            None => intervals.to_owned(),
+        }
+    }
 }
 
-/// The environment of one node: its initial disk, its timers and its network. The host also
-/// [watches](steps::watch) every step.
-#[derive(Clone, Debug)]
-struct Host {
+/// A filter at one node.
+struct Filtered {
     me: NodeId,
-    deployment: Deployment,
+    words: String,
+    filter: Filter,
 }
 
-impl Bound<Rebalance> for Host {
+impl fmt::Debug for Filtered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.words)
+    }
+}
+
+impl Bound<Rebalance> for Filtered {
     fn describe(&self) -> String {
-        "TODO".to_owned()
+        self.words.clone()
     }
 
     fn is_beyond(&self, state: &State<Rebalance>, timer: &Timer) -> bool {
-        let is_collection = *timer == Timer::Database(database::Timer::Collect);
-        (is_collection && collections(&state.durable.database) >= COLLECTIONS_MAX)
-            || !(self.deployment.fires_at)(self.me.0, state, timer)
+        let Filter::Timers(timers, may_fire) = &self.filter else {
+            return false;
+        };
+        Timers::of(timer) == Some(*timers)
+            && !may_fire(self.me.0, &state.durable.database, &state.volatile.database)
     }
 
     fn is_lost(&self, from: NodeId, message: &Message) -> bool {
-        !(self.deployment.arrives)(Route {
+        let Filter::Messages(arrives) = &self.filter else {
+            return false;
+        };
+        !arrives(Route {
             from: from.0,
             to: self.me.0,
             message,
@@ -240,66 +352,48 @@ impl Bound<Rebalance> for Host {
     }
 }
 
-impl Host {
-    fn fill(&self, durable: &mut Durable) {
-        let deployment = &self.deployment;
-        let members = NodeSet::first(deployment.members);
-        let served = Rebalance::new(self.me, members, NodeSet::EMPTY).expect("there is a member");
-        for stored in &deployment.stored {
-            stored.put_on(self.me, &mut durable.database);
-        }
-        if let Some((key, upto)) = deployment.collected {
-            let group = served.database.placement.replicas(key);
-            if group.contains(self.me) {
-                let swept = Some(upto);
-                durable.database.fences.insert(group, Fence { upto, swept });
-                durable.database.time = upto.time;
-            }
-        }
-        if deployment.joined.contains(self.me) {
-            let proposal = join(NodeId(members.len() as u64));
-            let stage = View::Settled(served.first.clone()).stage();
-            durable.changes.insert(stage, proposal);
-            let ring = proposal.after(&served.first);
-            durable.view = Some(View::Settled(ring.expect("the spare is no member")));
-        }
-    }
+/// Fills the disk of a node before its first boot.
+#[derive(Debug)]
+struct Disk {
+    me: NodeId,
+    stored: Vec<Stored>,
 }
 
-impl Modification<Rebalance> for Host {
+impl Modification<Rebalance> for Disk {
+    fn modifies_outputs(&self) -> bool {
+        false
+    }
+
     fn boot(
         &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Rebalance>) -> Volatile,
-        durable: &mut Durable,
+        correct: &dyn Fn(&mut rebalance::Durable, &mut Outbox<Rebalance>) -> rebalance::Volatile,
+        durable: &mut rebalance::Durable,
         out: &mut Outbox<Rebalance>,
-    ) -> Volatile {
+    ) -> rebalance::Volatile {
         if durable.database.incarnation == 0 {
-            self.fill(durable);
+            for stored in &self.stored {
+                stored.put_on(self.me, &mut durable.database);
+            }
         }
         correct(durable, out)
     }
+}
 
-    fn modify_output(
-        &self,
-        correct: &Rebalance,
-        before: &State<Rebalance>,
-        state: &mut State<Rebalance>,
-        outputs: Vec<Output<Rebalance>>,
-    ) -> Vec<Output<Rebalance>> {
-        steps::watch(correct, before, state, &outputs);
-        outputs
+/// Shortens the intervals of the two slowest timers, so that a recovery takes fewer steps.
+#[derive(Debug)]
+struct FasterCleanup;
+
+impl Modification<Rebalance> for FasterCleanup {
+    fn modifies_outputs(&self) -> bool {
+        false
     }
 
     fn delay(&self, correct: &Rebalance, timer: &Timer) -> Range<Duration> {
-        if matches!(timer, Timer::Database(database::Timer::Compare(_))) {
-            self.deployment.comparisons.clone()
-        } else if let Timer::Database(database::Timer::Collect | database::Timer::Finish) = timer {
-            // A fifth of the deployed interval, so that fewer polls pass until a cluster is
-            // quiescent.
-            let deployed = correct.delay(timer);
-            deployed.start / 5..deployed.end / 5
+        let served = correct.delay(timer);
+        if let Timer::Database(database::Timer::Collect | database::Timer::Finish) = timer {
+            served.start / 5..served.end / 5
         } else {
-            correct.delay(timer)
+            served
         }
     }
 }

@@ -4,10 +4,10 @@ use quorate_storage::database::Level;
 use quorate_storage::rebalance::{Call, Proposal, Rebalance, Step};
 
 use super::calls::{change, numbered, write};
-use super::deployment::{self, Deployment};
-use super::ledger::Ledger;
+use super::deployment::Deployment;
 use super::properties::Nodes;
-use super::{Model, RECOVERY, client, is_quiet, ledgered, stage_on};
+use super::{Model, RECOVERY, client, is_quiet, stage_on};
+use crate::database::properties::VISIBLE;
 use crate::prelude::*;
 
 /// A change for which too few nodes are running is refused, and every other change proceeds.
@@ -56,35 +56,32 @@ fn world(
     proposal: Proposal,
     fate: fn(NodeSet) -> Fate,
     make: Make<'_, Rebalance>,
-) -> Model<Ledger> {
-    let deployment = Deployment {
-        // The first member is a replica of the key, and misses the write.
-        arrives: |route| route.involves(2),
-        ..Deployment::new(4, 1)
-    };
-    let clients = vec![client(&[1], [write("f", "A", Level::One)])];
+) -> Model {
+    // The first member is a replica of the key, and misses the write.
+    let deployment = Deployment::new(4, 1)
+        .delivering("only n2 exchanges messages with others", |route| {
+            route.involves(2)
+        });
+    let clients = vec![client(&[1], [write("f", Some("A"), Level::One)])];
     let is_right = move |nodes: &Nodes<'_>| {
         let down = (0..).map(NodeId).zip(nodes);
         let down = down.filter_map(|(id, node)| node.up().is_none().then_some(id));
         has_fate(nodes, fate(down.collect()))
     };
-    ledgered(name, &deployment, clients, make).recovers_with(
-        LACKING,
-        RECOVERY,
-        is_quiet,
-        |recovery| {
-            recovery
-                .without_history()
-                .without_calls()
-                .without_messages()
-                .despite(2, deployment.nodes())
-                .then_keeps(SILENCE, |_| ())
-                .then_reaches(MEMBERS, operator_call(proposal), is_right)
-        },
-    )
+    // A majority need not have a write at ONE.
+    let world = super::world(name, &deployment, clients, make).except(VISIBLE);
+    world.recovers_with(LACKING, RECOVERY, is_quiet, |recovery| {
+        recovery
+            .without_history()
+            .without_calls()
+            .without_messages()
+            .despite(2, deployment.nodes())
+            .then_keeps(SILENCE, |_| ())
+            .then_reaches(MEMBERS, operator_call(proposal), is_right)
+    })
 }
 
-pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model {
     // For any two nodes, some key that moves has both among its old replicas or both among its new
     // replicas. So with two nodes down that key lacks a quorum, and the join must be refused.
     let fate = |down: NodeSet| match down.len() {
@@ -92,11 +89,12 @@ pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
         _ if down.contains(SPARE) => Fate::Waits,
         _ => Fate::Ends,
     };
-    world(name, deployment::join(SPARE), fate, make)
+    let proposal = Deployment::new(4, 1).machine(SPARE).join(SPARE);
+    world(name, proposal, fate, make)
         .describe("a spare is added to four members while any two nodes, or fewer, are down")
 }
 
-pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model<Ledger> {
+pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model {
     // Each member that stays gains keys, so all of these members must be running.
     let fate = |down: NodeSet| {
         if down.iter().all(|node| node == LEAVING || node == SPARE) {

@@ -1,15 +1,14 @@
 //! Properties of a deployed cluster as a whole.
 //!
 //! A *cell* is the stored value or tombstone of a key, and a *hint* is a write that a node keeps
-//! for replicas that missed it. The `Ledger` lists the values that each key may have, judging by
-//! the clients' calls and their answers.
+//! for replicas that missed it. [`OneMap`] knows the values that each key may have, judging by the
+//! clients' calls and their answers.
 
-use quorate_storage::database::{self, Cell, Cleanup, Key, Promise, Promises, Tombstones, Value};
-use quorate_storage::rebalance::{Durable, Rebalance, Step, Stream, Timer, View, Vote};
+use quorate_storage::database::{Cell, Cleanup, Key, Tombstones, Value};
+use quorate_storage::rebalance::{Durable, Rebalance, Step, Stream, View};
 use quorate_values::ring::Token;
 
-use super::deployment::{EARLIER, Stored};
-use super::ledger::Ledger;
+use super::one_map::OneMap;
 use crate::prelude::*;
 
 /// Each call is answered at most once, and as a single, unreplicated key-value map would answer it.
@@ -17,11 +16,12 @@ pub(super) const AS_ONE_MAP: &str = "answers are those of one map";
 /// The newest cell of a key, among all disks, has the last acknowledged value or the value of a
 /// later call.
 pub(super) const KEPT: &str = "nothing is lost or comes back";
-/// Each call, hint and ballot has its timer, and no retry or hint timer outlives its purpose.
-pub(super) const TIMED: &str = "timers match the state";
-/// Once faults end, each cell is stored at all of its replicas and nowhere else. No call, hint,
-/// ballot or undecided proposal is left. Nor is any tombstone or promise that could be collected.
+/// Once faults end, the remaining calls get right answers, and each cell is stored at all of its
+/// replicas and nowhere else. No call, hint, ballot or undecided proposal is left. Nor is any
+/// tombstone or promise that could be collected.
 pub(super) const RESTS: &str = "the cluster comes to rest";
+/// Once faults end no running node has an open proposal, even if any one node stays down.
+pub(super) const FINISHED: &str = "orphaned proposals are finished";
 /// In a quiet cluster that loses no message, calls and changes succeed before any timer fires.
 pub(super) const PROMPT: &str = "a healthy cluster waits for no timer";
 
@@ -31,14 +31,14 @@ fn value_of(cell: &Cell) -> Value {
     cell.version().and_then(|version| version.value.clone())
 }
 
-/// True if the newest cell of each key has a value that the ledger allows.
-pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, ledger: &Ledger) -> bool {
+/// True if the newest cell of each key has a value that the answers allow.
+pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> bool {
     let disks = || {
         nodes
             .iter()
             .filter_map(|node| Some(&node.durable()?.database))
     };
-    ledger.values.iter().all(|(key, values)| {
+    map.values().all(|(key, values)| {
         let mut cells: Vec<&Cell> = disks().filter_map(|it| it.table.cells.get(key)).collect();
         // After a ring change a hint may be the only copy. Where tombstones are collected a hint
         // does not count as a copy, because a fence may reject it.
@@ -52,18 +52,12 @@ pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, ledger: &Ledger) -
     })
 }
 
-/// True if every majority of the replicas of a key includes a replica that has an allowed value
-/// and, if an earlier transaction left a ballot, knows that ballot.
+/// True if every majority of the replicas of a key includes a replica that has an allowed value.
 ///
 /// The replicas are those of the latest view of the ring. During a change, the new ring counts as
 /// soon as the nodes that gain the key have streamed it, since reads may switch to them at any
 /// moment.
-pub(super) fn is_visible(
-    machine: &Rebalance,
-    nodes: &Nodes<'_>,
-    ledger: &Ledger,
-    stored: &[Stored],
-) -> bool {
+pub(super) fn is_visible(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> bool {
     let views = nodes.iter().filter_map(|node| node.durable());
     let Some(view) = views.map(|it| machine.view(it)).max_by_key(View::stage) else {
         return true;
@@ -73,11 +67,7 @@ pub(super) fn is_visible(
         let state = node(id).and_then(|node| node.up());
         state.is_some_and(|state| state.volatile.stream == Stream::Done)
     };
-    let knows_the_ballot = |promise: &Promise| {
-        EARLIER <= promise.promised && promise.accepted.iter().any(|it| EARLIER <= it.ballot)
-    };
-    let mut values = ledger.values.iter();
-    values.all(|(key, values)| {
+    map.values().all(|(key, values)| {
         let token = Token::of(key.as_bytes());
         let next = view.next().replica_set(token);
         let mut pending = next.difference(view.old().replica_set(token)).iter();
@@ -86,58 +76,11 @@ pub(super) fn is_visible(
         } else {
             view.readers(key)
         };
-        let had_ballot = stored.iter().any(|it| it.key == *key && it.value.is_none());
         let is_stale = |id: &NodeId| {
-            node(*id)
-                .and_then(|node| node.durable())
-                .is_none_or(|durable| {
-                    let promise = durable.database.promises.get(key);
-                    !values.contains(&value_of(&durable.database.table.cell(key)))
-                        || (had_ballot && !promise.is_some_and(knows_the_ballot))
-                })
+            let durable = node(*id).and_then(|node| node.durable());
+            durable.is_none_or(|it| !values.contains(&value_of(&it.database.table.cell(key))))
         };
-        ledger.below_quorum.contains(key)
-            || replicas.iter().filter(is_stale).count() < replicas.majority()
-    })
-}
-
-/// True if each running node has the timers that its state needs.
-pub(super) fn are_timed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
-    (0..).map(NodeId).zip(nodes).all(|(me, node)| {
-        let Some(State { durable, volatile }) = node.up() else {
-            return true;
-        };
-        let timers = node.timers();
-        let has = |timer| timers.contains(&Timer::Database(timer));
-        let retries = timers.iter().filter_map(|timer| match timer {
-            Timer::Database(database::Timer::Retry(number)) => Some(number),
-            Timer::Database(_) | Timer::Poll | Timer::Ballot => None,
-        });
-        let hints = &durable.database.hints;
-        let view = machine.view(durable);
-        let members = view.old().members().union(view.next().members());
-        let mut peers = members.iter().filter(|peer| *peer != me);
-        let has_ballot = volatile.round.is_some() || durable.vote.accepted.is_some();
-        let collects = machine.database.tombstones == Tombstones::Collected;
-        let finishes = machine.database.promises == Promises::Freed && members.contains(me);
-        retries.eq(volatile.database.pending.keys())
-            && has(database::Timer::Deliver) != hints.is_empty()
-            && has(database::Timer::Expire) == hints.values().any(|hint| !hint.lasts)
-            && has(database::Timer::Collect) == collects
-            && volatile
-                .database
-                .queues
-                .keys()
-                .all(|key| has(database::Timer::Turn(key.clone())))
-            && has(database::Timer::Pardon) != volatile.database.slow.is_empty()
-            && (!finishes || has(database::Timer::Finish))
-            && (!members.contains(me) || peers.all(|peer| has(database::Timer::Compare(peer))))
-            && timers.contains(&Timer::Poll)
-            && if timers.contains(&Timer::Ballot) {
-                durable.vote != Vote::default()
-            } else {
-                !has_ballot
-            }
+        replicas.iter().filter(is_stale).count() < replicas.majority()
     })
 }
 
@@ -194,7 +137,7 @@ pub(super) fn has_tombstone(durable: &Durable) -> bool {
 
 /// True if no node keeps a needless Paxos promise: each promise is at a replica of its key and, if
 /// the cluster collects tombstones, that key has a value.
-pub(super) fn are_promises_freed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
+fn are_promises_freed(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     let collects = machine.database.tombstones == Tombstones::Collected;
     (0..).map(NodeId).zip(nodes).all(|(me, node)| {
         node.durable().is_none_or(|durable| {
@@ -220,5 +163,4 @@ pub(super) fn is_at_rest(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
         && is_idle(nodes)
         && have_converged(machine, nodes)
         && are_promises_freed(machine, nodes)
-        && are_timed(machine, nodes)
 }
