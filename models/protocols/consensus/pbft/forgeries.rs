@@ -124,14 +124,6 @@ pub(super) fn flood(liar: NodeId) -> Vec<Message> {
     messages
 }
 
-/// Requests that are unsigned or too large.
-pub(super) fn false_requests() -> Vec<Message> {
-    vec![
-        Message::Request(missigned(OUTSIDER, put(0, 2))),
-        Message::Request(signed(OUTSIDER, put(0, OPERATION_BYTES_MAX + 1))),
-    ]
-}
-
 /// Lies and forgeries about the `write` that has got the number `sequence` in view 0.
 pub(super) fn about_ordering(
     liar: NodeId,

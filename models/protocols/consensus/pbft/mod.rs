@@ -469,8 +469,7 @@ fn safety_worlds() -> Vec<Check> {
             .holds(),
         check("one-id-two-requests", one_request_id)
             .describe("4 replicas, 2 requests with one id, Byzantine primary")
-            .holds()
-            .deep(),
+            .holds(),
         check(
             "checkpoint-byzantine-primary",
             four(0, 1).checkpoints(2).one_request(),

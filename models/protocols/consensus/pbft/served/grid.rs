@@ -316,6 +316,7 @@ impl Row {
         let features = self.features.iter();
         let mut clauses = vec!["the disks begin with 5 writes and 2 checkpoints".to_owned()];
         clauses.extend(features.filter_map(|it| it.beginning(self.subject)));
+        clauses.push("no spare vote is in flight".to_owned());
         clauses.join(", and ")
     }
 
@@ -451,12 +452,12 @@ impl Row {
         let (stable, _) = past.checkpoints.last().expect("checkpoint 4 is stable");
         let of_feature = |feature: &Feature| match feature {
             Ordering => forgeries::about_ordering(liar, to, Sequence(LAST), &write),
-            Batches => forgeries::false_requests(),
             Checkpoint => forgeries::about_checkpoint(liar, to, stable.checkpoint),
             Transfer => forgeries::about_states(to, &past.checkpoints),
             ViewChange => forgeries::about_views(liar, to, stable.checkpoint),
             Reads => forgeries::about_read(liar, &request(to.me, &read())),
-            Tokens => Vec::new(),
+            // False requests have worlds of their own, in `requests.rs`.
+            Batches | Tokens => Vec::new(),
         };
         self.features.iter().flat_map(of_feature).collect()
     }
