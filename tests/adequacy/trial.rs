@@ -95,8 +95,10 @@ impl<'a> Court<'a> {
     }
 
     fn baseline(&self, judge: &Judge) -> Result<Run> {
-        // A judge that needs more than the whole budget is of no use to any mutant.
-        let seconds_max = self.budget_seconds.min(SECONDS_MAX);
+        // A judge that needs more than the whole budget is of no use to any mutant. Every law has a
+        // baseline, needed or not, so a long one is given up after the laws' share of the budget.
+        let share = if judge.kind == Kind::Law { 3.0 } else { 1.0 };
+        let seconds_max = (self.budget_seconds / share).min(SECONDS_MAX);
         let run = self.runs.get(judge, None, seconds_max)?;
         if matches!(run.verdict, Verdict::Fails(_) | Verdict::None(_)) {
             let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
