@@ -450,7 +450,8 @@ pub(super) fn worlds() -> Vec<Check> {
             .describe(
                 "one client is remembered; two increment by fresh request ids, in two ballots each",
             )
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             correct("same-millisecond", TWO, &[&[Write("5")], &[FreshIncrement]])
                 // Only keys that no plain write touches are linearizable.
@@ -462,7 +463,8 @@ pub(super) fn worlds() -> Vec<Check> {
             fast_clock("clock-ahead", &Variant::correct).describe(
                 "a client writes plainly by a fast clock, and then increments twice by a slow one",
             )
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             sees_retry(correct("retry-crash", THREE, &[&[Increment, Retry]]))
                 .crashes(THREE.nodes(), 1)

@@ -411,7 +411,8 @@ pub(super) fn worlds() -> Vec<Check> {
             .describe(
                 "one client sets a key, another reads it twice by transactions; one ballot each",
             )
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(|| {
             correct(
                 "plain-reads",

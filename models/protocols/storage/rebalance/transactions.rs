@@ -228,7 +228,8 @@ pub(super) fn worlds() -> Vec<Check> {
             CHOSEN_BEFORE
                 .correct("chosen-before")
                 .describe("a change was chosen by the old replicas alone, and another is tried")
-        }),
+        })
+        .deep(),
         Check::holds(|| {
             OVERTAKEN
                 .correct("superseded-proposal")

@@ -160,7 +160,8 @@ pub(super) fn worlds() -> Vec<Check> {
             correct("join", join).describe(
                 "a node joins three; a client writes and reads twice, at any of two nodes",
             )
-        }),
+        })
+        .deep(),
         Check::holds_by_subsumption(move || {
             let write_quorum = WriteQuorum::PlusPending;
             let join = Scenario {
