@@ -217,6 +217,9 @@ pub struct Report {
     pub unreached: Vec<&'static str>,
     /// Every bound of the world, each as a clause: see [`AnyWorld::bounds`].
     pub bounds: Vec<String>,
+    /// True if the search was complete, and the world is only a scenario: see
+    /// [`AnyWorld::is_scenario`].
+    pub is_scenario: bool,
     /// The reductions and assumptions that the verdict depends on. Each entry for a reduction says
     /// how thoroughly its soundness was tested.
     pub premises: Vec<String>,
@@ -388,6 +391,11 @@ impl Check {
         }
     }
 
+    /// True if the check's pinned size makes its world a [scenario](AnyWorld::is_scenario).
+    pub fn is_scenario(&self) -> bool {
+        matches!(self.expected, Expected::Holds(size) if self.world().is_scenario(size.states()))
+    }
+
     /// True if it is worth searching this world for a counterexample. False for a deep (very large)
     /// world that is known to hold, since that search may take hours and should find nothing.
     pub(crate) fn may_have_counterexample(&self) -> bool {
@@ -419,19 +427,16 @@ impl Check {
         world.validate()?;
         let (report, _) = self.search(protocol, &world, Compared::All, settings, watch)?;
         // A recovery from an early state may run into a violation of safety that the search would
-        // have reached a little later. If so, the search's own trace is the better one.
+        // have reached a little later. If so, the search's own trace is the better one, and
+        // progress is not to blame.
         let counterexample = report.counterexample.as_ref();
-        if let Some(property) = counterexample.and_then(Counterexample::violated_in_recovery)
-            && !settings.keeps_going
-        {
-            let safety = world.only(&[property]);
-            let (direct, _) = self.search(protocol, &safety, Compared::Nothing, settings, watch)?;
+        let in_recovery = counterexample.and_then(Counterexample::violated_in_recovery);
+        if in_recovery.is_some() || report.violated.len() > 1 && world.judges_recoveries() {
+            let unjudged = world.without_safety_in_recoveries();
+            let (direct, _) =
+                self.search(protocol, &unjudged, Compared::Nothing, settings, watch)?;
             if direct.counterexample.is_some() {
-                let properties = report.properties;
-                return Ok(Report {
-                    properties,
-                    ..direct
-                });
+                return Ok(direct);
             }
         }
         Ok(report)
@@ -565,6 +570,7 @@ impl Check {
             violated: others.iter().map(|finding| finding.property).collect(),
             unreached: unreached.map(|finding| finding.property).collect(),
             bounds: world.bounds(),
+            is_scenario: is_complete && world.is_scenario(Size::of(&outcome).states()),
             premises: Vec::new(),
             trace,
             counterexample,

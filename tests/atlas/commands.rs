@@ -154,7 +154,7 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
         String::from_utf8(output.stdout).unwrap()
     };
     let ours = printed("--workers 1");
-    assert!(ours.contains("872 states") && ours.contains("rests on: symmetry of {n0, n1}"));
+    assert!(ours.contains("872 states") && ours.contains("rests on: {n0, n1} are interchangeable"));
     let theirs = printed("--workers 2 --engine stateright");
     assert!(theirs.contains("stateright searched 1 of these 1") && !theirs.contains("symmetry"));
 }

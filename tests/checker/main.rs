@@ -5,6 +5,7 @@
 mod causality;
 mod collections;
 mod engine;
+mod false_verdicts;
 mod histories;
 mod lasting_cuts;
 mod liveness;

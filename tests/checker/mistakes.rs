@@ -97,7 +97,7 @@ fn the_protocols_of_these_tests_hold_without_their_mistakes() {
     assert_eq!(report.mismatch, None);
     assert_eq!(
         report.premises,
-        ["symmetry of {n0, n1, n2} (audited on samples)"]
+        ["{n0, n1, n2} are interchangeable (tested on samples)"]
     );
     assert_eq!(
         run(&check_of(copier::<u8, u8, u8>()), 1).unwrap().mismatch,
@@ -496,12 +496,17 @@ fn a_skipped_field_is_noticed_although_eq_ignores_it() {
 
 #[test]
 fn a_step_with_two_results_is_noticed_after_the_first_samples() {
-    let world = World::of("counter", 1, LateRandom).client([()]);
-    assert_breaks(world, Rule::Deterministic, &["n0's timer () fires"]);
+    // A single repetition of that step would miss it in half of these runs.
+    for _ in 0..10 {
+        let world = World::of("counter", 1, LateRandom)
+            .client([()])
+            .except(RETURNS);
+        assert_breaks(world, Rule::Deterministic, &["n0's timer () fires"]);
+    }
 }
 
 state! {
-    /// Counts its timeouts. Only some counts after the first 5,000 draw a random number.
+    /// Counts its timeouts. Only one count, after the first 5,000, draws a random number.
     struct LateRandom;
 }
 
@@ -522,7 +527,7 @@ impl Protocol for LateRandom {
 
     fn on_timer(&self, node: &mut Node<Self>, (): ()) {
         node.volatile += 1;
-        if node.volatile > 5_200 {
+        if node.volatile == 5_201 {
             node.durable = HashSet::from([1, 2]).into_iter().next().unwrap();
         }
         if node.volatile < 5_300 {
@@ -556,7 +561,10 @@ fn a_reduction_never_removes_a_property() {
     }
     let asked = nobody(world()).fuse_invisible_steps().except(NOBODY);
     let report = run(&check_of(asked), 1).unwrap();
-    assert_eq!(report.premises, ["fused steps (not audited)"]);
+    assert_eq!(
+        report.premises,
+        ["steps that send nothing can be merged with the next (not tested)"]
+    );
 }
 
 #[test]

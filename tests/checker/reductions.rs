@@ -228,7 +228,7 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
     assert!(
         audit(3_645, sound)
             .unwrap()
-            .contains("dropped (audited on samples)")
+            .contains("no longer matter (tested on samples)")
     );
     let unlike = || paxos(2, 3, Proposers::Correct).symmetric(NodeSet::first(5));
     assert!(audit(1_000, unlike).is_err());

@@ -6,6 +6,7 @@ use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::cli::thousands;
 use quorate_checker::engine::Subsumed;
 use quorate_checker::record::Run;
+use quorate_checker::world::AnyWorld;
 
 use super::root;
 use super::second_opinion::{is_verified, violates_safety};
@@ -14,6 +15,7 @@ use super::second_opinion::{is_verified, violates_safety};
 #[derive(Default)]
 struct Figures {
     worlds: usize,
+    scenarios: usize,
     subsumed_worlds: usize,
     verified_worlds: usize,
     bugs: usize,
@@ -26,7 +28,11 @@ impl Figures {
         for check in checks.filter(|check| check.depth == Depth::Default) {
             match check.expected {
                 Expected::Holds(size) => {
-                    figures.worlds += 1;
+                    if check.is_scenario() {
+                        figures.scenarios += 1;
+                    } else {
+                        figures.worlds += 1;
+                    }
                     figures.subsumed_worlds += usize::from(matches!(size, Size::Subsumed(_)));
                     figures.verified_worlds += usize::from(is_verified(check));
                 }
@@ -42,8 +48,13 @@ impl Figures {
 
     fn cells(&self) -> String {
         format!(
-            "{} | {} | {} | {} | {}",
-            self.worlds, self.subsumed_worlds, self.verified_worlds, self.bugs, self.confirmed_bugs
+            "{} | {} | {} | {} | {} | {}",
+            self.worlds,
+            self.scenarios,
+            self.subsumed_worlds,
+            self.verified_worlds,
+            self.bugs,
+            self.confirmed_bugs
         )
     }
 }
@@ -51,8 +62,8 @@ impl Figures {
 /// The numbers of worlds and seeded bugs of each protocol.
 pub(super) fn summary(registry: &[Suite]) -> String {
     let mut text = String::from(
-        "| protocol | | worlds | worlds searched by subsumption | worlds that stateright verifies \
-         | seeded bugs | bugs that stateright confirms |\n|---|---|---:|---:|---:|---:|---:|\n",
+        "| protocol | | worlds | scenarios | searched by subsumption | verified by stateright \
+         | seeded bugs | bugs that stateright confirms |\n|---|---|---:|---:|---:|---:|---:|---:|\n",
     );
     let protocols = || registry.iter().filter(|it| !it.worlds.is_empty());
     for protocol in protocols() {
@@ -125,7 +136,8 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
     let mut unrecorded = String::new();
     for protocol in registry {
         for check in protocol.checks().filter(|it| it.depth == Depth::Deep) {
-            let head = format!("`{}/{}` | {}", protocol.name, check.name(), check.summary());
+            let bounds = bounds(&check.world());
+            let head = format!("`{}/{}` | {bounds}", protocol.name, check.name());
             let _ = match runs.iter().find(|run| is_run_of(run, protocol, check)) {
                 Some(run) => writeln!(
                     recorded,
@@ -146,6 +158,12 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
         recorded += &format!("| check | |\n|---|---|\n{unrecorded}");
     }
     recorded
+}
+
+/// The summary of a world, and below it all its bounds, as one cell of a table.
+fn bounds(world: &AnyWorld) -> String {
+    let bounds = world.bounds().join("; ").replace('|', "\\|");
+    format!("{}<br>*Bounds:* {bounds}", world.summary())
 }
 
 const DEEP: &str = "[deep](../../deep/README.md)";
@@ -199,7 +217,8 @@ fn worlds(protocol: &Suite) -> String {
     text += "\n## Worlds\n\n`cargo test` exhausts these with quorate's own engine, unless a world \
         is deep: it visits every state, or the maximal states of a [search by \
         subsumption](../../../models/book/concepts/reductions.md#subsumption). `cargo test \
-        stateright` verifies the safety properties of the marked ones again.\n\n| world | bounds | \
+        stateright` verifies the safety properties of the marked ones again. A *scenario* is a \
+        script with a little branching.\n\n| world | | \
         properties | searched | stateright |\n|---|---|---:|---:|---|\n";
     for check in &protocol.worlds {
         if let Expected::Holds(size) = check.expected {
@@ -210,11 +229,16 @@ fn worlds(protocol: &Suite) -> String {
             let mark = if is_verified(check) { "verifies" } else { "" };
             let world = check.world();
             let name = world.name();
-            let summary = world.summary();
+            let summary = bounds(&world);
+            let kind = if check.is_scenario() {
+                " (scenario)"
+            } else {
+                ""
+            };
             let properties = world.properties().len();
             let _ = writeln!(
                 text,
-                "| `{name}` | {summary} | {properties} | {size} | {mark} |"
+                "| `{name}`{kind} | {summary} | {properties} | {size} | {mark} |"
             );
         }
     }

@@ -215,6 +215,7 @@ fn a_recovery_lifts_the_budget_and_varies_its_draws() {
         cluster.client([0]).timer_budget(pattern!(0), 1),
         &[0, 1, 2, 3, 4, 5, 6],
     )
+    .only_within_bounds("no other number")
     .recovers("all are drawn", 50, |state| {
         views(state).all(|(_, it)| *it == 7)
     });

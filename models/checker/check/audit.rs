@@ -69,13 +69,13 @@ pub(super) fn premises(
     let mut premises = guarded(|| audit_reductions(world, budget))??;
     premises.extend(world.describe_network());
     if world.is_fused() {
-        premises.push("fused steps (not audited)".to_owned());
+        premises
+            .push("steps that send nothing can be merged with the next (not tested)".to_owned());
     }
     let delivers = |it: &Property| matches!(it.kind, Kind::Recovers { .. }) && it.plan.delivers;
     if subsumes && world.properties().iter().any(delivers) {
         premises.push(
-            "recoveries in which messages arrive are tried from all maximal states, not from all \
-             states"
+            "progress with the old messages still arriving is checked only from the counted states"
                 .to_owned(),
         );
     }
@@ -106,16 +106,16 @@ fn audit_reductions(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, Che
             Rule::Symmetric.broken(format!("the nodes are not symmetric: {evidence}"))
         })?;
         let kinds: Vec<String> = world.symmetric.iter().map(ToString::to_string).collect();
-        let kinds = kinds.join(" and of ");
-        audited.push(format!("symmetry of {kinds} (audited on samples)"));
+        let kinds = kinds.join(" and ");
+        audited.push(format!("{kinds} are interchangeable (tested on samples)"));
     }
     if world.drops_obsolete() {
         let broken = |evidence| Rule::Obsolete.broken(evidence);
         let premise =
             if check_dropped(world, budget.dropped).map_err(|error| broken(error.to_string()))? {
-                "obsolete messages dropped (audited in every state)"
+                "the messages that the search drops no longer matter (tested in every state)"
             } else {
-                "obsolete messages dropped (audited on samples)"
+                "the messages that the search drops no longer matter (tested on samples)"
             };
         audited.push(premise.to_owned());
     }

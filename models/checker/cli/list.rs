@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use super::arguments::Format;
 use super::printing::print_wrapped;
 use super::selection::{chosen, find};
-use crate::check::Suite;
+use crate::check::{Check, Suite};
 use crate::report::export::{Listed, json};
 
 pub(super) fn list(
@@ -26,11 +26,13 @@ pub(super) fn list(
     };
     let protocol = find(registry, &name)?;
     println!("{}: {}", protocol.name, protocol.summary);
-    let blocks = [
-        ("Worlds", &protocol.worlds),
-        ("Seeded bugs", &protocol.bugs),
+    let (scenarios, worlds) = protocol.worlds.iter().partition(|it| it.is_scenario());
+    let blocks: [(&str, Vec<&Check>); 3] = [
+        ("Worlds", worlds),
+        ("Scenarios: scripts with a little branching", scenarios),
+        ("Seeded bugs", protocol.bugs.iter().collect()),
     ];
-    for (title, checks) in blocks {
+    for (title, checks) in blocks.iter().filter(|(_, checks)| !checks.is_empty()) {
         println!("\n{title}");
         for check in checks {
             print_wrapped(&format!("  {:32} ", check.name()), &check.summary());

@@ -86,6 +86,12 @@ struct ListedWorld {
     cuts: u32,
     /// The number of Byzantine nodes.
     byzantine: usize,
+    /// Every bound of the world, each as a clause.
+    bounds: Vec<String>,
+    /// Those of the bounds that fix a beginning, withhold inputs or script a disk.
+    restrictions: Vec<String>,
+    /// True if the restrictions leave fewer than 1,000 states: a script with a little branching.
+    scenario: bool,
     /// The properties; for a seeded bug, only the one that it violates.
     properties: Vec<Named>,
     /// True if `check` skips the world unless it is named or `--deep` is given.
@@ -119,6 +125,9 @@ impl ListedWorld {
             cuts: world.faults.cut_budget,
             byzantine: world.faults.byzantine.len(),
             properties: world.properties().iter().map(Named::new).collect(),
+            bounds: world.bounds(),
+            restrictions: world.restrictions(),
+            scenario: check.is_scenario(),
             deep: check.depth == Depth::Deep,
             expected: check.expected,
             name: world.name,

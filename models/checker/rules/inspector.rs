@@ -22,6 +22,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::hash::{BuildHasher as _, RandomState};
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -36,7 +37,7 @@ use crate::world::AnyWorld;
 use crate::world::choices::each_effect;
 use crate::world::encoding::{JournalFault, differing_field};
 use crate::world::ghost::AnyGhost;
-use crate::world::input::{AnyEnvelope, Cause, NodeInput};
+use crate::world::input::{AnyEnvelope, Cause, NodeInput, Outcomes};
 use crate::world::node::{AnyNode, Detail, Effect};
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
@@ -73,6 +74,17 @@ impl Sampler {
     }
 }
 
+/// A counter of the hash tables that this thread has created. Reading it counts as creating one.
+///
+/// The standard library increments a thread's first hash key for each table, and shows the key in
+/// the `Debug` output of a hasher. It promises neither. If either changes, steps with hash tables
+/// are merely sampled like all others, and a test fails.
+fn hash_tables_created() -> Option<u64> {
+    let hasher = format!("{:?}", RandomState::new().build_hasher());
+    let (_, rest) = hasher.split_once("k0: ")?;
+    rest.split(',').next()?.parse().ok()
+}
+
 /// The first node state that was seen with a given hash.
 struct Known {
     node: AnyNode,
@@ -91,6 +103,8 @@ struct Values {
 pub(crate) struct Inspector<'w> {
     world: &'w AnyWorld,
     steps: Sampler,
+    /// The steps that are not sampled, but create a hash table.
+    hashing_steps: Sampler,
     forgeries: Sampler,
     folds: Sampler,
     volatile_states: Sampler,
@@ -179,6 +193,7 @@ impl<'w> Inspector<'w> {
         let mut inspector = Self {
             world,
             steps: sampler,
+            hashing_steps: sampler,
             forgeries: sampler,
             folds: sampler,
             volatile_states: sampler,
@@ -263,9 +278,31 @@ impl<'w> Inspector<'w> {
                 self.inspect_symmetry(at, &effect, *swap);
             }
         } else if is_thorough {
-            self.repeat(at, &effect, 1, detail);
+            let is_suspect = self.creates_hash_table(at) && self.hashing_steps.takes_next();
+            self.repeat(at, &effect, if is_suspect { REPEATS } else { 1 }, detail);
         }
         Some(effect)
+    }
+
+    /// True if the step creates a `HashMap` or a `HashSet` of the standard library, whose order of
+    /// iteration is random. One repetition would miss a choice between two orders half the time.
+    fn creates_hash_table(&self, at: At<'_>) -> bool {
+        let Some(machine) = self.world.machine(at.id) else {
+            return false;
+        };
+        let before = hash_tables_created();
+        let outcomes = Outcomes::Given(at.outcomes);
+        machine.step(
+            self.world.faults.disk,
+            at.id,
+            at.before,
+            at.input,
+            outcomes,
+            Detail::Quick,
+        );
+        before
+            .zip(hash_tables_created())
+            .is_some_and(|(before, after)| after.wrapping_sub(before) > 1)
     }
 
     fn compute(&self, at: At<'_>, detail: Detail) -> Option<Effect> {

@@ -252,6 +252,26 @@ impl AnyWorld {
         kept
     }
 
+    /// True if some safety property is judged along recoveries.
+    pub(crate) fn judges_recoveries(&self) -> bool {
+        !self.recovering().kept_in_recoveries.is_empty()
+    }
+
+    /// Judges safety only in the states of the search, so that a recovery fails only if it misses
+    /// its goal.
+    #[must_use]
+    pub fn without_safety_in_recoveries(mut self) -> Self {
+        let is_safety = |it: &&Property| it.kind == Kind::Always;
+        let names = self
+            .properties
+            .iter()
+            .filter(is_safety)
+            .map(|it| it.name)
+            .collect();
+        self.changing().only_within_bounds = names;
+        self
+    }
+
     /// Computes every step anew, instead of caching steps by their hashes, so that a hash collision
     /// cannot affect the result. This is slow, and meant for brute-force checks.
     #[must_use]

@@ -14,6 +14,8 @@ use crate::world::network::Network;
 use crate::world::node::{Detail, DiskModel};
 use crate::world::property::{Kind, Property};
 
+const SCENARIO_STATES: usize = 1_000;
+
 thread_local! {
     /// While this is `Some`, each bounded machine that boots adds the descriptions of its bounds.
     static ANNOUNCED: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
@@ -83,6 +85,13 @@ impl AnyWorld {
             restrictions.push(format!("it is assumed that {}", assumption.words));
         }
         restrictions
+    }
+
+    /// True if this world, which has so many `states`, is a *scenario*: a script with a little
+    /// branching. That is so if it has [restrictions](Self::restrictions), and they leave fewer
+    /// than 1,000 states.
+    pub fn is_scenario(&self, states: usize) -> bool {
+        states < SCENARIO_STATES && !self.restrictions().is_empty()
     }
 
     /// True if a recovery may take a step that the search does not take.

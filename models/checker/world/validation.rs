@@ -55,6 +55,7 @@ impl AnyWorld {
         }
         self.validate_reductions()?;
         self.validate_symmetry()
+            .and_then(|()| self.validate_tolerance())
             .map_err(|mistake| self.invalid(&mistake))
     }
 
@@ -159,6 +160,16 @@ impl AnyWorld {
             }
         }
         Ok(())
+    }
+
+    fn validate_tolerance(&self) -> Result<(), String> {
+        let mut properties = self.properties.iter();
+        match properties.find(|it| it.plan.rerun.is_some() && self.reruns.is_empty()) {
+            Some(Property { name, .. }) => Err(format!(
+                "{name:?} is true of any protocol without a client: add one"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Rejects the reductions that are sound only on a network that can repeat messages, if the

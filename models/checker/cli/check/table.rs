@@ -55,7 +55,7 @@ impl Totals {
         }
         if self.worlds > 0 {
             println!(
-                "Worlds: {}. Every property holds in every one of {} states.",
+                "Worlds: {}. Every property holds in every one of {} states, within the bounds.",
                 self.worlds,
                 thousands(self.states)
             );
@@ -63,7 +63,7 @@ impl Totals {
         if self.subsumed_worlds > 0 {
             println!(
                 "Worlds searched by subsumption: {}. Every property holds in their {} maximal \
-                 states.",
+                 states, within the bounds.",
                 self.subsumed_worlds,
                 thousands(self.maximal_states)
             );
@@ -128,8 +128,8 @@ pub(super) fn print_row(report: &Report, coverage: bool) {
             " so far"
         };
         let text = format!(
-            "only maximal states are counted, those with the largest sets of messages{so_far} for \
-             each of {} cores (nodes and environment)",
+            "the nodes and clients have {} combinations of states, and each is counted only with \
+             its largest sets of messages{so_far}, which cover the smaller ones",
             thousands(cores)
         );
         print_wrapped("      by subsumption: ", &text);
@@ -138,7 +138,12 @@ pub(super) fn print_row(report: &Report, coverage: bool) {
         print_wrapped("      no subsumption: ", reason);
     }
     if report.refuted.is_none() {
-        print_wrapped("      bounds: ", &report.bounds.join("; "));
+        let label = if report.is_scenario {
+            "      scenario: "
+        } else {
+            "      bounds: "
+        };
+        print_wrapped(label, &report.bounds.join("; "));
     }
     if !report.premises.is_empty() {
         print_wrapped("      rests on: ", &report.premises.join("; "));

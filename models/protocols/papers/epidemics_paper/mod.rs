@@ -53,7 +53,9 @@ fn rumors() -> Sites {
     one_update("rumors", 3)
         .describe("three sites spread one update by rumors alone, which may leave a residue")
         // Anti-entropy begins only in the recovery, and must then repair the residue.
-        .timers_fire_if("TODO", |_, timer| *timer == Timer::Rumors)
+        .timers_fire_if("anti-entropy begins only once faults end", |_, timer| {
+            *timer == Timer::Rumors
+        })
         .never(kind!(fire Timer::AntiEntropy))
         .sometimes("the rumor dies out before one site hears it", |world| {
             informed(world) == 2 && nobody_is_infective(world)
@@ -63,18 +65,20 @@ fn rumors() -> Sites {
 fn push() -> Sites {
     one_update("push", 3)
         .describe("no rumors, and only the sites that have the update begin anti-entropy")
-        .timers_fire_if("TODO", |state, timer| {
-            *timer == Timer::AntiEntropy && !state.durable.is_empty()
-        })
+        .timers_fire_if(
+            "no rumors spread, and only sites with the update begin anti-entropy",
+            |state, timer| *timer == Timer::AntiEntropy && !state.durable.is_empty(),
+        )
         .never(kind!(fire Timer::Rumors))
 }
 
 fn pull() -> Sites {
     one_update("pull", 3)
         .describe("no rumors, and only the sites that lack the update begin anti-entropy")
-        .timers_fire_if("TODO", |state, timer| {
-            *timer == Timer::AntiEntropy && state.durable.is_empty()
-        })
+        .timers_fire_if(
+            "no rumors spread, and only sites without the update begin anti-entropy",
+            |state, timer| *timer == Timer::AntiEntropy && state.durable.is_empty(),
+        )
         .never(kind!(fire Timer::Rumors))
 }
 

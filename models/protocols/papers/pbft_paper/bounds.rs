@@ -52,7 +52,7 @@ const SUSPECT: Timer = Timer::Suspect(0);
 
 impl Bounds {
     /// The bounds, as a verdict names them.
-    pub(super) fn premise(self) -> String {
+    pub(super) fn describe(self) -> String {
         let votes = match self.votes {
             Votes::AnyTime => "",
             Votes::WhenAwaited => "; a prepare or commit arrives only while it is awaited",

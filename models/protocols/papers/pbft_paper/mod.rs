@@ -304,7 +304,10 @@ fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
     carrying_over(answering(replicas("byzantine-second-primary", TWO_VIEWS)))
         .byzantine_from(N1, narrow(messages))
         .client_at(N0, [Add(1)])
-        .begins_after("TODO", &executed_and_suspected(N2, N3))
+        .begins_after(
+            "n0 alone executes a call that prepares at n0, n2 and n3, and those three time out",
+            &executed_and_suspected(N2, N3),
+        )
         .never(CALLS)
         .never(REQUESTS)
         .never(PRE_PREPARES)
@@ -316,7 +319,10 @@ fn forged_certificates(narrow: fn(Domains<Message>) -> Domains<Message>) -> Mode
     carrying_over(answering(replicas("forged-certificates", TWO_VIEWS)))
         .byzantine_from(N3, narrow(messages(N3, TWO_VIEWS, &[Read])))
         .client_at(N0, [Add(1)])
-        .begins_after("TODO", &executed_and_suspected(N1, N2))
+        .begins_after(
+            "n0 alone executes a call that prepares at n0, n1 and n2, and those three time out",
+            &executed_and_suspected(N1, N2),
+        )
         .never(CALLS)
         .never(REQUESTS)
         .never(PRE_PREPARES)
@@ -327,7 +333,7 @@ fn silent(world: Model, node: NodeId) -> Model {
     world
         .byzantine_any_of(node, [])
         .never(TransitionKind::FORGE)
-        .rests_on(&format!("the Byzantine node {node} sends nothing"))
+        .bounded_by(&format!("the Byzantine node {node} sends nothing"))
 }
 
 fn gap() -> Model {
@@ -347,7 +353,7 @@ fn gap() -> Model {
         .client_at(N1, [Add(2)])
         .except("Add(1) [call 1] gets a reply")
         .begins_after(
-            "TODO",
+            "the second of two calls prepares at n2, and three replicas time out",
             &[
                 client_calls(0, N0),
                 client_calls(1, N1),
@@ -403,7 +409,10 @@ fn fused_three_views() -> Model {
         .client_at(N0, [Add(1)])
         .client_at(N1, [Add(2)])
         .except("Add(1) [call 1] gets a reply")
-        .begins_after("TODO", &steps)
+        .begins_after(
+            "two calls prepare at one number in views 0 and 1, and all replicas leave view 1",
+            &steps,
+        )
         .only_observed()
         .fuse_invisible_steps()
         .never(CALLS)
@@ -423,7 +432,10 @@ fn silent_primary() -> Model {
 fn lasting_faults() -> Model {
     tolerating(answering(replicas("lasting-faults", ONE_VIEW)))
         .client_at(N0, [Add(1)])
-        .begins_after("TODO", &executed_at_n0(N1, N2))
+        .begins_after(
+            "n0 alone executes a call that prepares at n0, n1 and n2",
+            &executed_at_n0(N1, N2),
+        )
         .never(CALLS)
         .describe("4 correct replicas, 1 call; progress while a replica is down or a cut lasts")
 }

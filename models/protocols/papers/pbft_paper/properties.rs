@@ -24,12 +24,15 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
     let whole: Vec<_> = World::of(name, 4, Pbft).machines().cloned().collect();
     let bounded = whole
         .iter()
-        .map(|it| it.clone().bounded("TODO", bounds))
+        .map(|it| it.clone().bounded(&bounds.describe(), bounds))
         .collect();
+    let late = match bounds.timeouts {
+        Timeouts::AtWill => "all retransmissions",
+        Timeouts::OfProtocol => "retransmissions of view changes",
+    };
     World::new(name, bounded, CallHistory::default())
         .recovery_machines(whole)
-        .rests_on(&bounds.premise())
-        .fires_only_in_recovery("TODO", move |timer| match timer {
+        .fires_only_in_recovery(late, move |timer| match timer {
             Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
             Timer::RepeatViewChange => true,
             Timer::Suspect(_) => false,

@@ -140,11 +140,18 @@ impl Bounds {
     /// The world of this size, with all properties.
     pub fn world(self, name: &str) -> WorldOf<Raft> {
         let all = NodeSet::first(self.servers);
+        let mut timers = format!("terms end at {}", self.terms);
+        if !self.heartbeats {
+            timers += ", and leaders send no heartbeats";
+        }
         let mut world = World::of(name, self.servers, Raft)
             .describe(&self.summary())
-            .begins_after("TODO", self.beginning)
+            .begins_after(
+                "n0 and n1 lead terms 1 and 2, and each appends an entry that nobody else has",
+                self.beginning,
+            )
             .crashes(all, self.crashes)
-            .timers_fire_if("TODO", move |state, timer| match timer {
+            .timers_fire_if(&timers, move |state, timer| match timer {
                 Timer::Election => state.durable.current_term < self.terms,
                 Timer::Heartbeat => self.heartbeats,
             })
@@ -162,7 +169,7 @@ impl Bounds {
         for calls in self.clients {
             world = world.client(calls.iter().copied());
         }
-        if self.servers > 2 {
+        if self.servers > 2 && !self.clients.is_empty() {
             world = world.tolerates(all, self.servers - all.majority());
         }
         if self.clients.is_empty() {
