@@ -232,6 +232,14 @@ pub struct Report {
     pub mismatch: Option<String>,
 }
 
+impl Report {
+    /// The safety property that is violated once faults end, if that is why the progress property
+    /// in `refuted` fails.
+    pub fn violated_in_recovery(&self) -> Option<&'static str> {
+        self.counterexample.as_ref()?.violated_in_recovery()
+    }
+}
+
 /// The settings of a search.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -406,7 +414,13 @@ impl Check {
     /// one.
     pub(crate) fn violation(&self, world: &AnyWorld) -> Option<(&'static str, Vec<Action>)> {
         let options = self.options(Settings::default().options);
-        counterexample(world, &search(world, options, &mut ignore_progress))
+        let find = |world| counterexample(world, &search(world, options, &mut ignore_progress));
+        if !world.judges_recoveries() {
+            return find(world);
+        }
+        // As in `Self::search`, a violation in the search itself comes first.
+        let unjudged = world.clone().without_safety_in_recoveries();
+        find(&unjudged).or_else(|| find(world))
     }
 
     /// Searches the world, and compares the result with the expected one. `protocol` is the name
@@ -426,24 +440,37 @@ impl Check {
         let world = self.world();
         world.validate()?;
         let (report, _) = self.search(protocol, &world, Compared::All, settings, watch)?;
-        // A recovery from an early state may run into a violation of safety that the search would
-        // have reached a little later. If so, the search's own trace is the better one, and
-        // progress is not to blame.
-        let counterexample = report.counterexample.as_ref();
-        let in_recovery = counterexample.and_then(Counterexample::violated_in_recovery);
-        if in_recovery.is_some() || report.violated.len() > 1 && world.judges_recoveries() {
-            let unjudged = world.without_safety_in_recoveries();
-            let (direct, _) =
-                self.search(protocol, &unjudged, Compared::Nothing, settings, watch)?;
-            if direct.counterexample.is_some() {
-                return Ok(direct);
-            }
-        }
         Ok(report)
     }
 
     /// Searches `world`, which is this check's validated world, possibly without some reductions.
     fn search(
+        &self,
+        protocol: &str,
+        world: &AnyWorld,
+        compared: Compared,
+        settings: &Settings,
+        watch: &mut Watch<'_>,
+    ) -> Result<(Report, Verdict), CheckError> {
+        let (report, verdict) = self.search_once(protocol, world, compared, settings, watch)?;
+        // A recovery from an early state may run into a violation of safety that the search would
+        // have reached a little later. If so, the search's own trace is the better one, and
+        // progress is not to blame.
+        let may_mislead = report.violated_in_recovery().is_some()
+            || report.violated.len() > 1 && world.judges_recoveries();
+        if may_mislead {
+            let unjudged = world.clone().without_safety_in_recoveries();
+            let (direct, verdict) =
+                self.search_once(protocol, &unjudged, compared, settings, watch)?;
+            if direct.counterexample.is_some() {
+                let bounds = report.bounds;
+                return Ok((Report { bounds, ..direct }, verdict));
+            }
+        }
+        Ok((report, verdict))
+    }
+
+    fn search_once(
         &self,
         protocol: &str,
         world: &AnyWorld,

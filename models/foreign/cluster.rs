@@ -339,7 +339,6 @@ impl<L: Library> Cluster<L> {
                 nodes.len(),
                 std::any::type_name::<L>()
             ))
-            .recovery_machines(unbounded)
             .begins_after_wrapped(
                 &self.beginning,
                 &self.prefix,
@@ -355,6 +354,9 @@ impl<L: Library> Cluster<L> {
         }
         for (contacts, calls) in self.clients {
             world = world.client_at(contacts, calls);
+        }
+        if !bounds.budgets.is_empty() || !bounds.conditions.is_empty() {
+            world = world.recovery_machines(unbounded);
         }
         for words in &self.timer_bounds {
             world = world.bounded_by(words);

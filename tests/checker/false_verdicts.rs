@@ -7,7 +7,7 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::prefix::{N0, N1, N2, client_calls};
 use quorate_checker::prelude::*;
 use quorate_checker::scope::of_nodes;
-use quorate_checker::world::{TransitionKind, kind};
+use quorate_checker::world::{NO_PANIC, TransitionKind, kind};
 
 state! {
     /// A register at n0. Other nodes forward their calls to it, and retry on a timer.
@@ -24,6 +24,10 @@ state! {
         Guesses,
         /// The retry timer gives the call up.
         GivesUp,
+        /// n2 gives every call up at once.
+        GivesUpAtN2,
+        /// n0 panics at every call.
+        Panics,
     }
     enum Call { Put(u8), Get }
     enum Message { Ask(CallId, Call), Tell(CallId, u8) }
@@ -46,6 +50,7 @@ impl Register {
     }
 
     fn serve(self, node: &mut Node<Self>, id: CallId, call: Call) {
+        assert!(self != Self::Panics);
         let memory = &mut node.volatile;
         let is_first = memory.seen.insert(id);
         match (self, &call) {
@@ -76,6 +81,9 @@ impl Protocol for Register {
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Call) {
         if node.id == N0 {
             return self.serve(node, id, call);
+        }
+        if node.id == N2 && *self == Self::GivesUpAtN2 {
+            return node.give_up(id);
         }
         node.volatile.waiting = Some((id, call.clone()));
         node.send(N0, Message::Ask(id, call));
@@ -175,6 +183,7 @@ fn safety_is_judged_along_a_recovery() {
     let bounded = |register| remote_read(register).timers_fire_if("no retries", |_, ()| false);
     for world in [held_back, bounded] {
         assert_eq!(check(world(Register::Correct)).mismatch, None);
+        world(Register::Guesses).assert_violates(LINEARIZABLE);
         let mismatch = check(world(Register::Guesses)).mismatch.unwrap();
         assert!(
             mismatch.ends_with("because \"linearizable\" is violated"),
@@ -183,12 +192,7 @@ fn safety_is_judged_along_a_recovery() {
     }
     let exempt = check(held_back(Register::Guesses).only_within_bounds(LINEARIZABLE));
     assert_eq!(exempt.mismatch, None);
-    assert!(
-        exempt
-            .bounds
-            .concat()
-            .contains("\"linearizable\" is not judged")
-    );
+    assert!(exempt.bounds.concat().contains("flight, \"linearizable\""));
 }
 
 #[test]
@@ -228,6 +232,22 @@ fn giving_up_is_no_tolerance() {
 }
 
 #[test]
+fn each_client_must_be_served_at_its_own_contacts() {
+    // n1 serves its client, and n2 gives up although it could reach n0.
+    let world = World::of("register", 3, Register::GivesUpAtN2)
+        .client_at(N1, [Call::Get])
+        .client_at(N2, [Call::Get])
+        .tolerates(N1, 1);
+    assert_eq!(check(world).refuted, Some(TOLERATES));
+}
+
+#[test]
+fn a_choice_of_properties_hides_no_panic() {
+    let world = write_and_read(Register::Panics).only(&[LINEARIZABLE]);
+    assert_eq!(check(world).refuted, Some(NO_PANIC));
+}
+
+#[test]
 fn a_tolerance_without_clients_is_refused() {
     let world = World::of("register", 3, Register::Correct).tolerates(0..3, 1);
     let error = world.report().unwrap_err().to_string();
@@ -260,6 +280,7 @@ fn the_verdict_names_every_bound() {
         .timers_fire_if("no node retries", |_, ()| false)
         .fires_only_in_recovery("retries", |()| true)
         .bounded_by("values are small")
+        .except(LINEARIZABLE)
         .always(of_nodes("three nodes"), |nodes| nodes.len() == 3);
     let report = world.report().unwrap();
     assert_eq!(
@@ -274,6 +295,8 @@ fn the_verdict_names_every_bound() {
             "timers held back until faults end: retries",
             "a refused call is retried at most once until faults end",
             "progress is checked on one fair schedule from each state",
+            "not judged along that schedule: the messages in flight",
+            "not checked here: \"linearizable\"",
         ]
     );
     assert!(report.is_scenario);

@@ -340,7 +340,10 @@ fn a_seeded_bug_reaches_the_machines_of_recoveries() {
     }
     let correct = || {
         let machines = world(2, false).machines().cloned().collect();
-        world(2, false).recovery_machines(machines).only(&[RETURNS])
+        world(2, false)
+            .bounded_by("the search has the correct machines")
+            .recovery_machines(machines)
+            .only(&[RETURNS])
     };
     assert_eq!(check(correct()).unwrap().refuted, None);
     let buggy = correct().with_bug(NeverAnswers);

@@ -38,8 +38,8 @@ impl AnyWorld {
         }
     }
 
-    /// Fails the test unless some state of the world violates the property with this name. Use this
-    /// with a seeded bug, to show that the property can fail.
+    /// Fails the test unless some state of the world, or of a recovery, violates the property with
+    /// this name. Use this with a seeded bug, to show that the property can fail.
     ///
     /// # Panics
     ///
@@ -47,7 +47,16 @@ impl AnyWorld {
     #[track_caller]
     pub fn assert_violates(&self, property: &'static str) {
         let world = self.clone();
-        let report = self.passed(&Check::violates(property, move || world.clone()));
+        let check = Check::violates(property, move || world.clone());
+        let is_caught = |report: &Report| report.mismatch.is_none();
+        // The check keeps no other property, and so runs no recovery that could violate this one.
+        let in_recovery = || {
+            self.report()
+                .ok()
+                .filter(|it| it.violated_in_recovery() == Some(property))
+        };
+        let found = self.run(&check).ok().filter(is_caught).or_else(in_recovery);
+        let report = found.unwrap_or_else(|| self.passed(&check));
         println!("{}", report.trace.unwrap_or_default());
     }
 

@@ -8,7 +8,7 @@ use crate::error::{CheckError, Rule};
 use crate::reductions::symmetry;
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
-use crate::world::property::{Kind, Property};
+use crate::world::property::{Condition, Kind, Property};
 
 /// Limits on the number of states that an audit examines.
 #[derive(Clone, Copy)]
@@ -84,6 +84,18 @@ pub(super) fn premises(
         premises.push(
             "recoveries follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
         );
+    }
+    let kept = &world.recovering().kept_in_recoveries;
+    for property in world.properties().iter().filter(|it| recovers(it)) {
+        let ignores_history = |case: &Property| {
+            !case.plan.tracks_history(kept) && !matches!(case.condition, Condition::Clients(_))
+        };
+        if property.recoveries().iter().any(ignores_history) {
+            premises.push(format!(
+                "the goal of {:?} does not read the ghost (not tested)",
+                property.name
+            ));
+        }
     }
     let is_eventual = |it: &Property| it.kind == Kind::Eventually;
     if world.has_chosen() && world.properties().iter().any(is_eventual) {

@@ -23,7 +23,7 @@ use crate::world::memo::Memo;
 use crate::world::node::AnyMachine;
 use crate::world::prefix::AnyStep;
 use crate::world::property::{Condition, Kind, Property, Scope};
-use crate::world::refinement::Tie;
+use crate::world::refinement::{REFINES, Tie};
 use crate::world::state::{FailureKind, Parts};
 use crate::world::transition_kind::TransitionKind;
 use crate::world::value::AnyValue;
@@ -68,6 +68,8 @@ pub struct AnyWorld {
     pub(crate) reruns: Vec<AnyValue>,
     /// The names of the properties about failures of nodes, such as [`NO_PANIC`].
     pub(super) about_failures: Vec<&'static str>,
+    /// The names of all promises that were ever added, including those that were removed since.
+    pub(super) promised: Vec<&'static str>,
     /// The names of [`World::only_within_bounds`].
     pub(super) only_within_bounds: Vec<&'static str>,
     /// In the copy in which recoveries run, the safety properties that they must keep.
@@ -125,6 +127,7 @@ impl Clone for AnyWorld {
             probes: self.probes.clone(),
             reruns: self.reruns.clone(),
             about_failures: self.about_failures.clone(),
+            promised: self.promised.clone(),
             only_within_bounds: self.only_within_bounds.clone(),
             kept_in_recoveries: self.kept_in_recoveries.clone(),
             recovery_machines: self.recovery_machines.clone(),
@@ -169,6 +172,7 @@ impl AnyWorld {
             probes: Vec::new(),
             reruns: Vec::new(),
             about_failures: Vec::new(),
+            promised: Vec::new(),
             only_within_bounds: Vec::new(),
             kept_in_recoveries: Vec::new(),
             recovery_machines: None,
@@ -220,7 +224,7 @@ impl AnyWorld {
             let unbounded = |machine| Arc::new(Unbounded(Arc::clone(machine))) as _;
             Box::new(Self {
                 machines: machines.iter().map(unbounded).collect(),
-                properties: Vec::new(),
+                properties: self.refinement_in_recoveries(),
                 prefix: Vec::new(),
                 obsolete: None,
                 assumption: None,
@@ -252,9 +256,20 @@ impl AnyWorld {
         kept
     }
 
+    /// The property of refinement, if the steps of recoveries must keep it.
+    fn refinement_in_recoveries(&self) -> Vec<Property> {
+        let mut kept = self.properties.clone();
+        kept.retain(|it| it.name == REFINES && !self.only_within_bounds.contains(&REFINES));
+        kept.retain(|_| self.withholds_steps());
+        kept
+    }
+
     /// True if some safety property is judged along recoveries.
     pub(crate) fn judges_recoveries(&self) -> bool {
-        !self.recovering().kept_in_recoveries.is_empty()
+        let recovering = self.recovering();
+        let is_judged =
+            !recovering.kept_in_recoveries.is_empty() || !recovering.properties.is_empty();
+        is_judged && self.has_recoveries()
     }
 
     /// Judges safety only in the states of the search, so that a recovery fails only if it misses

@@ -12,7 +12,7 @@ use crate::world::AnyWorld;
 use crate::world::input::{NodeInput, Outcomes};
 use crate::world::network::Network;
 use crate::world::node::{Detail, DiskModel};
-use crate::world::property::{Kind, Property};
+use crate::world::property::{Kind, Plan, Property};
 
 const SCENARIO_STATES: usize = 1_000;
 
@@ -46,12 +46,16 @@ impl AnyWorld {
         if !self.reruns.is_empty() {
             bounds.push("a refused call is retried at most once until faults end".to_owned());
         }
-        let recovers = |it: &Property| matches!(it.kind, Kind::Recovers { .. });
-        if self.properties.iter().any(recovers) {
-            bounds.push("progress is checked on one fair schedule from each state".to_owned());
-            for name in &self.only_within_bounds {
-                bounds.push(format!("{name:?} is not judged along that schedule"));
-            }
+        bounds.extend(self.describe_recoveries());
+        let is_removed = |name: &&&str| self.properties.iter().all(|it| it.name != **name);
+        let removed: Vec<String> = self
+            .promised
+            .iter()
+            .filter(is_removed)
+            .map(|it| format!("{it:?}"))
+            .collect();
+        if !removed.is_empty() && !self.expects_violation {
+            bounds.push(format!("not checked here: {}", removed.join(", ")));
         }
         bounds
     }
@@ -70,8 +74,7 @@ impl AnyWorld {
         restrictions.extend(self.bounds_of_machines());
         restrictions.extend(self.declared_bounds.iter().cloned());
         if let Some(late) = &self.late {
-            let recovers = |it: &Property| matches!(it.kind, Kind::Recovers { .. });
-            let until = if self.properties.iter().any(recovers) {
+            let until = if self.has_recoveries() {
                 "until faults end"
             } else {
                 "throughout"
@@ -96,12 +99,59 @@ impl AnyWorld {
 
     /// True if a recovery may take a step that the search does not take.
     pub(super) fn withholds_steps(&self) -> bool {
-        self.late.is_some()
+        let adds_steps = |plan: &Plan| plan.restarts || plan.probe.is_some();
+        // A client of a recovery may retry a refused call more than once.
+        !self.reruns.is_empty()
+            || self.plans().any(adds_steps)
+            || self.late.is_some()
             || self.recovery_machines.is_some()
             || self.boundary.is_some()
             || self.faults.network.has_queues()
             || !self.declared_bounds.is_empty()
             || !self.bounds_of_machines().is_empty()
+    }
+
+    /// The options of all recoveries.
+    fn plans(&self) -> impl Iterator<Item = &Plan> {
+        let recovers = |it: &&Property| matches!(it.kind, Kind::Recovers { .. });
+        let cases = self
+            .properties
+            .iter()
+            .filter(recovers)
+            .flat_map(Property::recoveries);
+        cases.map(|case| &case.plan)
+    }
+
+    fn describe_recoveries(&self) -> Vec<String> {
+        if !self.has_recoveries() {
+            return Vec::new();
+        }
+        let mut progress = "progress is checked on one fair schedule from each state".to_owned();
+        let failures = self.plans().flat_map(|plan| &plan.failures);
+        if let Some(most) = failures.map(|nodes| nodes.len()).max() {
+            progress += &format!(", also with up to {} down", counted(most, "node", "nodes"));
+        }
+        if self.plans().any(|plan| plan.cut.is_some()) {
+            progress += ", also under some lasting cuts";
+        }
+        let mut unjudged = Vec::new();
+        if self.withholds_steps() {
+            unjudged.push("the messages in flight".to_owned());
+        }
+        if self
+            .plans()
+            .any(|plan| plan.probe.is_some() || plan.rerun.is_some())
+        {
+            unjudged.push("the values that new calls return".to_owned());
+        }
+        unjudged.extend(
+            self.only_within_bounds
+                .iter()
+                .map(|name| format!("{name:?}")),
+        );
+        let unjudged = (!unjudged.is_empty())
+            .then(|| format!("not judged along that schedule: {}", unjudged.join(", ")));
+        [progress].into_iter().chain(unjudged).collect()
     }
 
     fn describe_size(&self) -> String {
@@ -134,7 +184,11 @@ impl AnyWorld {
             parts.push(format!("at most {cuts}, out of {shapes}"));
         }
         if !faults.byzantine.is_empty() {
-            parts.push(format!("Byzantine {}", faults.byzantine));
+            let choice = match faults.listed_forgeries {
+                Some(count) => counted(count, "listed message", "listed messages"),
+                None => "the messages that the world's forger offers".to_owned(),
+            };
+            parts.push(format!("Byzantine {} with {choice}", faults.byzantine));
         }
         if faults.crashes == 0 {
             parts.push("no crash".to_owned());

@@ -174,7 +174,7 @@ impl Condition {
         matches!(self, Self::Of(Scope::Nodes, _) | Self::OneValue(_))
     }
 
-    /// This condition, but true wherever the ghost does not satisfy `assumption`.
+    /// This condition for a recovery, but true wherever the ghost does not satisfy `assumption`.
     pub(crate) fn assuming(
         &self,
         assumption: Arc<dyn Fn(&AnyGhost) -> bool + Send + Sync>,
@@ -185,7 +185,7 @@ impl Condition {
             Self::OneValue(_) | Self::Of(..) => Scope::Whole,
         };
         let assumed = move |parts: &Parts<'_>| {
-            !assumption(&parts.environment.ghost) || condition.holds(parts)
+            !assumption(&parts.environment.ghost) || condition.holds_in_recovery(parts)
         };
         Self::Of(scope, Arc::new(assumed))
     }

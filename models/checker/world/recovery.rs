@@ -58,8 +58,9 @@ use crate::world::action::Action;
 use crate::world::input::NodeInput;
 use crate::world::node::Status;
 use crate::world::property::{Condition, Kind, Plan, Probe, Property, Steadiness, Within};
+use crate::world::refinement::REFINES;
 use crate::world::rerun::Rerun;
-use crate::world::state::{AnyEnvelope, Client, WorldState};
+use crate::world::state::{AnyEnvelope, Client, FailureKind, WorldState};
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
 /// After this many deliveries and calls without a timer in between, the exchange of messages is
@@ -243,13 +244,14 @@ pub(crate) fn record(
     let mut schedule = Schedule::new(world, state, start, Some(Vec::new()));
     schedule.recovers(within);
     let failed = schedule.state.environment.failure.as_deref();
+    let is_unrefined = failed.is_some_and(|it| matches!(it.kind, FailureKind::Refinement(_)));
     Some(Recorded {
         delivers: start.delivers,
         down: start.failed.iter().map(|node| node.0).collect(),
         cut: start.case.plan.cut.as_ref().map(ToString::to_string),
         end: schedule.log?.pop()?,
         failure: failed.map(failure).or(schedule.violated.map(violation)),
-        violated: schedule.violated,
+        violated: schedule.violated.or(is_unrefined.then_some(REFINES)),
         panic_location: failed.and_then(|it| it.location.clone()),
         ..schedule.recorded
     })
@@ -445,9 +447,8 @@ impl<'a> Schedule<'a> {
             self.rerun = Some(Rerun::default());
             self.restart_timers();
             return self.run(limit, None, |at| {
-                let calls = at.world.reruns.len();
                 at.rerun
-                    .is_some_and(|it| it.is_done(calls, at.running_contacts()))
+                    .is_some_and(|it| it.is_done(at.world, at.state.running().collect()))
             });
         }
         let Some(probe) = &self.plan.probe else {
@@ -485,12 +486,6 @@ impl<'a> Schedule<'a> {
                 .push(|| Step::probe(self.world, &self.state, node, call));
         }
         self.step(node, &NodeInput::Call(call));
-    }
-
-    fn running_contacts(&self) -> NodeSet {
-        self.world
-            .all_contacts()
-            .intersection(self.state.running().collect())
     }
 
     fn has_failed(&self) -> bool {
@@ -724,10 +719,12 @@ impl<'a> Schedule<'a> {
 
     /// Makes the next call of the rerun, if one is due.
     fn call_again(&mut self) -> Option<()> {
-        let contacts = self.running_contacts();
-        let calls = &self.world.reruns;
-        let (call, node) = self.rerun.as_mut()?.call(calls.len(), contacts)?;
-        self.new_call(node, &calls[call]);
+        let world = self.world;
+        let (call, node) = self
+            .rerun
+            .as_mut()?
+            .call(world, self.state.running().collect())?;
+        self.new_call(node, &world.reruns[call]);
         Some(())
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use quorate_machine::{CallId, NodeId, NodeSet};
 
+use crate::world::AnyWorld;
 use crate::world::value::AnyValue;
 
 /// The first id of the calls that recoveries add. It is far above the ids of scripted calls, which
@@ -23,44 +24,66 @@ pub(crate) type Answers = Arc<dyn Fn(&AnyValue) -> Option<bool> + Send + Sync>;
 pub(crate) struct Rerun {
     /// The number of calls that have had a reply.
     next: u32,
-    /// The number of contacts at which the client has tried its present call.
-    tried: u8,
+    /// The number of attempts at the present call, modulo the number of its contacts.
+    turn: u8,
+    /// The number of those attempts since a timer last fired.
+    recent: u8,
     is_waiting: bool,
 }
 
 impl Rerun {
+    /// The first call that still needs a reply, with the `running` nodes that its client may call.
+    /// A call whose contacts are all down is left out.
+    fn pending(self, world: &AnyWorld, running: NodeSet) -> Option<(u32, NodeSet)> {
+        let scripts = world.scripts.iter().enumerate();
+        let contacts = scripts.flat_map(|(client, script)| {
+            std::iter::repeat_n(
+                world.contacts_of(client).intersection(running),
+                script.len(),
+            )
+        });
+        (0..)
+            .zip(contacts)
+            .find(|(call, nodes)| *call >= self.next && !nodes.is_empty())
+    }
+
     /// Makes the next attempt, if one is due. Returns the index of the call, and its node.
-    pub(crate) fn call(&mut self, calls: usize, contacts: NodeSet) -> Option<(usize, NodeId)> {
-        if self.is_waiting || self.is_done(calls, contacts) {
+    pub(crate) fn call(&mut self, world: &AnyWorld, running: NodeSet) -> Option<(usize, NodeId)> {
+        let (call, contacts) = self.pending(world, running)?;
+        // A client that has just tried all its contacts waits until a timer fires.
+        if self.is_waiting || usize::from(self.recent) >= contacts.len() {
             return None;
         }
-        let node = contacts.iter().nth(self.tried.into())?;
-        self.tried += 1;
+        let node = contacts.iter().nth(self.turn.into())?;
+        self.next = call;
+        self.turn = (self.turn + 1) % u8::try_from(contacts.len()).ok()?;
+        self.recent += 1;
         self.is_waiting = true;
-        Some((self.next as usize, node))
+        Some((call as usize, node))
     }
 
     pub(crate) fn on_answer(&mut self, is_reply: bool) {
         if std::mem::take(&mut self.is_waiting) && is_reply {
             self.next += 1;
-            self.tried = 0;
+            self.turn = 0;
+            self.recent = 0;
         }
     }
 
-    /// A client that has tried all its contacts waits until a timer fires, and then starts over.
     pub(crate) fn on_timer(&mut self) {
-        if !self.is_waiting {
-            self.tried = 0;
-        }
+        self.recent = 0;
     }
 
-    /// True if all `calls` have had a reply, or if no running node may be called.
-    pub(crate) fn is_done(self, calls: usize, contacts: NodeSet) -> bool {
-        self.next as usize == calls || contacts.is_empty()
+    /// True if every call that can be made has had a reply.
+    pub(crate) fn is_done(self, world: &AnyWorld, running: NodeSet) -> bool {
+        self.pending(world, running).is_none()
     }
 
     /// The progress as one number, for hashes.
     pub(crate) fn word(self) -> u32 {
-        self.next << 9 | u32::from(self.tried) << 1 | u32::from(self.is_waiting)
+        self.next << 17
+            | u32::from(self.turn) << 9
+            | u32::from(self.recent) << 1
+            | u32::from(self.is_waiting)
     }
 }

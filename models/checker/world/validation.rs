@@ -126,7 +126,14 @@ impl AnyWorld {
         let machines = self.recovery_machines.as_ref();
         require(machines.is_none_or(|it| it.len() == self.len()), || {
             "`.recovery_machines(..)` has the wrong length: give it one for each node".into()
-        })
+        })?;
+        require(
+            machines.is_none() || !self.restrictions().is_empty(),
+            || {
+                "`.recovery_machines(..)` lifts a bound that nothing names: add `.bounded_by(..)`"
+                    .into()
+            },
+        )
     }
 
     fn validate_properties(&self) -> Result<(), String> {

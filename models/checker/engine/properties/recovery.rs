@@ -203,7 +203,8 @@ struct Arrivals {
     /// The fingerprint of the searched node, the messages to it and the permutation.
     key: u64,
     /// The hash of the result of the steps: the final node, what they send and emit, and the
-    /// restart before them.
+    /// restart before them. The states between the steps are left out, so that more starts share a
+    /// result. A violation of safety that only such a state shows is left to the search itself.
     hash: u64,
     /// The range of the steps in [`Recoveries::steps`].
     steps: [u32; 2],
@@ -776,10 +777,7 @@ impl Schedule<'_> {
             (WAITING, Some(until)) => until,
             (History::Probe { is_served }, _) => return is_served,
             (History::Rerun(rerun), _) => {
-                return rerun.is_done(
-                    space.interner.world.reruns.len(),
-                    self.running_contacts(space),
-                );
+                return rerun.is_done(space.interner.world, self.running(space));
             }
         };
         self.look(space, |parts| goal.holds(parts))
@@ -929,9 +927,8 @@ impl Schedule<'_> {
         true
     }
 
-    fn running_contacts(&self, space: &Space<'_>) -> NodeSet {
-        let contacts = space.interner.world.all_contacts();
-        let running = places(contacts, space.node_count).filter(|at| space.is_up(self.nodes[*at]));
+    fn running(&self, space: &Space<'_>) -> NodeSet {
+        let running = (0..self.nodes.len()).filter(|at| space.is_up(self.nodes[*at]));
         running.map(|at| NodeId(at as u64)).collect()
     }
 
@@ -979,8 +976,7 @@ impl Schedule<'_> {
             History::Environment(environment) => space.clients_of(environment),
             History::Probe { .. } => return None,
             History::Rerun(mut rerun) => {
-                let calls = space.interner.world.reruns.len();
-                let (call, node) = rerun.call(calls, self.running_contacts(space))?;
+                let (call, node) = rerun.call(space.interner.world, self.running(space))?;
                 self.history = History::Rerun(rerun);
                 let call = Input::Call(space.rerun_number(call));
                 self.step(space, usize::try_from(node.0).ok()?, call);

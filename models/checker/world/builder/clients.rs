@@ -96,12 +96,6 @@ impl AnyWorld {
             .difference(self.faults.byzantine)
     }
 
-    /// The nodes that some client may call.
-    pub(crate) fn all_contacts(&self) -> NodeSet {
-        let contacts = (0..self.scripts.len()).map(|client| self.contacts_of(client));
-        contacts.fold(NodeSet::EMPTY, NodeSet::union)
-    }
-
     /// The current call of the client with index `client`, whose progress is `at`. Returns `None`
     /// if its script has ended.
     pub fn call(&self, client: usize, at: Client) -> Option<&AnyValue> {

@@ -181,7 +181,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             receivers: NodeSet::first(self.len()).difference(nodes),
             messages: messages.into_iter().collect(),
         };
+        let count = forger.messages.len();
         self.byzantine(nodes, forger)
+            .with(|world| world.faults.listed_forgeries = Some(count))
     }
 }
 
@@ -241,6 +243,8 @@ pub(crate) struct Faults {
     pub(crate) cut_budget: u32,
     pub(crate) byzantine: NodeSet,
     pub(crate) forge: Option<Forge>,
+    /// The number of messages that [`World::byzantine_any_of`] was given.
+    pub(crate) listed_forgeries: Option<usize>,
     /// True if the nodes sign with symbolic keys.
     pub(crate) has_signatures: bool,
 }
@@ -258,6 +262,7 @@ impl Faults {
         cut_budget: 0,
         byzantine: NodeSet::EMPTY,
         forge: None,
+        listed_forgeries: None,
         has_signatures: false,
     };
 }

@@ -134,7 +134,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Runs recoveries with these machines, one for each node, instead of the world's own. Progress
     /// must be checked without the bounds that make a world finite, such as a highest term. Use
     /// this method if such a bound is a setting of the machines, which the checker cannot lift by
-    /// itself. Call it before [`World::with_bug`], or else these machines will not have the bug.
+    /// itself, and name the bound with [`World::bounded_by`]. Call it before [`World::with_bug`], or else these machines will not have the bug.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -143,7 +143,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// // The search stops at term 2, but a recovery may need further elections.
     /// let members = NodeSet::first(3);
     /// let machines = |term_max| members.iter().map(|id| machine(id, term_max)).collect();
-    /// World::new("two-terms", machines(2), ghost).recovery_machines(machines(u64::MAX))
+    /// World::new("two-terms", machines(2), ghost)
+    ///     .bounded_by("terms end at 2")
+    ///     .recovery_machines(machines(u64::MAX))
     /// # }
     /// ```
     #[must_use]

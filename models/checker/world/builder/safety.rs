@@ -8,7 +8,7 @@ use crate::world::ghost::Ghost;
 use crate::world::property::{Condition, Kind, Pairs, Plan, Property, precondition_of};
 use crate::world::scope::{Name, NamedCondition};
 use crate::world::value::AnyValue;
-use crate::world::{AnyWorld, World};
+use crate::world::{AnyWorld, INVARIANTS, NO_PANIC, World};
 
 /// # Safety
 impl<M: Machine, G: Ghost<M>> World<M, G> {
@@ -125,8 +125,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.add_property(named.name, kind, named.condition))
     }
 
-    /// Keeps only the properties with these names. An unknown name is reported when the world is
-    /// checked.
+    /// Keeps only the properties with these names, and the promises that no node panics or breaks
+    /// its local invariant. An unknown name is reported when the world is checked.
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
         // A kept property would hold vacuously without the test that its `when` is ever true.
@@ -134,7 +134,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         let known = self.properties.iter().map(|property| property.name);
         let mut kept = names.to_vec();
         for name in known {
-            if guards.iter().any(|guard| guard == name) {
+            // A panic ends a run, so it would hide every violation that should have followed.
+            let is_failure = [NO_PANIC, INVARIANTS].contains(&name);
+            if is_failure || guards.iter().any(|guard| guard == name) {
                 kept.push(name);
             }
         }
@@ -151,12 +153,22 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 }
 
 impl AnyWorld {
+    /// True if the world has a `recovers` property.
+    pub(crate) fn has_recoveries(&self) -> bool {
+        self.properties
+            .iter()
+            .any(|it| matches!(it.kind, Kind::Recovers { .. }))
+    }
+
     /// The properties to check, in the order in which a search reports its findings.
     pub fn properties(&self) -> &[Property] {
         &self.properties
     }
 
     pub(crate) fn add_property(&mut self, name: &'static str, kind: Kind, condition: Condition) {
+        if kind != Kind::Sometimes && !self.promised.contains(&name) {
+            self.promised.push(name);
+        }
         self.properties.push(Property {
             name,
             kind,
