@@ -150,10 +150,13 @@ fn world(name: &str, protocol: BenOr, bits: [bool; 2], rounds: u64) -> WorldOf<B
         .describe(&format!("{rounds} rounds on the bits {bits:?}"))
         .client_at(NodeId(0), [bits[0]])
         .client_at(NodeId(1), [bits[1]])
-        .timers_fire_if(&format!("a node times out only up to round {rounds}"), move |state, ()| match state.durable {
-            Status::Voting(vote) => vote.round <= rounds,
-            Status::Idle | Status::Decided(_) => true,
-        })
+        .timers_fire_if(
+            &format!("a node times out only up to round {rounds}"),
+            move |state, ()| match state.durable {
+                Status::Voting(vote) => vote.round <= rounds,
+                Status::Idle | Status::Decided(_) => true,
+            },
+        )
         .always(AGREEMENT, |world| {
             let has_decided = |bit| {
                 let mut nodes = world.durable_states();

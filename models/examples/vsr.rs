@@ -12,7 +12,9 @@ fn main() -> ExitCode {
     let key = "x".into();
     World::of("vsr", 3, Vsr::ON_TIMEOUT)
         .client([Operation::Increment { key, by: 1 }])
-        .timers_fire_if("at most one view change", |state, timer| *timer == Timer::Resend || state.volatile.view == 0)
+        .timers_fire_if("at most one view change", |state, timer| {
+            *timer == Timer::Resend || state.volatile.view == 0
+        })
         .tolerates(0..3, 1)
         .linearizable(|store, operation| operation.execute(store))
         .main()

@@ -80,7 +80,9 @@ pub fn checks() -> Suite {
         Check::holds(|| {
             safety(
                 "two-ballots",
-                ballots(2).client([Write(1)]).begins_after("n0 leads", SETTLED_LEADER),
+                ballots(2)
+                    .client([Write(1)])
+                    .begins_after("n0 leads", SETTLED_LEADER),
                 0,
             )
             .with_two_leaders()

@@ -48,7 +48,10 @@ fn write_after_election() -> Cluster<Glue> {
 fn deposed_reader(glue: Glue) -> Cluster<Glue> {
     elections(glue, 2)
         .begins_after("n0 leads", &settled_leader())
-        .timers_fire_if("n0 campaigns before the first commit, and n1 after it", |id, view, _| id == if view.committed.is_empty() { N0 } else { N1 })
+        .timers_fire_if(
+            "n0 campaigns before the first commit, and n1 after it",
+            |id, view, _| id == if view.committed.is_empty() { N0 } else { N1 },
+        )
         .client_at(N1, [Write(1)])
         .client_at(N0, [Read(1)])
 }
