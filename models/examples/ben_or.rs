@@ -146,17 +146,15 @@ const AGREEMENT: &str = "no two nodes decide differently";
 
 /// Three nodes, of which n0 and n1 are offered these bits. No vote is sent after `rounds` rounds.
 fn world(name: &str, protocol: BenOr, bits: [bool; 2], rounds: u64) -> WorldOf<BenOr> {
+    let last_round = format!("no vote is sent after round {rounds}");
     World::of(name, 3, protocol)
         .describe(&format!("{rounds} rounds on the bits {bits:?}"))
         .client_at(NodeId(0), [bits[0]])
         .client_at(NodeId(1), [bits[1]])
-        .timers_fire_if(
-            &format!("a node times out only up to round {rounds}"),
-            move |state, ()| match state.durable {
-                Status::Voting(vote) => vote.round <= rounds,
-                Status::Idle | Status::Decided(_) => true,
-            },
-        )
+        .timers_fire_if(&last_round, move |state, ()| match state.durable {
+            Status::Voting(vote) => vote.round <= rounds,
+            Status::Idle | Status::Decided(_) => true,
+        })
         .always(AGREEMENT, |world| {
             let has_decided = |bit| {
                 let mut nodes = world.durable_states();

@@ -43,11 +43,11 @@ pub(super) fn of(registry: &[Suite], passed: &BTreeSet<String>) -> String {
         ),
         (
             worlds,
-            format!("worlds exhausted, with {} states", thousands(states)),
+            format!("worlds and scenarios exhausted, with {} states", thousands(states)),
         ),
         (
             refining,
-            "of those worlds refine a specification at each step".to_owned(),
+            "of those refine a specification at each step".to_owned(),
         ),
         (verified, "worlds verified again by stateright".to_owned()),
         (caught, "seeded bugs caught".to_owned()),

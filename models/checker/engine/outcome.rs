@@ -157,9 +157,9 @@ pub struct Options {
     /// Report the violated property and the number of steps, but no trace.
     pub without_trace: bool,
     /// The effort spent on testing [determinism](crate::error::Rule::Deterministic) and symmetry.
-    /// Each worker fully tests its first `samples` distinct steps, every second of the next as many,
-    /// every third of the next, and so on down to one in 1,024. A full test costs as much as 20 to
-    /// 100 steps.
+    /// Each worker fully tests its first `samples` distinct steps, every second of the next as
+    /// many, every third of the next, and so on down to one in 1,024. A full test costs as much as
+    /// 20 to 100 steps.
     ///
     /// The other steps get a cheaper test, in which they are computed twice. With 5,000 samples or
     /// more, all of them get it, and with fewer, a proportional share does.

@@ -15,10 +15,10 @@
 //! | swapping symmetric nodes swaps the result | sampled steps |
 //!
 //! The expensive tests run only on *sampled* steps. The samples are spread over the whole
-//! search: first every step, then every second, and so on, down to one in [`STRIDE`]. Other steps may be *rechecked*, which is a cheaper test.
-//! With the full budget of [`SAMPLES`], every step that is not sampled is rechecked; with a tenth
-//! of that budget, every tenth step is. The steps that `recovers` properties simulate are not
-//! inspected.
+//! search: first every step, then every second, and so on, down to one in [`STRIDE`]. Other steps
+//! may be *rechecked*, which is a cheaper test. With the full budget of [`SAMPLES`], every step
+//! that is not sampled is rechecked; with a tenth of that budget, every tenth step is. The steps
+//! that `recovers` properties simulate are not inspected.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

@@ -90,6 +90,8 @@ pub struct AnyWorld {
     /// disk. Skipping the tests is safe, because such a world passes only with a counterexample,
     /// which is verified by replaying it.
     pub(crate) expects_violation: bool,
+    /// The words of [`World::simulates`].
+    pub(super) simulated: Option<String>,
     /// The bounds that [`World::bounded_by`] has added.
     pub(super) declared_bounds: Vec<String>,
     /// Set by the first step that makes a random choice. All copies of a world share the flag.
@@ -135,6 +137,7 @@ impl Clone for AnyWorld {
             specification: self.specification.clone(),
             tie: self.tie.clone(),
             expects_violation: self.expects_violation,
+            simulated: self.simulated.clone(),
             declared_bounds: self.declared_bounds.clone(),
             has_chosen: Arc::clone(&self.has_chosen),
             premises: self.premises.clone(),
@@ -180,6 +183,7 @@ impl AnyWorld {
             specification: None,
             tie: None,
             expects_violation: false,
+            simulated: None,
             declared_bounds: Vec::new(),
             has_chosen: Arc::default(),
             premises: Vec::new(),

@@ -40,7 +40,10 @@ impl AnyWorld {
     /// Every bound of this world, each as a clause: its size, its faults, and then its
     /// [restrictions](Self::restrictions).
     pub fn bounds(&self) -> Vec<String> {
-        let mut bounds = vec![self.describe_size(), self.describe_faults()];
+        let mut bounds = match &self.simulated {
+            Some(cluster) => vec![cluster.clone()],
+            None => vec![self.describe_size(), self.describe_faults()],
+        };
         bounds.extend(self.describe_contacts());
         bounds.extend(self.restrictions());
         if !self.reruns.is_empty() {
@@ -107,7 +110,6 @@ impl AnyWorld {
             || self.recovery_machines.is_some()
             || self.boundary.is_some()
             || self.faults.network.has_queues()
-            || !self.declared_bounds.is_empty()
             || !self.bounds_of_machines().is_empty()
     }
 
@@ -223,7 +225,7 @@ impl AnyWorld {
     /// The bounds inside the machines. A bound that only some nodes have names those nodes.
     fn bounds_of_machines(&self) -> Vec<String> {
         let mut bounds: Vec<(String, NodeSet)> = Vec::new();
-        for node in self.correct_nodes().iter() {
+        for node in self.correct_nodes() {
             for words in self.announced_by(node) {
                 match bounds.iter_mut().find(|(known, _)| *known == words) {
                     Some((_, nodes)) => *nodes = nodes.union(node.into()),

@@ -390,7 +390,8 @@ impl AnyWorld {
             if client.waiting == Some(node) && is_it {
                 client.waiting = None;
                 let is_refused = self.ghost.is_refusal(event);
-                // In a recovery, a refused call is always retried, so the client stays at that call.
+                // In a recovery, a refused call is always retried, so the client stays at that
+                // call.
                 client.next += u32::from(!(self.is_recovering && is_refused));
                 let may_retry =
                     is_refused && !self.is_recovering && client.attempt == Attempt::First;

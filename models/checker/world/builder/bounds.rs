@@ -98,6 +98,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.declared_bounds.push(words.to_owned()))
     }
 
+    /// Declares that the world's one node simulates a whole cluster, as a
+    /// [`TimedCluster`](crate::world::timed::TimedCluster) does. The verdict then prints `words`,
+    /// which give the cluster's size and faults, instead of those of that node.
+    #[must_use]
+    pub fn simulates(self, words: &str) -> Self {
+        self.with(|world| world.simulated = Some(words.to_owned()))
+    }
+
     /// Declares that a kind of transition never changes the state in this world. The check fails if
     /// this kind does change a state. Without such a declaration, a check with recorded counts
     /// fails if some kind in its [coverage](crate::engine::TransitionCount) never changes a state,

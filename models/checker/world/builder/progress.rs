@@ -134,7 +134,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Runs recoveries with these machines, one for each node, instead of the world's own. Progress
     /// must be checked without the bounds that make a world finite, such as a highest term. Use
     /// this method if such a bound is a setting of the machines, which the checker cannot lift by
-    /// itself, and name the bound with [`World::bounded_by`]. Call it before [`World::with_bug`], or else these machines will not have the bug.
+    /// itself, and name the bound with [`World::bounded_by`]. Call it before [`World::with_bug`],
+    /// or else these machines will not have the bug.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

@@ -123,8 +123,8 @@ fn world(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
         },
     };
     let mut world = World::new(name, vec![cluster], History::new(setting))
-        .bounded_by(&format!(
-            "the one node simulates a cluster of {} with a common clock, where no message is lost \
+        .simulates(&format!(
+            "{} members with a common clock, where no message is lost \
              (longest delay in ticks: {}, permanent crashes: {})",
             setting.nodes, setting.delay_max, setting.crashes
         ))

@@ -162,7 +162,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         model: model.clone(),
     };
     let world = World::new(name, vec![machine], History::default())
-        .bounded_by(&simulated)
+        .simulates(&simulated)
         .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
         .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)
         .recovers(STAYS_ACTIVE, ROUNDS_WHILE_CUT, move |snapshot| {
