@@ -75,11 +75,17 @@ fn bounds(protocol: &Suite) -> String {
     let mut sizes: Vec<usize> = worlds.iter().map(AnyWorld::len).collect();
     sizes.sort_unstable();
     let median = sizes[sizes.len() / 2];
-    let checks = protocol.worlds.iter().filter(|it| it.depth == Depth::Default);
+    let checks = protocol
+        .worlds
+        .iter()
+        .filter(|it| it.depth == Depth::Default);
     let count = match checks.filter(|it| it.is_scenario()).count() {
         0 => format!("{} worlds", worlds.len()),
         1 => format!("{} worlds and a scenario", worlds.len() - 1),
-        scenarios => format!("{} worlds and {scenarios} scenarios", worlds.len() - scenarios),
+        scenarios => format!(
+            "{} worlds and {scenarios} scenarios",
+            worlds.len() - scenarios
+        ),
     };
     let mut words = vec![match median {
         // One machine then stands for a whole cluster with its clock.

@@ -43,7 +43,10 @@ pub(super) fn of(registry: &[Suite], passed: &BTreeSet<String>) -> String {
         ),
         (
             worlds,
-            format!("worlds and scenarios exhausted, with {} states", thousands(states)),
+            format!(
+                "worlds and scenarios exhausted, with {} states",
+                thousands(states)
+            ),
         ),
         (
             refining,

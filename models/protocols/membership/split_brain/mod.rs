@@ -117,9 +117,8 @@ impl Bounds {
     /// The bounds in words. The checker sees only one node, and so cannot describe them itself.
     fn describe(&self) -> String {
         format!(
-            "the one node simulates a cluster of {} with a common clock, where messages arrive at \
-             once unless their link is cut (cuts: {} out of {} shapes, crashes: {}, changes of \
-             members: {})",
+            "{} members with a common clock, where messages arrive at once unless their link is \
+             cut (cuts: {} out of {} shapes, crashes: {}, changes of members: {})",
             self.nodes,
             self.cuts_max,
             self.cuts.len(),

@@ -122,7 +122,11 @@ fn world(
 ) -> Model {
     let world = World::new("", machines(nodes, setting, make), History::new(detail));
     let mut world = match setting {
-        Setting::Leader { .. } => world.refines(refinement()),
+        Setting::Leader { claims_max, .. } => world
+            .bounded_by(&format!(
+                "a call is given up after claim {claims_max} of the leadership"
+            ))
+            .refines(refinement()),
         Setting::Leaderless { .. } => world.outside_specification("the setting has no leader"),
     };
     let mut call_ids = 0..;

@@ -250,6 +250,7 @@ pub fn protocol() -> Suite {
     let worlds = small_worlds()
         .into_iter()
         .chain(large_worlds())
+        .chain(largest_worlds())
         .chain(request_ids::worlds())
         .chain(forwarding::worlds())
         .chain(served::worlds())
@@ -321,7 +322,7 @@ fn small_worlds() -> Vec<Check> {
     ]
 }
 
-/// The worlds with the most calls, crashes, terms or members.
+/// Worlds with more calls, crashes, terms or members.
 fn large_worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
@@ -374,6 +375,43 @@ fn large_worlds() -> Vec<Check> {
             correct(FOUR, &[&[Put("A")], &[Get]])
                 .named("four-members")
                 .describe("four members, two terms; one client puts, another gets")
+                .except(ABORTED)
+        })
+        .deep(),
+    ]
+}
+
+/// The largest bounds for members, for terms with a crash, and for keys.
+fn largest_worlds() -> Vec<Check> {
+    vec![
+        Check::holds_by_subsumption(|| {
+            let five = Cluster {
+                members: 5,
+                ..THREE
+            };
+            correct(five, &[&[Put("A")]])
+                .named("five-members")
+                .describe("five members, two terms; a client puts")
+                .except(FINISHED)
+                .except(ABORTED)
+                .except(SEEN)
+        })
+        .deep(),
+        Check::holds_by_subsumption(|| {
+            let cluster = Cluster {
+                crashes: 1,
+                ..THREE_TERMS
+            };
+            correct(cluster, &[&[Put("A")], &[Get]])
+                .named("three-terms-and-a-crash")
+                .describe("three members, three terms, one crash; one client puts, another gets")
+                .except(ABORTED)
+        })
+        .deep(),
+        Check::holds_by_subsumption(|| {
+            correct(THREE, &[&[Put("A"), SwitchKey, Put("B")], &[Get]])
+                .named("two-keys-of-three")
+                .describe("three members, two terms; one client puts two keys, another gets one")
                 .except(ABORTED)
         })
         .deep(),
