@@ -10,6 +10,7 @@ use quorate_checker::action::{Action, Cut};
 use quorate_checker::counterexample::Counterexample;
 use quorate_checker::engine::{Options, Outcome, Verdict, example, ignore_progress, search};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Kind;
 use quorate_checker::scope::of_clients;
 use quorate_checker::state::{WorldState, nobody_waits};
 use quorate_checker::trace::{self, Source, replay};
@@ -275,7 +276,11 @@ fn random_worlds_satisfy_goals_and_violate_them_by_cycles_and_by_final_states() 
         if graph(&world).is_none() {
             continue;
         }
-        for property in world.properties().iter().take(2) {
+        let goals = world
+            .properties()
+            .iter()
+            .filter(|it| it.kind == Kind::Eventually);
+        for property in goals.take(2) {
             let Some(path) = example(&world, property.name) else {
                 satisfied += 1;
                 continue;

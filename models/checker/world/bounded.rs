@@ -6,6 +6,7 @@
 //! transitions, so its search is complete, and ends as EXHAUSTED. The bounds are lifted in
 //! [recoveries](crate::world::recovery), the runs that check progress once faults end.
 
+use std::any::Any;
 use std::cell::Cell;
 use std::fmt::Debug;
 use std::ops::Range;
@@ -132,6 +133,10 @@ thread_local! {
 pub(crate) struct Unbounded(pub(crate) Arc<dyn AnyMachine>);
 
 impl AnyMachine for Unbounded {
+    fn as_any(&self) -> &dyn Any {
+        self.0.as_any()
+    }
+
     fn unbooted(&self) -> AnyNode {
         self.0.unbooted()
     }

@@ -473,6 +473,8 @@ pub(crate) struct Effect {
 
 /// A machine of any type.
 pub(crate) trait AnyMachine: Any + Send + Sync {
+    /// The machine in its own type, for a downcast.
+    fn as_any(&self) -> &dyn Any;
     /// A node with an empty disk that has not booted.
     fn unbooted(&self) -> AnyNode;
     /// A Byzantine node in place of this one.
@@ -498,6 +500,10 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
 }
 
 impl<M: Machine> AnyMachine for M {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
     fn unbooted(&self) -> AnyNode {
         AnyNode::new(NodeState::<M>::Down {
             durable: M::Durable::default(),

@@ -7,7 +7,6 @@
 //! The judge sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
 //! of [recoveries](crate::world::recovery) are not judged.
 
-use std::any::Any;
 use std::marker::PhantomData;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -243,7 +242,7 @@ impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
         effect: &Effect,
     ) -> Result<(), String> {
         const TAKES_STEPS: &str = "a node that takes a step has a machine and is not Byzantine";
-        let machine = world.machine(node).expect(TAKES_STEPS) as &dyn Any;
+        let machine = world.machine(node).expect(TAKES_STEPS).as_any();
         let machine: &W = machine.downcast_ref().expect(TAKES_STEPS);
         let (call, received) = match input {
             NodeInput::Call(call) => (W::call(call.typed()), None),

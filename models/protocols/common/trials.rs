@@ -8,10 +8,8 @@
 //! The trace of a violation ends in the state in which the trial fails. With `SHOW_STEPS=1` in the
 //! environment, `cargo model check` also prints the last step of that trial.
 //!
-//! A [`Trial`] chooses its own inputs, and may give several in a row. The rules of [`steps`] are
-//! trials of one step each, and are checked for every input that a node can get.
-
-pub mod steps;
+//! A trial states a promise, such as a documented refusal. It never computes the step a second
+//! time.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -19,21 +17,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{LazyLock, RwLock};
 
 use quorate_machine::handle;
-use quorate_values::kv::{Digest, Operation, Record, Records, Reply, RequestId};
+use quorate_values::kv::{Operation, RequestId};
 
 use crate::kv::RETRY;
 use crate::prelude::*;
 
-/// A call that breaks a documented limit is refused for that reason and changes nothing. A call
-/// exactly at the limit is not refused for that reason.
-pub const REFUSALS: &str = "refusals are exact";
-/// A node accepts as many pending calls as its documentation says, and refuses the next call.
-pub const BUSY: &str = "only a full node is busy";
-/// A node ignores a message that no correct member would send, and a reply that matches no request.
-pub const INVALID: &str = "invalid messages are ignored";
-/// The timers that are set are exactly those that the pending work needs. A retry goes to exactly
-/// the nodes that must still answer.
-pub const TIMERS: &str = "timers match the pending work";
 /// In an idle cluster that loses no messages, calls are answered before any timer fires.
 pub const PROMPT: &str = "a healthy cluster needs no timer";
 
@@ -74,13 +62,6 @@ pub struct Reaction<M: Machine> {
     pub started: Vec<M::Timer>,
 }
 
-impl<M: Machine> Reaction<M> {
-    /// The nodes that were sent a message.
-    pub fn receivers(&self) -> NodeSet {
-        self.sent.iter().map(|(to, _)| *to).collect()
-    }
-}
-
 impl<M: Machine> Trial<M> {
     pub fn new(machine: &Variant<M>, state: State<Variant<M>>, timers: &[M::Timer]) -> Self {
         Self {
@@ -93,15 +74,6 @@ impl<M: Machine> Trial<M> {
     /// The settings of the node.
     pub fn machine(&self) -> &M {
         self.machine.machine()
-    }
-
-    /// A copy of this node with the same state and different settings.
-    #[must_use]
-    pub fn with_machine(&self, machine: M) -> Self {
-        Self {
-            machine: self.machine.seeded_in(machine),
-            ..self.clone()
-        }
     }
 
     /// The node after a crash and a restart.
@@ -166,69 +138,21 @@ impl<M: Machine> Trial<M> {
         reaction
     }
 
-    /// True if the node's state satisfies the machine's own invariant.
-    pub fn is_sound(&self) -> bool {
-        self.machine.holds(&self.state)
-    }
-
-    /// True if the input changes nothing, and has no outputs but these events.
-    fn only_emits(&self, input: Input<Variant<M>>, events: &[M::Event]) -> bool {
+    /// True if the message changes nothing and has no outputs.
+    pub fn ignores(&self, from: NodeId, message: M::Message) -> bool {
         let mut after = self.clone();
-        let reaction = after.give(input);
+        let reaction = after.receive(from, message);
         after.state == self.state
             && after.timers == self.timers
             && reaction.sent.is_empty()
             && reaction.started.is_empty()
-            && reaction.events == events
-    }
-
-    /// True if the message changes nothing and has no outputs.
-    pub fn ignores(&self, from: NodeId, message: M::Message) -> bool {
-        self.only_emits(Input::Message { from, message }, &[])
-    }
-
-    /// True if the timer changes nothing and has no outputs.
-    pub fn ignores_timer(&self, timer: M::Timer) -> bool {
-        self.only_emits(Input::Timer(timer), &[])
-    }
-
-    /// True if the call gets this refusal and has no other effect.
-    pub fn refuses(&self, call: M::Call, refusal: M::Event) -> bool {
-        self.only_emits(Input::Call(call), &[refusal])
-    }
-
-    /// If `is_due`, checks that `call` gets `refusal` and has no other effect. Otherwise, checks
-    /// that `call` does not get `refusal`, and that it preserves the invariant that the runtime
-    /// asserts.
-    pub fn refuses_iff(&self, is_due: bool, call: M::Call, refusal: M::Event) -> bool {
-        if is_due {
-            self.refuses(call, refusal)
-        } else {
-            let mut after = self.clone();
-            !after.call(call).events.contains(&refusal)
-                && self.machine.still_holds(&self.state, &after.state)
-        }
-    }
-
-    /// True if the node accepts `count` more calls without answering any, and refuses the next
-    /// call. Given a call id, `call` builds the call and `busy` builds the expected refusal.
-    pub fn is_full_after(
-        &self,
-        count: usize,
-        call: impl Fn(CallId) -> M::Call,
-        busy: impl Fn(CallId) -> M::Event,
-    ) -> bool {
-        let mut node = self.clone();
-        let next = CALL_ID + count as u64;
-        (CALL_ID..next).all(|call_id| node.call(call(call_id)).events.is_empty())
-            && node.is_sound()
-            && node.refuses(call(next), busy(next))
+            && reaction.events.is_empty()
     }
 }
 
 /// Turns `rule`, a test of one node, into a condition that every running node passes it. `rule`
 /// gets the node's index, state and timers. `nodes` is the number of nodes in the world.
-pub fn of_each_node<M: Machine>(
+fn of_each_node<M: Machine>(
     nodes: usize,
     rule: impl Fn(usize, &State<M>, &[M::Timer]) -> bool + Send + Sync + 'static,
 ) -> impl Fn(&[&NodeState<M>]) -> bool + Send + Sync + 'static {
@@ -271,65 +195,6 @@ pub fn always<M: Machine, G: Ghost<Variant<M>>>(
     world.always(of_nodes(name), condition)
 }
 
-/// A key and a value whose lengths are at or just over their limits. No scripted client uses such a
-/// key.
-pub struct Entry {
-    pub key: String,
-    pub value: String,
-    pub is_key_too_long: bool,
-    /// True if the key or the value is too long.
-    pub is_too_long: bool,
-}
-
-impl Entry {
-    /// Three entries: the longest valid one, one whose key is a byte too long, and one whose value
-    /// is a byte too long.
-    pub fn around(key_max: usize, value_max: usize) -> [Self; 3] {
-        let entry = |key: usize, value: usize| Self {
-            key: "k".repeat(key),
-            value: "v".repeat(value),
-            is_key_too_long: key_max < key,
-            is_too_long: key_max < key || value_max < value,
-        };
-        [
-            entry(key_max, value_max),
-            entry(key_max + 1, value_max),
-            entry(key_max, value_max + 1),
-        ]
-    }
-
-    /// The writes that contain the key and no value.
-    pub fn writes_of_key(&self) -> [Operation; 2] {
-        let key = || self.key.clone();
-        [
-            Operation::Delete { key: key() },
-            Operation::Increment { key: key(), by: 1 },
-        ]
-    }
-
-    /// The writes that contain the key and the value, with the value in each field that can hold
-    /// one.
-    pub fn writes_of_value(&self) -> [Operation; 3] {
-        let key = || self.key.clone();
-        [
-            Operation::Put {
-                key: key(),
-                value: self.value.clone(),
-            },
-            Operation::CompareAndSwap {
-                key: key(),
-                expected: None,
-                new: self.value.clone(),
-            },
-            Operation::CompareAndSwap {
-                key: key(),
-                expected: Some(self.value.clone()),
-                new: String::new(),
-            },
-        ]
-    }
-}
-
 /// The calls of one client: a command of every kind with every outcome, and a retry of the last
 /// command. `call` wraps each command in the protocol's own type of call.
 pub fn every_command<C>(call: impl Fn(CallId, RequestId, Operation) -> C) -> Vec<C> {
@@ -360,41 +225,17 @@ pub fn every_command<C>(call: impl Fn(CallId, RequestId, Operation) -> C) -> Vec
         .collect()
 }
 
-/// A table of sessions in which each of `clients` clients has completed one command.
-pub fn sessions_of(clients: u32) -> Records<u64> {
-    let mut sessions = Records::default();
-    for client in 0..u64::from(clients) {
-        let record = Record {
-            serial: 1,
-            digest: Digest(0),
-            reply: Reply::Done,
-            moment: client + 1,
-        };
-        sessions.insert(client, record);
-    }
-    sessions
-}
-
-/// Bugs that can be seeded into any machine, to show that the properties of this module can fail.
+/// A bug that can be seeded into any machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    SilentRefusals,
-    SilentlyBusy,
-    OutsiderAdmitted,
-    TimersNotCancelled,
     SentOnlyByTimers,
 }
 
 impl Bug {
     /// Gives the world of this bug its name and its description.
     pub fn label<M: Machine, G: Ghost<M>>(self, world: World<M, G>) -> World<M, G> {
-        world.named(&name_of(self)).describe(match self {
-            Self::SilentRefusals => "a call that is too long gets no answer",
-            Self::SilentlyBusy => "a call at a full node gets no answer",
-            Self::OutsiderAdmitted => "a message of a node that is no member counts as one of n1",
-            Self::TimersNotCancelled => "a timer stays set when its work is done",
-            Self::SentOnlyByTimers => "the messages of a call leave only when a timer resends them",
-        })
+        let summary = "the messages of a call leave only when a timer resends them";
+        world.named(&name_of(self)).describe(summary)
     }
 }
 
@@ -403,24 +244,14 @@ impl<M: Machine> Modification<M> for Bug {
         &self,
         correct: &M,
         state: &mut State<M>,
-        mut input: Input<M>,
+        input: Input<M>,
         out: &mut Outbox<M>,
     ) -> Option<Input<M>> {
-        if let Input::Message { from, .. } = &mut input
-            && *self == Self::OutsiderAdmitted
-            && *from == OUTSIDER
-        {
-            *from = NodeId(1);
-        }
         let is_call = matches!(input, Input::Call(_));
-        let before = state.clone();
         let mut inner = Outbox::default();
         handle(correct, state, input, &mut inner);
         for output in inner.drain() {
             let is_dropped = match self {
-                Self::SilentRefusals | Self::SilentlyBusy => is_call && *state == before,
-                Self::OutsiderAdmitted => false,
-                Self::TimersNotCancelled => matches!(output, Output::CancelTimer(_)),
                 Self::SentOnlyByTimers => is_call && matches!(output, Output::Send { .. }),
             };
             if !is_dropped {

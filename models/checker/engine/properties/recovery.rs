@@ -160,6 +160,7 @@ impl<'w> Recovering<'w> {
             node = space.stepped(crash).after;
         }
         let first = steps.len();
+        let is_judged = !space.interner.world.kept_in_recoveries.is_empty();
         let mut hash = 0;
         if count > 0 {
             space.interner.sort(&mut inbox[..count]);
@@ -169,6 +170,9 @@ impl<'w> Recovering<'w> {
                 if let Some(step) = space.busy_delivery(now, *envelope) {
                     let stepped = space.stepped(step);
                     now = stepped.after;
+                    if is_judged {
+                        hash = mix(hash, pair(3, now));
+                    }
                     if stepped.observation != NONE {
                         hash = mix(hash, pair(1, stepped.observation));
                     }
@@ -203,8 +207,7 @@ struct Arrivals {
     /// The fingerprint of the searched node, the messages to it and the permutation.
     key: u64,
     /// The hash of the result of the steps: the final node, what they send and emit, and the
-    /// restart before them. The states between the steps are left out, so that more starts share a
-    /// result. A violation of safety that only such a state shows is left to the search itself.
+    /// restart before them. If safety is judged, it covers the states between the steps, too.
     hash: u64,
     /// The range of the steps in [`Recoveries::steps`].
     steps: [u32; 2],
