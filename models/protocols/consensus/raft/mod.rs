@@ -559,6 +559,7 @@ fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
 }
 
 /// Worlds that each enable one more option.
+#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn option_worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {

@@ -233,12 +233,17 @@ pub(in crate::raft) fn bugs() -> Vec<Check> {
 }
 
 impl Bug {
-    /// Changes the rounds by which a leader decides whether its learners have caught up.
-    fn change_rounds(self, state: &mut State<Server>, input: &Input<Server>) {
+    /// Changes what a leader counts at its quorum checks: the checks that it may still fail, and
+    /// the rounds by which it decides whether its learners have caught up.
+    fn change_counts(self, state: &mut State<Server>, input: &Input<Server>) {
         let volatile = &mut state.volatile.raft;
         let Role::Leader(leader) = &mut volatile.role else {
             return;
         };
+        let is_check = matches!(input, Input::Timer(Timer::Raft(raft::Timer::Quorum)));
+        if self == Self::EndlessGrace && is_check && leader.grace_checks > 0 {
+            leader.grace_checks += 1;
+        }
         for learner in volatile.members.membership.learners {
             let Some(progress) = leader.progress.get_mut(&learner) else {
                 continue;
@@ -333,7 +338,7 @@ impl Modification<Server> for Bug {
         if *self == Self::ForgetsForwardedCalls {
             state.volatile.origins = Map::new();
         }
-        self.change_rounds(state, &input);
+        self.change_counts(state, &input);
         let volatile = &mut state.volatile.raft;
         let members = volatile.members.membership;
         match (self, &input, &mut volatile.role) {
@@ -361,11 +366,6 @@ impl Modification<Server> for Bug {
                 change_presuming(correct, state, input, presumed_alive, out);
                 return None;
             }
-            (
-                Self::EndlessGrace,
-                Input::Timer(Timer::Raft(raft::Timer::Quorum)),
-                Role::Leader(leader),
-            ) if leader.grace_checks > 0 => leader.grace_checks += 1,
             (Self::HearsNobody, _, Role::Leader(leader)) => leader.heard = NodeSet::EMPTY,
             (Self::LearnerNeverCampaigns, Input::Message { message, .. }, _) => {
                 let is_behind = matches!(message, Message::RequestPreVote { last, .. }

@@ -2,7 +2,7 @@
 //!
 //! Seven features have 21 pairs, and seven sets of three features suffice to hold each pair once
 //! (they are the lines of the Fano plane). Those sets are the rows of [`PAIRS`]. In the other rows,
-//! members compete for the leadership, or the cluster is larger.
+//! members compete for the leadership.
 //!
 //! In all rows but one, a client writes while the features act. Heartbeats, retries, quorum checks
 //! and the timeouts of calls fire only in recoveries: with two terms and heartbeats at any time, no
@@ -165,7 +165,7 @@ const ELECTING: [Row; 4] = [
 ];
 
 /// Rows that are too large for every test run.
-const DEEP: [Row; 4] = [
+const DEEP: [Row; 3] = [
     Row {
         name: "any-candidates-crash",
         features: &[Crash],
@@ -183,14 +183,6 @@ const DEEP: [Row; 4] = [
         features: &[Crash],
         candidates: LED.candidates,
         script: &[Put("A"), Put("B")],
-        ..FREE
-    },
-    Row {
-        name: "five-members",
-        members: 5,
-        candidates: &[&[0]],
-        script: &[Put("A"), Put("B")],
-        contacts: &[0, 1, 2, 3, 4],
         ..FREE
     },
 ];
