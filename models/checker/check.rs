@@ -536,11 +536,7 @@ impl Check {
     ) -> Report {
         let violation = counterexample(world, &outcome);
         let violation = violation.as_ref();
-        let source = if outcome.is_trace_shortest {
-            Source::Search
-        } else {
-            Source::Walk
-        };
+        let source = source_of(&outcome);
         let steps = violation.map(|(_, path)| path.len());
         let refuted = match outcome.verdict {
             Verdict::Refuted { property } => Some(property),
@@ -801,6 +797,15 @@ pub enum RecountError {
         /// The counts of brute force.
         found: Size,
     },
+}
+
+/// The kind of trace that a search has found.
+fn source_of(outcome: &Outcome) -> Source {
+    if outcome.is_trace_shortest {
+        Source::Search
+    } else {
+        Source::Walk
+    }
 }
 
 /// The property that a search found violated, and the path to the violation.

@@ -109,10 +109,12 @@ impl Protocol for Register {
         let Some((id, call)) = node.volatile.waiting.take() else {
             return;
         };
-        match self {
-            Self::Guesses => node.reply(id, 7),
-            Self::GivesUp => node.give_up(id),
-            _ => self.on_call(node, id, call),
+        if *self == Self::Guesses {
+            node.reply(id, 7);
+        } else if *self == Self::GivesUp {
+            node.give_up(id);
+        } else {
+            self.on_call(node, id, call);
         }
     }
 }

@@ -169,10 +169,10 @@ impl<'w> Recovering<'w> {
             for envelope in &inbox[..count] {
                 if let Some(step) = space.busy_delivery(now, *envelope) {
                     let stepped = space.stepped(step);
-                    now = stepped.after;
-                    if is_judged {
-                        hash = mix(hash, pair(3, now));
+                    if is_judged && stepped.after != now {
+                        hash = mix(hash, pair(3, stepped.after));
                     }
+                    now = stepped.after;
                     if stepped.observation != NONE {
                         hash = mix(hash, pair(1, stepped.observation));
                     }

@@ -470,7 +470,7 @@ pub(super) fn about_states(replica: &Replica, states: &[(Stable, Snapshot)]) -> 
     let (_, snapshot) = states.last().expect("a stable checkpoint");
     let checkpoint = snapshot.checkpoint();
     let later = altered(&checkpoint, |it| {
-        it.sequence.0 += replica.watermarks.interval
+        it.sequence.0 += replica.watermarks.interval;
     });
     let pages = (0..).map_while(|index| snapshot.page(index, replica.page_bytes_max));
     for (index, page) in (0..).zip(pages) {
