@@ -7,8 +7,10 @@ use quorate_protocols::storage::database::{
 };
 use quorate_protocols::values::merkle::keyed::Shape;
 
+mod collection;
 mod contention;
 mod limits;
+pub(crate) mod network;
 pub(crate) mod strategies;
 
 use strategies::{ballot_message, call, replica_message, timer};

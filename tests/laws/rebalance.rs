@@ -16,6 +16,7 @@ use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Shape;
 use quorate_protocols::values::ring::{Epoch, Member, Rack, Ring, Token};
 
+use super::database::network::Network;
 use super::database::strategies;
 use crate::prelude::*;
 
@@ -202,12 +203,6 @@ fn a_change_that_cannot_be_proposed_is_refused_with_the_reason() {
         let events = events_in(outputs_of(&node(0), inputs));
         pick!(events, Event::Refused { refusal, .. } => refusal)
     };
-    let change = |proposal| {
-        Input::Call(Call::Change {
-            call_id: 0,
-            proposal,
-        })
-    };
     assert_eq!(refused(vec![change(join(3))]), []);
     assert_eq!(refused(vec![change(join(1))]), [Refusal::NoSuchRing]);
     assert_eq!(refused(vec![change(join(6))]), [Refusal::NoSuchRing]);
@@ -291,6 +286,99 @@ fn a_ballot_follows_the_latest_known_and_none_follows_the_last() {
     let ballot = (1_001, NodeId(0));
     assert_eq!(after(1_000), Some(Message::Prepare { stage, ballot }));
     assert_eq!(after(u64::MAX), None);
+}
+
+fn change(proposal: Proposal) -> Input<Rebalance> {
+    Input::Call(Call::Change {
+        call_id: 0,
+        proposal,
+    })
+}
+
+/// The answer to one member's first ballot arrives only after a rival's change has been chosen, and
+/// nobody hears of that choice.
+#[test]
+fn members_that_propose_different_changes_adopt_the_same_one_despite_delayed_answers() {
+    let between = |pair: [u64; 2]| {
+        move |from: u64, to: u64, message: &Message| {
+            pair.contains(&from) && pair.contains(&to) && !matches!(message, Message::Learn { .. })
+        }
+    };
+    for (first, rival, voter) in [(0, 1, 2), (0, 2, 1), (1, 2, 0)] {
+        let mut network = Network::new(3, replicated);
+        network.give(first, change(join(3)));
+        network.deliver(|from, to, _| (from, to) == (first, voter));
+        network.give(rival, change(join(4)));
+        network.deliver(between([rival, voter]));
+        network.deliver(|_, to, message| to == first && matches!(message, Message::Prepare { .. }));
+        network.give(first, Input::Timer(Timer::Ballot));
+        network.deliver(between([first, voter]));
+        let views = network.states.iter().map(|it| it.durable.view.as_ref());
+        let rings: Vec<NodeSet> = views.flatten().map(|it| it.next().members()).collect();
+        let chosen = NodeSet::from_iter([0, 1, 2, 4].map(NodeId));
+        assert_eq!(rings, [chosen; 2]);
+    }
+}
+
+/// Otherwise the operator would get no answer until the other members return.
+#[test]
+fn a_change_or_an_abort_is_refused_at_once_if_no_majority_of_the_members_is_heard() {
+    let machine = Rebalance {
+        missed_polls_max: Some(1),
+        ..replicated(0)
+    };
+    let abort = Proposal::Leave { node: NodeId(3) };
+    for (is_announced, proposal) in [(false, join(3)), (true, abort)] {
+        for heard in 0..3 {
+            let announced = learn(stage(1, Step::Announced), Some(join(3)));
+            let mut inputs: Vec<_> = is_announced.then_some(announced).into_iter().collect();
+            inputs.extend(vec![Input::Timer(Timer::Poll); 3]);
+            let stage = stage(1, Step::Settled);
+            let poll = |id| message(NodeId(id), Message::Poll { stage });
+            inputs.extend((1..=heard).chain([3]).map(poll));
+            inputs.push(change(proposal));
+            let events = events_in(outputs_of(&machine, inputs));
+            let refusals = pick!(events, Event::Refused { refusal, .. } => refusal);
+            let is_refused = matches!(refusals[..], [Refusal::Unreachable(_)]);
+            assert_eq!(is_refused, heard == 0, "{proposal:?}, {heard} heard");
+        }
+    }
+}
+
+/// An acknowledged write may be at any majority of the old replicas of its key, and nowhere else.
+#[test]
+fn a_joining_node_is_ready_only_with_the_data_of_a_majority_for_every_key_that_it_gains() {
+    let me = NodeId(5);
+    let machine = Rebalance::new(me, NodeSet::first(5), NodeSet::from_iter([me])).expect("a ring");
+    let stage = stage(1, Step::Announced);
+    let proposal = Some(machine.join(me));
+    let mut announced = boot(&machine, Durable::default()).state;
+    let learn = message(NodeId(0), Message::Learn { stage, proposal });
+    give(&machine, &mut announced, learn);
+    let view = machine.view(&announced.durable);
+    let all = (0..200).map(|number| view.writers(&format!("key {number}")));
+    let gained: Vec<Writers> = all.filter(|it| it.new.contains(me)).collect();
+    for bits in 0..32_u64 {
+        let ids = (0..5).filter(|id| bits & (1 << id) != 0);
+        let sources: NodeSet = ids.map(NodeId).collect();
+        let mut state = announced.clone();
+        let mut events = Vec::new();
+        for source in sources {
+            let last = Message::Chunk {
+                stage,
+                after: None,
+                items: Vec::new(),
+                next: None,
+            };
+            events.extend(events_in(give(&machine, &mut state, message(source, last))));
+        }
+        let is_ready = events.contains(&Event::Streamed { stage });
+        let has_all = gained
+            .iter()
+            .all(|it| it.old.intersection(sources).len() >= 2);
+        assert!(has_all || !is_ready, "ready with {sources} alone");
+        assert!(is_ready || sources.len() < 4, "not ready with {sources}");
+    }
 }
 
 fn from_database(from: NodeId, stage: Stage, inner: database::Message) -> Input<Rebalance> {
