@@ -17,6 +17,8 @@ use quorate_protocols::consensus::pbft::{
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use serde::Serialize;
 
+mod promises;
+
 #[test]
 fn two_quorums_share_a_correct_replica_and_correct_replicas_form_one() {
     for count in 1..=64 {

@@ -1,0 +1,302 @@
+//! PBFT: promises that need more views, batches, bytes or cluster sizes than the worlds have.
+
+use std::collections::VecDeque;
+
+use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Output, State, boot};
+use quorate_protocols::consensus::pbft::{
+    Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable, Kind, Message, NewView,
+    OPERATION_BYTES_MAX, Pbft, PrePrepare, Prepare, Proof, Request, Sequence, Signed, Sizes, Timer,
+    View, ViewChange, ViewStatus,
+};
+use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+use quorate_protocols::values::wall_clock::Comparison;
+
+use super::{
+    NamedKeys, assignment, digest, execute, increment, order, replica, signatures, signed,
+    view_change,
+};
+use crate::harness::{give, is_ignored, pick};
+
+type Replica = Pbft<NamedKeys>;
+
+struct Node {
+    machine: Replica,
+    state: State<Replica>,
+}
+
+impl Node {
+    fn new(machine: Replica) -> Self {
+        let state = boot(&machine, Durable::default()).state;
+        Self { machine, state }
+    }
+
+    fn give(&mut self, input: Input<Replica>) -> Vec<Output<Replica>> {
+        give(&self.machine, &mut self.state, input)
+    }
+
+    fn receive(&mut self, from: u64, message: Message) -> Vec<Output<Replica>> {
+        let from = NodeId(from);
+        self.give(Input::Message { from, message })
+    }
+
+    fn ignores(&self, from: u64, message: Message) -> bool {
+        is_ignored(&self.machine, &self.state, NodeId(from), message)
+    }
+}
+
+fn request(client: u64, operation: Operation) -> Signed<Request> {
+    let request = Request {
+        request_id: RequestId::new(0, 1),
+        operation,
+    };
+    signed(client, request)
+}
+
+fn status(view: u64, long_batches: &[u64]) -> Message {
+    Message::Status {
+        view: View(view),
+        status: ViewStatus::Active,
+        executed: Sequence(0),
+        long_batches: long_batches.iter().copied().map(Sequence).collect(),
+        declined: NodeSet::EMPTY,
+    }
+}
+
+/// The start of view 1 from the view changes of `nodes`, which have prepared `batch` in view 0.
+fn new_view(nodes: &[u64], batch: &Batch) -> NewView {
+    let old = assignment(0, 1, digest(batch));
+    let change = ViewChange {
+        view: View(1),
+        stable: None,
+        prepared: vec![Certificate {
+            assignment: old,
+            pre_prepare: signed(0, PrePrepare(old)).signature,
+            prepares: Proof(signatures(&[1, 3], Kind::Prepare)),
+        }],
+    };
+    let change_of = |by: &u64| (NodeId(*by), signed(*by, change.clone()));
+    let new = assignment(1, 1, digest(batch));
+    NewView {
+        view: View(1),
+        changes: nodes.iter().map(change_of).collect(),
+        pre_prepares: vec![(new, signed(1, PrePrepare(new)).signature)],
+    }
+}
+
+#[test]
+fn only_its_primary_with_a_quorum_starts_a_view() {
+    let node = Node::new(replica(2));
+    let batch = Batch(vec![increment(9, 1)]);
+    let start = |by, nodes: &[u64]| signed(by, new_view(nodes, &batch));
+    let forged = Signed {
+        by: NodeId(1),
+        ..start(3, &[0, 1, 3])
+    };
+    let too_few = [start(1, &[1]), start(1, &[0, 1])];
+    for refused in too_few.into_iter().chain([start(3, &[0, 1, 3]), forged]) {
+        assert!(node.ignores(1, Message::NewView(refused)));
+    }
+    assert!(!node.ignores(1, Message::NewView(start(1, &[0, 1, 3]))));
+}
+
+#[test]
+fn a_backup_that_lacks_a_carried_batch_takes_no_other_and_executes_it_on_arrival() {
+    let mut node = Node::new(replica(2));
+    let carried = Batch(vec![increment(9, 1)]);
+    let start = signed(1, new_view(&[0, 1, 3], &carried));
+    node.receive(1, Message::NewView(start));
+    let order = |batch: Batch| Message::PrePrepare {
+        order: signed(1, PrePrepare(assignment(1, 1, digest(&batch)))),
+        batch,
+    };
+    for other in [Batch::default(), Batch(vec![increment(8, 1)])] {
+        assert!(node.ignores(1, order(other)));
+    }
+    let vote = assignment(1, 1, digest(&carried));
+    node.receive(3, Message::Prepare(signed(3, Prepare(vote))));
+    for by in [1, 3] {
+        node.receive(by, Message::Commit(signed(by, Commit(vote))));
+    }
+    node.receive(1, order(carried));
+    assert_eq!(node.state.durable.service.executed, Sequence(1));
+}
+
+#[test]
+fn a_cluster_of_any_size_executes_a_call_without_a_timeout() {
+    for count in 1..=7 {
+        let sizes = Sizes::of(count);
+        let node = |NodeId(me)| {
+            let machine = replica(me);
+            Node::new(Pbft { sizes, ..machine })
+        };
+        let mut nodes: Vec<_> = sizes.replicas.iter().map(node).collect();
+        let call = Call {
+            call_id: 1,
+            request_id: RequestId::new(0, 1),
+            operation: increment(0, 1).value.operation,
+        };
+        let mut inputs = VecDeque::from([(NodeId(0), Input::Call(call))]);
+        while let Some((from, input)) = inputs.pop_front() {
+            for output in nodes[usize::try_from(from.0).unwrap()].give(input) {
+                if let Output::Send { to, message } = output {
+                    inputs.push_back((to, Input::Message { from, message }));
+                }
+            }
+        }
+        for node in nodes {
+            let executed = node.state.durable.service.executed;
+            assert_eq!(executed, Sequence(1), "{count} replicas");
+        }
+    }
+}
+
+/// Other replicas may have answered each of these writes before the read began.
+#[test]
+fn a_read_sees_every_write_that_was_prepared_before_it() {
+    let batch = |sequence| Batch(vec![increment(sequence + 4, 1)]);
+    let vote = |sequence| assignment(0, sequence, digest(&batch(sequence)));
+    for commits in [[1, 2, 3], [3, 2, 1], [2, 1, 3]] {
+        let mut node = Node::new(replica(1));
+        for sequence in 1..=3 {
+            node.receive(0, order(0, sequence, &batch(sequence)));
+            node.receive(2, Message::Prepare(signed(2, Prepare(vote(sequence)))));
+        }
+        let read = request(9, Operation::Get { key: "x".into() });
+        let mut outputs = node.receive(9, Message::Read(read));
+        for sequence in commits {
+            for by in [0, 2] {
+                let commit = signed(by, Commit(vote(sequence)));
+                outputs.extend(node.receive(by, Message::Commit(commit)));
+            }
+        }
+        let replies =
+            pick!(outputs, Output::Send { message: Message::Reading(it), .. } => it.value.0.reply);
+        assert_eq!(replies, [Reply::Value(Some("3".into()))]);
+    }
+}
+
+#[test]
+fn a_faulty_client_gets_no_work_or_memory_beyond_the_limits() {
+    let mut node = Node::new(replica(1));
+    for sequence in 1..=2 {
+        let batch = Batch(vec![increment(5, sequence)]);
+        execute(&mut node.state, sequence, &batch);
+    }
+    let snapshot = node.state.durable.snapshots.get(&Sequence(2));
+    let checkpoint = snapshot.unwrap().checkpoint();
+    for by in [0, 2] {
+        node.receive(by, Message::Checkpoint(signed(by, checkpoint)));
+    }
+    let index = 0;
+    for for_replicas in [Message::Fetch { checkpoint, index }, status(0, &[])] {
+        assert!(!node.ignores(3, for_replicas.clone()));
+        assert!(node.ignores(9, for_replicas));
+    }
+    let get = |bytes| {
+        let key = "k".repeat(bytes);
+        request(9, Operation::Get { key })
+    };
+    for message in [Message::Read, Message::Request] {
+        assert!(!node.ignores(9, message(get(1))));
+        assert!(node.ignores(9, message(get(OPERATION_BYTES_MAX + 1))));
+    }
+}
+
+/// A replica sends its status ten times a second, so needless copies would fill a slow link.
+#[test]
+fn a_status_is_answered_with_a_bounded_amount_of_the_long_batches_that_its_sender_can_use() {
+    let mut node = Node::new(Pbft {
+        flight_bytes_max: 5_000,
+        ..replica(1)
+    });
+    for sequence in 1..=4 {
+        let put = Operation::Put {
+            key: "x".into(),
+            value: "v".repeat(2_000),
+        };
+        let batch = Batch(vec![request(sequence + 4, put)]);
+        node.receive(0, order(0, sequence, &batch));
+    }
+    let mut sent = |status| {
+        let messages = pick!(node.receive(3, status), Output::Send { message, .. } => message);
+        pick!(messages, Message::PrePrepare { order, .. } => order.value.0.sequence.0)
+    };
+    for has in [&[][..], &[1], &[1, 3], &[1, 2, 3]] {
+        let sent = sent(status(0, has));
+        assert!((1..=2).contains(&sent.len()), "two fit the limit: {sent:?}");
+        assert!(sent.iter().all(|sequence| !has.contains(sequence)));
+    }
+    assert!(sent(status(1, &[])).is_empty(), "it is in another view");
+}
+
+#[test]
+fn a_clock_is_trusted_as_soon_as_one_of_the_agreeing_clocks_must_be_right() {
+    for count in 1..=10 {
+        let machine = Pbft {
+            sizes: Sizes::of(count),
+            ..replica(0)
+        };
+        let witnesses = machine.clock_witnesses();
+        for agreeing in 0..count {
+            let mut clocks = Comparison::new(100);
+            let probe = clocks.probe(0);
+            for other in machine.sizes.replicas.iter().skip(1).take(agreeing) {
+                let answer = Comparison::new(100).on_message(NodeId(0), probe, 5_000, 0);
+                clocks.on_message(other, answer.unwrap(), 5_000, 0);
+            }
+            let is_trusted = clocks.check(5_000, 0, witnesses).is_ok();
+            let faults = (count - 1) / 3;
+            assert_eq!(is_trusted, agreeing >= faults, "{agreeing} of {count}");
+        }
+    }
+}
+
+#[test]
+fn a_faulty_vote_neither_hides_nor_feigns_that_a_replica_is_behind() {
+    let vote = |by, sequence| {
+        let checkpoint = Checkpoint {
+            sequence: Sequence(sequence),
+            digest: Digest([7; 32]),
+        };
+        Message::Checkpoint(signed(by, checkpoint))
+    };
+    for (faulty, correct) in [(2, 4), (4, 2), (100, 50), (50, 100)] {
+        let mut node = Node::new(replica(1));
+        assert!(node.receive(3, vote(3, faulty)).is_empty());
+        let mut outputs = node.receive(0, vote(0, correct));
+        outputs.extend(node.receive(2, vote(2, correct)));
+        let timers = pick!(outputs, Output::SetTimer(timer) => timer);
+        assert!(timers.contains(&Timer::Resend), "it will ask for the state");
+    }
+}
+
+/// Otherwise no view would ever succeed on a network that is slower than the first timeout.
+#[test]
+fn each_view_that_fails_gives_the_next_one_more_time() {
+    let suspicion = |outputs: Vec<Output<Replica>>| {
+        let mut timers = pick!(outputs, Output::SetTimer(it @ Timer::Suspect { .. }) => it);
+        timers.pop().expect("the replica waits for the primary")
+    };
+    for do_views_start in [false, true] {
+        let mut node = Node::new(replica(0));
+        let mut timer = suspicion(node.receive(9, Message::Request(increment(9, 1))));
+        for view in 1..=3 {
+            let before = node.machine.delay(&timer).start;
+            let mut outputs = node.give(Input::Timer(timer));
+            let changes = [1, 2, 3].map(|by| view_change(by, view, &[]));
+            for (by, change) in changes.clone() {
+                outputs.extend(node.receive(by.0, Message::ViewChange(change)));
+            }
+            if do_views_start {
+                let start = NewView {
+                    view: View(view),
+                    changes: changes.into_iter().collect(),
+                    pre_prepares: Vec::new(),
+                };
+                outputs.extend(node.receive(view, Message::NewView(signed(view, start))));
+            }
+            timer = suspicion(outputs);
+            assert!(node.machine.delay(&timer).start >= before * 3 / 2);
+        }
+    }
+}
