@@ -487,6 +487,25 @@ fn later_reads_do_not_delay_those_that_wait() {
 }
 
 #[test]
+fn a_read_needs_no_further_write_however_much_of_the_log_is_compacted() {
+    for kept in 0..3 {
+        let mut node = Simulated::new(Reads::ReadIndex);
+        node.machine.snapshots = Snapshots::Every {
+            entries: 1,
+            kept,
+            kept_max: kept,
+            pieces_max: 1,
+        };
+        node.fire(Timer::Election);
+        node.receive(Message::Vote { term: Term(1) });
+        node.receive_answer(0);
+        assert_eq!(node.state.durable.log.base().index == Index(1), kept == 0);
+        node.read(7);
+        assert_eq!(node.receive_answer(1).answered(), [7], "{kept} kept");
+    }
+}
+
+#[test]
 fn a_read_is_refused_if_reads_are_off() {
     let refusal = Refusal::NoReads;
     let refused = Output::Event(Event::Refused {
@@ -589,6 +608,19 @@ fn with_leases_a_follower_votes_only_for_a_transferee_until_its_election_timer_f
     assert!(node.votes_for(Message::RequestVoteAsTransferee { term, last }));
     let mut node = Simulated::new(Reads::ReadIndex);
     assert!(node.votes_for(request()));
+}
+
+#[test]
+fn a_transferee_gets_votes_without_waiting_for_a_timeout() {
+    for reads in [Reads::Log, Reads::ReadIndex, LEASE] {
+        let outputs = Simulated::new(reads).receive(Message::TimeoutNow { term: Term(1) });
+        let mut voter = Simulated::new(reads);
+        let wins = |output| match output {
+            Output::Send { message, .. } => voter.votes_for(message),
+            Output::Event(_) | Output::SetTimer(_) | Output::CancelTimer(_) => false,
+        };
+        assert!(outputs.0.into_iter().any(wins), "{reads:?}");
+    }
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //!
 //! Three [`Server`]s run as the runtime runs them. Timers start at the step. Outputs leave in
 //! order, after the flush of their step and of all earlier ones. A node whose disk is busy repeats
-//! its last heartbeats. Links deliver in order, at a limited rate. Computation takes no time.
+//! its last heartbeats. Links have a limited rate, and deliver in order unless they have jitter.
+//! Computation takes no time.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, State, Step};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
-use quorate_protocols::consensus::raft::{Command, Durable, NO_WINDOW, Operation, RequestId, Role};
+use quorate_protocols::consensus::raft::{Durable, NO_WINDOW, Operation, RequestId, Role};
 
 const SEEDS: u64 = 300;
 const SECOND: Duration = Duration::from_secs(1);
@@ -26,12 +27,15 @@ struct Conditions {
     round_trip: Duration,
     flush: Duration,
     bytes_per_second: u32,
+    /// The longest random delay that is added to a message.
+    jitter: Duration,
 }
 
 const LOOPBACK: Conditions = Conditions {
     round_trip: Duration::from_micros(100),
     flush: ms(1),
     bytes_per_second: 1_000_000_000,
+    jitter: Duration::ZERO,
 };
 const SLOW_DISK: Conditions = Conditions {
     flush: ms(200),
@@ -95,13 +99,6 @@ struct Cluster {
     elections: u64,
 }
 
-fn is_heartbeat(message: &Message) -> bool {
-    matches!(message, Message::AppendEntries { entries, .. }
-        if entries.iter().all(|entry| entry.command == Command::NoOp))
-        || matches!(message, Message::InstallSnapshot { chunk, .. } if chunk.is_heartbeat())
-        || matches!(message, Message::Appended { .. } | Message::Received { .. })
-}
-
 fn index(node: NodeId) -> usize {
     usize::try_from(node.0).expect("one of three nodes")
 }
@@ -145,14 +142,13 @@ impl Cluster {
         due
     }
 
-    fn draw(&mut self, node: usize, timer: Timer) -> Duration {
+    fn draw(&mut self, delay: std::ops::Range<Duration>) -> Duration {
         // Knuth's linear congruential generator, of which only the high bits are used.
         self.random = self
             .random
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
         let share = u32::try_from(self.random >> 48).expect("16 bits");
-        let delay = self.servers[node].delay(&timer);
         delay.start + delay.end.saturating_sub(delay.start) * share / (1 << 16)
     }
 
@@ -181,7 +177,7 @@ impl Cluster {
                 self.schedule.remove(&due);
             }
             if let Output::SetTimer(timer) = output {
-                let time = self.now + self.draw(node, *timer);
+                let time = self.now + self.draw(self.servers[node].delay(timer));
                 let due = self.plan(time, node, Action::Fire(*timer));
                 self.nodes[node].timers.insert(*timer, due);
             }
@@ -193,7 +189,7 @@ impl Cluster {
         if self.nodes[from].is_cut_off || self.nodes[to].is_cut_off {
             return;
         }
-        if 0 < self.nodes[to].losses && !is_heartbeat(&message) {
+        if 0 < self.nodes[to].losses && !message.is_heartbeat() {
             self.nodes[to].losses -= 1;
             return;
         }
@@ -203,14 +199,17 @@ impl Cluster {
         let bytes = u32::try_from(bytes).expect("a message of a few megabytes");
         let link = &mut self.nodes[from].links[to];
         *link = self.now.max(*link) + SECOND * bytes / self.conditions.bytes_per_second;
-        let arrival = *link + self.conditions.round_trip / 2;
+        let mut arrival = *link + self.conditions.round_trip / 2;
+        if !self.conditions.jitter.is_zero() {
+            arrival += self.draw(Duration::ZERO..self.conditions.jitter);
+        }
         self.plan(arrival, to, Action::Deliver { from, message });
     }
 
     fn release(&mut self, node: usize, output: Output<Server>) {
         match output {
             Output::Send { to, message } => {
-                if is_heartbeat(&message) {
+                if message.is_heartbeat() {
                     let heartbeats = &mut self.nodes[node].heartbeats;
                     heartbeats.insert(index(to), message.clone());
                 }
@@ -450,5 +449,38 @@ fn a_steady_load_commits_in_little_more_than_a_round_trip() {
         println!("{per_second} a second: {unanswered} unanswered, {messages} messages");
         assert!(unanswered <= u64::from(per_second) * 30 / 1000);
         assert!(messages < 1000, "entries share messages");
+    }
+}
+
+#[test]
+fn a_stalled_disk_does_not_depose_the_leader() {
+    // The leader's disk, and then those of both followers.
+    for offsets in [0..1, 1..3] {
+        let mut cluster = Cluster::new(0, LOOPBACK, |_| {});
+        let leader = cluster.leader().expect("a leader");
+        let term = cluster.state(leader).durable.term;
+        for offset in offsets {
+            cluster.nodes[(leader + offset) % 3].flush = cluster.now..cluster.now + 5 * SECOND;
+        }
+        cluster.run(6 * SECOND);
+        assert_eq!(cluster.leader(), Some(leader));
+        assert_eq!(cluster.state(leader).durable.term, term);
+    }
+}
+
+#[test]
+fn reordering_neither_stalls_a_snapshot_nor_multiplies_its_bytes() {
+    let jitter = ms(10);
+    for seed in 0..3 {
+        let mut cluster = Cluster::new(seed, Conditions { jitter, ..NEAR }, |server| {
+            server.snapshot_bytes = 100_000;
+            server.kept_bytes_max = 100_000;
+            server.raft.batch_bytes_max = 30_000;
+        });
+        let follower = cluster.leave_behind(200);
+        let time = cluster.catch_up(follower, 60 * SECOND);
+        let bytes = cluster.nodes[follower].bytes_received;
+        assert!(time.is_some_and(|it| it < ms(500)), "seed {seed}: {time:?}");
+        assert!(bytes < 2_200_000, "seed {seed}: {bytes} bytes");
     }
 }

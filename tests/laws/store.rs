@@ -204,6 +204,28 @@ fn requests_of_one_key_are_served_in_order_and_keys_concurrently() {
 }
 
 #[test]
+fn repeating_a_write_repairs_a_member_that_missed_it() {
+    let key = || "x".to_owned();
+    let rewrite = Operation::Put {
+        key: key(),
+        value: "B".into(),
+    };
+    for operation in [Operation::Delete { key: key() }, rewrite] {
+        let mut members = Members::led(3);
+        members.call(0, put(0, "x", "A"));
+        members.deliver();
+        for (call_id, down) in [(1, NodeId(2).into()), (2, NodeSet::EMPTY)] {
+            members.down = down;
+            let operation = operation.clone();
+            members.call(0, Call::Apply { call_id, operation });
+            members.deliver();
+        }
+        let records = |node: usize| &members.states[node].durable.records;
+        assert_eq!(records(2), records(0), "{operation:?}");
+    }
+}
+
+#[test]
 fn a_follower_refuses_and_names_the_leader() {
     let mut members = Members::led(3);
     let leader = Some(NodeId(0));

@@ -1,7 +1,9 @@
 //! A served member of the strong store: its limits, invalid messages, the outcome of a forwarded
 //! call, and the repair of a member whose request ids are too old.
 
-use quorate_machine::{CallId, Input, NodeId, Output, State, boot};
+use std::time::Duration;
+
+use quorate_machine::{CallId, Input, Machine, NodeId, Output, State, boot};
 use quorate_protocols::storage::store::server::{SLOTS, Server};
 use quorate_protocols::storage::store::{
     COMMANDS_MAX, Call, Durable, Event, KEY_BYTES_MAX, Message, Operation, Record, Refusal,
@@ -56,6 +58,17 @@ impl Member {
     fn answers(&mut self, calls: impl IntoIterator<Item = Call>) -> Vec<Event> {
         let answer = |call| events_in(self.give(Input::Call(call)));
         calls.into_iter().flat_map(answer).collect()
+    }
+
+    /// Lets the election timeout expire, and returns the least time by which it was extended.
+    fn time_out(&mut self) -> Duration {
+        for output in self.give(Input::Timer(Timer::Election)) {
+            if let Output::SetTimer(timer @ Timer::Extension { .. }) = output {
+                self.give(Input::Timer(timer.clone()));
+                return self.server.delay(&timer).start;
+            }
+        }
+        Duration::ZERO
     }
 
     fn ignores(&self, from: u64, message: Message) -> bool {
@@ -262,4 +275,61 @@ fn a_member_with_expired_request_ids_catches_up() {
         }
     }
     assert_eq!(follower.state.durable.records, disk.records);
+}
+
+/// A member may miss an election, even one that its own leader wins again.
+#[test]
+fn a_member_that_has_served_a_later_leader_ignores_earlier_ones() {
+    let requests = |term| {
+        let (number, key, write) = (0, || "x".to_owned(), || Write::new(1, "A".to_owned()));
+        let inquire = Message::Inquire {
+            term,
+            number,
+            key: key(),
+        };
+        let prepare = Message::Prepare {
+            term,
+            number,
+            key: key(),
+            write: write(),
+        };
+        let commit = Message::Commit {
+            term,
+            key: key(),
+            write: write(),
+        };
+        [inquire, prepare, commit]
+    };
+    for leader in [0, 2] {
+        for later in requests(Term(4)) {
+            let mut follower = Member::follower();
+            follower.receive(leader, later.clone());
+            let [inquire, prepare, _] = requests(Term(3));
+            assert!(follower.ignores(2, inquire), "{later:?}");
+            assert!(follower.ignores(2, prepare), "{later:?}");
+        }
+    }
+}
+
+/// Without growth a slow cluster elects nobody. With growth during a partition, the member would be
+/// slow to campaign afterwards.
+#[test]
+fn the_timeout_grows_with_each_failed_election_but_not_with_isolation() {
+    let store = Store {
+        election_doublings_max: 8,
+        ..machine(0, 3)
+    };
+    let mut member = Member::new(store, Durable::default());
+    let mut extension = member.time_out();
+    for _ in 0..3 {
+        let term = member.state.durable.term;
+        member.receive(2, Message::PreVote { term });
+        member.time_out();
+        let grown = member.time_out();
+        assert!(extension < grown);
+        extension = grown;
+        for _ in 0..5 {
+            assert_eq!(member.time_out(), extension);
+        }
+    }
 }
