@@ -8,7 +8,7 @@ use quorate_protocols::storage::cap::{
     PENDING_MAX, Refusal, Setting, Tag, Timeouts, Timer, VALUE_BYTES_MAX, Version,
 };
 use quorate_protocols::values::clock::Stamp;
-use quorate_protocols::values::kv::{Records, Reply};
+use quorate_protocols::values::kv::{self, Records, Reply, RequestId};
 
 use super::kv::strategies::{self, records, request_id};
 use crate::prelude::*;
@@ -115,6 +115,53 @@ fn a_refusal_says_whether_the_put_may_still_take_effect() {
     assert!(matches!(events[..], [Event::Elected { .. }]));
     let events = node.events(Input::Timer(Timer::GiveUp(1)));
     assert_eq!(effect(&events), Some(Effect::Unknown));
+}
+
+/// Gives an input to one node, and delivers all messages that follow, except to nodes that are not
+/// in `running`. Returns the events of all nodes.
+fn settle(running: &mut [Simulated], at: u64, input: Input<Cap>) -> Vec<Event> {
+    let mut events = Vec::new();
+    let mut inputs = vec![(NodeId(at), input)];
+    while let Some((me, input)) = inputs.pop() {
+        let node = running.iter_mut().find(|node| node.machine.me == me);
+        for output in node.map(|node| node.give(input)).unwrap_or_default() {
+            match output {
+                Output::Send { to, message } => {
+                    inputs.push((to, Input::Message { from: me, message }));
+                }
+                Output::Event(event) => events.push(event),
+                Output::SetTimer(_) | Output::CancelTimer(_) => {}
+            }
+        }
+    }
+    events
+}
+
+#[test]
+fn a_majority_answers_every_kind_of_call_after_its_leader_has_died() {
+    let operation = || kv::Operation::Delete { key: "x".into() };
+    let command = Call::Command {
+        call_id: 1,
+        request_id: RequestId::new(0, 1),
+        operation: operation(),
+    };
+    let without_id = Call::Apply {
+        call_id: 1,
+        operation: operation(),
+    };
+    let commands = [command, without_id].map(Input::Call);
+    for call in commands.into_iter().chain([get(1, "x"), put(1, "x", "B")]) {
+        let mut nodes = [0, 1, 2].map(|me| Simulated::new(me, 3, Setting::CP));
+        settle(&mut nodes, 0, put(0, "x", "A"));
+        let survivors = &mut nodes[1..];
+        let mut events = settle(survivors, 1, call.clone());
+        events.extend(settle(survivors, 1, Input::Timer(Timer::GiveUp(0))));
+        let is_answered = matches!(
+            events.last(),
+            Some(Event::Done { .. } | Event::Got { .. } | Event::Replied { .. })
+        );
+        assert!(is_answered, "{call:?}: {events:?}");
+    }
 }
 
 #[test]

@@ -8,8 +8,8 @@ use quorate_machine::{
     CallId, Input, Machine as _, NodeId, NodeSet, Output, State, Step, boot, step,
 };
 use quorate_protocols::storage::causal::{
-    COUNT_MAX, Call, Causal, Durable, Event, KEY_BYTES_MAX, Message, Refusal, Timer, Update,
-    VALUE_BYTES_MAX, Version, WAITING_MAX,
+    COUNT_MAX, Call, Causal, Durable, Event, KEY_BYTES_MAX, Message, PUSHED_MAX, Refusal, Timer,
+    Update, VALUE_BYTES_MAX, Version, WAITING_MAX,
 };
 use quorate_protocols::values::clock::{Relation, Vector};
 use quorate_reference_models::causal_broadcast::{causal_broadcast, repeated_broadcast};
@@ -341,6 +341,26 @@ impl Cluster {
             (0..3).for_each(|node| self.act(node, Input::Timer(Timer::Push)));
         }
         panic!("the recovery does not end");
+    }
+}
+
+/// A member that gained only one update in each interval would never catch up under load, and the
+/// logs of the others would grow without end.
+#[test]
+fn a_member_that_has_missed_updates_gains_a_full_batch_from_each_push() {
+    let mut cluster = Cluster::new(0);
+    for call_id in 0..3 * PUSHED_MAX as u64 {
+        cluster.act(0, put(call_id, Vector::new(), "A"));
+    }
+    cluster.messages.clear();
+    for _ in 0..3 {
+        cluster.act(0, Input::Timer(Timer::Push));
+        while let Some(message) = cluster.messages.pop_front() {
+            cluster.receive(message);
+        }
+    }
+    for state in &cluster.states {
+        assert_eq!(state.durable.clock, cluster.states[0].durable.clock);
     }
 }
 

@@ -388,6 +388,42 @@ fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
 }
 
 #[test]
+fn an_exchange_of_equal_nodes_is_one_message_even_if_both_have_missed_a_write() {
+    let mut cluster = Cluster::new(&Gossip::new(NodeId(0), Group::first(3)), 3);
+    cluster.give(2, Input::Call(put(0, "lost", "A", Overwrites::Local)));
+    cluster.network.clear();
+    cluster.give(2, Input::Call(put(1, "x", "B", Overwrites::Local)));
+    cluster.settle(2);
+    assert_eq!(cluster.nodes[0].1.durable.values("x"), ["B"]);
+    cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
+    assert_eq!(cluster.settle(2).len(), 1);
+}
+
+/// If each copy of a batch were followed up, the traffic would multiply with every batch.
+#[test]
+fn a_network_that_duplicates_every_message_does_not_make_a_long_repair_explode() {
+    const KEYS: usize = 40;
+    let machine = Gossip {
+        is_eager: false,
+        ..machine(2, Conflicts::Siblings)
+    };
+    let mut cluster = Cluster::new(&machine, 2);
+    for key in 0..KEYS {
+        let call = put(0, &key.to_string(), "A", Overwrites::Local);
+        cluster.give(1, Input::Call(call));
+    }
+    cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
+    let mut sent = 0;
+    while let Some((to, input)) = cluster.network.pop_front() {
+        sent += 1;
+        assert!(sent <= 4 * KEYS, "too many messages");
+        cluster.give(to, input.clone());
+        cluster.give(to, input);
+    }
+    assert_eq!(cluster.nodes[0].1.durable, cluster.nodes[1].1.durable);
+}
+
+#[test]
 fn a_write_takes_one_push_for_each_other_member() {
     let machine = Gossip::new(NodeId(0), Group::first(43));
     let mut cluster = Cluster::new(&machine, 43);

@@ -1,6 +1,6 @@
 //! The singleton service: the laws of every machine, and the decisions of one node.
 
-use quorate_machine::{Input, Machine, Map, NodeId, NodeSet};
+use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, Output};
 use quorate_protocols::membership::lease::{self, Epoch, Outcome, RequestId};
 use quorate_protocols::membership::singleton::{Call, Event, Message, Role, Singleton, Timer};
 use quorate_protocols::membership::split_brain::{Roster, Strategy as Rules};
@@ -87,6 +87,48 @@ fn a_worker_follows_the_line_that_the_authority_reports() {
     assert!(!runs(0, 1, NodeSet::EMPTY));
     assert!(runs(0, 2, NodeSet::EMPTY), "the line is cyclic");
     assert!(runs(0, 1, NodeId(1).into()), "no other worker is able");
+}
+
+#[test]
+fn a_node_that_is_no_worker_takes_no_role_whatever_it_sees() {
+    for me in 2..5 {
+        for seen in [&[me][..], &[0, 1, me]] {
+            assert_eq!(role(me, seen, Rules::LeaseMajority), None, "{me}: {seen:?}");
+        }
+    }
+}
+
+/// A worker that wrongly claims to be able keeps the service from one that could run it.
+#[test]
+fn a_worker_is_able_exactly_if_both_links_work_although_answers_come_twice_or_late() {
+    let machine = node(0, Rules::KeepMajority);
+    let resource = machine.lease.resource;
+    let pong = |from, number| Input::Message {
+        from,
+        message: Message::Pong {
+            number,
+            unable: NodeSet::EMPTY,
+            front: NodeId(0),
+            is_holder: false,
+        },
+    };
+    for answering in [&[AUTHORITY, resource][..], &[AUTHORITY], &[resource]] {
+        for delay in [0, 10] {
+            let mut inputs = vec![Input::Timer(Timer::Ping)];
+            for number in 1..20_u64 {
+                for &from in answering {
+                    inputs.extend([pong(from, number), pong(from, number.saturating_sub(delay))]);
+                }
+                inputs.push(Input::Timer(Timer::Ping));
+            }
+            let claims = pick!(
+                outputs_of(&machine, inputs),
+                Output::Send { message: Message::Ping { is_able, .. }, .. } => is_able
+            );
+            let expected = answering.len() == 2;
+            assert_eq!(claims.last(), Some(&expected), "{answering:?}, {delay}");
+        }
+    }
 }
 
 #[test]

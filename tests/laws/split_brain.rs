@@ -239,6 +239,34 @@ fn a_node_that_reaches_some_only_through_others_leaves() {
     assert_eq!([2, 3, 4].map(verdict), [Verdict::Stay; 3]);
 }
 
+/// A side is counted to decide whether it stays, so it must have no member that goes another way.
+#[test]
+fn all_members_of_a_side_find_that_same_side_even_if_links_work_one_way() {
+    let all = NodeSet::first(3);
+    for links in 0..1_u64 << 9 {
+        let reachable = |node: NodeId| -> NodeSet {
+            let is_heard = |it: &NodeId| *it == node || links >> (3 * node.0 + it.0) & 1 == 1;
+            all.iter().filter(is_heard).collect()
+        };
+        let side_of = |me| {
+            let reports = reachable(me).iter().map(|it| (it, reachable(it))).collect();
+            let roster = of(&[0, 1, 2]);
+            View {
+                me,
+                roster,
+                reports,
+            }
+            .side()
+        };
+        for side in all.iter().filter_map(side_of) {
+            assert!(
+                side.iter().all(|it| side_of(it) == Some(side)),
+                "{links:09b}"
+            );
+        }
+    }
+}
+
 #[test]
 fn a_majority_asks_first_for_a_lease_and_others_after_it() {
     let of_three = |side: &[u64]| resolve(&Rules::LeaseMajority, &view(side, of(&[0, 1, 2])));

@@ -1,6 +1,7 @@
 //! SWIM: the laws of every machine, the order of states, round-robin probes, and the bounds of its
 //! messages.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -325,6 +326,23 @@ fn a_ping_among_1000_members_fits_a_datagram_and_needs_three_timers() {
         "{} bytes",
         bytes.len()
     );
+}
+
+/// A refutation that needs many hops arrives after a healthy member has been declared dead.
+#[test]
+fn with_partial_views_every_member_is_at_most_four_pings_away() {
+    for count in [65, 100, 500, 1_000] {
+        let member = Member::new(Swim::new(NodeId(0), Group::first(count)));
+        // The neighbours of every member lie at the same distances on the circle.
+        let distances = member.machine.neighbours(&member.state.volatile);
+        let mut reached = BTreeSet::from([0]);
+        for _ in 0..4 {
+            for from in reached.clone() {
+                reached.extend(distances.iter().map(|it| (from + it.0) % count as u64));
+            }
+        }
+        assert_eq!(reached.len(), count);
+    }
 }
 
 #[test]

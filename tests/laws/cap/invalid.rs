@@ -45,26 +45,40 @@ fn version(epoch: Epoch, value_bytes: usize, clients: u32) -> Version {
 
 #[test]
 fn only_commands_that_cannot_be_executed_are_refused() {
-    let refusal = |setting, key_bytes, value_bytes| {
+    let refusal = |setting, operation| {
         let command = Call::Command {
             call_id: 0,
             request_id: RequestId::new(0, 1),
-            operation: kv::Operation::Put {
-                key: "k".repeat(key_bytes),
-                value: "v".repeat(value_bytes),
-            },
+            operation,
         };
         let events = Simulated::new(0, 3, setting).events(Input::Call(command));
         pick!(events, Event::Refused { refusal, effect: Effect::None, .. } => refusal).pop()
     };
+    // One command for each place that can hold a value.
+    let commands = |key_bytes, value_bytes| {
+        let (key, value) = ("k".repeat(key_bytes), "v".repeat(value_bytes));
+        let swap = |expected: &str, new: &str| kv::Operation::CompareAndSwap {
+            key: key.clone(),
+            expected: Some(expected.into()),
+            new: new.into(),
+        };
+        [
+            swap(&value, "A"),
+            swap("A", &value),
+            kv::Operation::Put { key, value },
+        ]
+    };
     let too_long = Some(Refusal::TooLong);
-    assert_eq!(refusal(Setting::CP, KEY_BYTES_MAX, VALUE_BYTES_MAX), None);
-    assert_eq!(refusal(Setting::CP, KEY_BYTES_MAX + 1, 1), too_long);
-    assert_eq!(refusal(Setting::CP, 1, VALUE_BYTES_MAX + 1), too_long);
-    assert_eq!(
-        refusal(Setting::AP, 1, 1),
-        Some(Refusal::CommandsUnsupported)
-    );
+    for (setting, key_bytes, value_bytes, expected) in [
+        (Setting::CP, KEY_BYTES_MAX, VALUE_BYTES_MAX, None),
+        (Setting::CP, KEY_BYTES_MAX + 1, 1, too_long),
+        (Setting::CP, 1, VALUE_BYTES_MAX + 1, too_long),
+        (Setting::AP, 1, 1, Some(Refusal::CommandsUnsupported)),
+    ] {
+        for command in commands(key_bytes, value_bytes) {
+            assert_eq!(refusal(setting, command.clone()), expected, "{command:?}");
+        }
+    }
 }
 
 #[test]
