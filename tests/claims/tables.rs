@@ -63,7 +63,8 @@ impl Figures {
 pub(super) fn summary(registry: &[Suite]) -> String {
     let mut text = String::from(
         "| protocol | | worlds | scenarios | searched by subsumption | verified by stateright \
-         | seeded bugs | bugs that stateright confirms |\n|---|---|---:|---:|---:|---:|---:|---:|\n",
+         | seeded bugs | bugs that stateright confirms |\n\
+         |---|---|---:|---:|---:|---:|---:|---:|\n",
     );
     let protocols = || registry.iter().filter(|it| !it.worlds.is_empty());
     for protocol in protocols() {

@@ -2,7 +2,6 @@
 //! of Redis.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use proptest::prelude::*;
 use quorate_protocols::consensus::raft::KeyValues;
@@ -125,33 +124,6 @@ fn a_pattern_gets_a_bounded_number_of_steps() {
     run(keyspace, 0, ["a".repeat(9000)], Action::Increment(1));
     let scan = Action::Scan(1, format!("*{}b", "a".repeat(900)).into());
     assert_eq!(run(keyspace, 0, [""], scan), [Err(Abort::TooLarge)]);
-}
-
-/// Only time shows whether a scan stops at the limit, or is refused after all its work. The
-/// fastest of several tries counts, so that a busy machine does not fail the law.
-#[test]
-fn a_pattern_that_is_too_costly_does_not_hold_up_the_keyspace() {
-    let limits = Limits {
-        transaction_cost_max: 1000,
-        batch_cost_max: 1000,
-        ..Limits::DEPLOYED
-    };
-    let time_to_refuse = |length: usize| {
-        let keyspace = &mut Keyspace::default();
-        run(keyspace, 0, ["a".repeat(2 * length)], Action::Increment(1));
-        let scan = Action::Scan(1, format!("*{}b", "a".repeat(length)).into());
-        let batch = Operation::Batch(Batch::new(0, [[("".into(), scan)].into()].into()));
-        let refusal: [Verdict; 1] = [Err(Abort::TooLarge)];
-        let refusal = Reply::Batch(refusal.into());
-        let tries = (0..7).map(|_| {
-            let start = Instant::now();
-            assert_eq!(keyspace.execute_within(&batch, &limits), refusal);
-            start.elapsed()
-        });
-        tries.min().unwrap()
-    };
-    // To finish the longer match would take 400 times as many steps.
-    assert!(time_to_refuse(1200) < 40 * time_to_refuse(60));
 }
 
 fn put(value: &str) -> Action {

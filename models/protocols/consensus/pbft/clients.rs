@@ -84,7 +84,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
             world.client_at(node, calls)
         };
     }
-    world = with_liars(world, &cluster, forger);
+    world = with_byzantine_replicas(world, &cluster, forger);
     if 1 < cluster.symmetric().len() {
         world = world.symmetric(cluster.symmetric());
     }
@@ -124,7 +124,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
 }
 
 /// Lets the Byzantine replicas behave as the cluster says.
-fn with_liars(world: Model, cluster: &Cluster, mut forger: Forger) -> Model {
+fn with_byzantine_replicas(world: Model, cluster: &Cluster, mut forger: Forger) -> Model {
     let world = world.bounded_by(&cluster.describe_lies());
     if cluster.byzantine.is_empty() {
         return world;

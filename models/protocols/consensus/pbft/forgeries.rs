@@ -81,10 +81,10 @@ fn altered<T: Clone>(value: &T, change: impl FnOnce(&mut T)) -> T {
 }
 
 /// A correct backup of view 0 that is not the receiver. A forgery in its name would, if it counted,
-/// add to the lies that `liar` signs itself.
-fn victim(liar: NodeId, to: NodeId) -> NodeId {
+/// add to the lies that `faulty` signs itself.
+fn victim(faulty: NodeId, to: NodeId) -> NodeId {
     let mut backups = (1..4).map(NodeId);
-    let victim = backups.find(|node| ![liar, to].contains(node));
+    let victim = backups.find(|node| ![faulty, to].contains(node));
     victim.expect("two nodes leave one of three")
 }
 
@@ -110,12 +110,12 @@ fn get(client: u64, bytes: usize) -> Request {
 }
 
 /// Valid requests and reads of two clients, and votes for four checkpoints beyond the window.
-pub(super) fn flood(liar: NodeId) -> Vec<Message> {
+pub(super) fn flood(faulty: NodeId) -> Vec<Message> {
     let vote = |sequence| Checkpoint {
         sequence: Sequence(sequence),
         digest: UNKNOWN,
     };
-    let votes = [10, 12, 14, 16].map(|at| Message::Checkpoint(signed(liar, vote(at))));
+    let votes = [10, 12, 14, 16].map(|at| Message::Checkpoint(signed(faulty, vote(at))));
     let mut messages = Vec::from(votes);
     for client in 0..2 {
         messages.push(Message::Request(signed(OUTSIDER, put(client, 2))));
@@ -126,7 +126,7 @@ pub(super) fn flood(liar: NodeId) -> Vec<Message> {
 
 /// Lies and forgeries about the `write` that has got the number `sequence` in view 0.
 pub(super) fn about_ordering(
-    liar: NodeId,
+    faulty: NodeId,
     to: &Replica,
     sequence: Sequence,
     write: &Signed<Request>,
@@ -136,9 +136,9 @@ pub(super) fn about_ordering(
         sequence,
         digest: digest(&Batch(vec![write.clone()])),
     };
-    let mut messages = false_orders(liar, to, good);
-    messages.extend(false_votes(victim(liar, to.me), to.me, good));
-    messages.extend(wrong_replies(liar, write, |answer| answer).map(Message::Answer));
+    let mut messages = false_orders(faulty, to, good);
+    messages.extend(false_votes(victim(faulty, to.me), to.me, good));
+    messages.extend(wrong_replies(faulty, write, |answer| answer).map(Message::Answer));
     // Only a read may return without an order, however many replicas agree.
     let reading = |by| Message::Reading(signed(NodeId(by), Reading(wrong_answer(write))));
     messages.extend((0..4).map(reading));
@@ -147,7 +147,7 @@ pub(super) fn about_ordering(
 
 /// Invalid pre-prepares in place of `good`, and pre-prepares of malformed batches. A Byzantine
 /// primary also sends a valid one, whose batch is as large as it may be.
-fn false_orders(liar: NodeId, to: &Replica, good: Assignment) -> Vec<Message> {
+fn false_orders(faulty: NodeId, to: &Replica, good: Assignment) -> Vec<Message> {
     let by_primary = |assignment| signed(NodeId(0), PrePrepare(assignment));
     let assigned = |batch: &Batch| altered(&good, |it| it.digest = digest(batch));
     let request = |client, bytes| signed(OUTSIDER, put(client, bytes));
@@ -160,7 +160,7 @@ fn false_orders(liar: NodeId, to: &Replica, good: Assignment) -> Vec<Message> {
         vec![request(0, OPERATION_BYTES_MAX + 1)],
         too_many.collect(),
     ];
-    if liar == NodeId(0) {
+    if faulty == NodeId(0) {
         batches.push(vec![request(0, 2), request(1, 2)]);
     }
     let with_order = |batch| Message::PrePrepare {
@@ -229,17 +229,17 @@ fn wrong_answer(request: &Signed<Request>) -> Answer {
     }
 }
 
-/// A wrong reply of `liar`, and forgeries that support it. Each forgery comes in the names of two
+/// A wrong reply of `faulty`, and forgeries that support it. Each forgery comes in the names of two
 /// nodes, so that together with the lie they would be a quorum.
 fn wrong_replies<T: Statement>(
-    liar: NodeId,
+    faulty: NodeId,
     request: &Signed<Request>,
     reply: fn(Answer) -> T,
 ) -> impl Iterator<Item = Signed<T>> {
     let wrong = wrong_answer(request);
-    let mut replies = vec![signed(liar, reply(wrong.clone()))];
+    let mut replies = vec![signed(faulty, reply(wrong.clone()))];
     let others = (0..4).map(NodeId);
-    for by in others.filter(|node| ![liar, request.by].contains(node)) {
+    for by in others.filter(|node| ![faulty, request.by].contains(node)) {
         let with = |change: fn(&mut Answer)| signed(by, reply(altered(&wrong, change)));
         replies.extend([
             missigned(by, reply(wrong.clone())),
@@ -253,9 +253,9 @@ fn wrong_replies<T: Statement>(
 }
 
 /// Wrong replies to an optimistic `read`, and a read that is too large.
-pub(super) fn about_read(liar: NodeId, read: &Signed<Request>) -> Vec<Message> {
+pub(super) fn about_read(faulty: NodeId, read: &Signed<Request>) -> Vec<Message> {
     let too_large = Message::Read(signed(OUTSIDER, get(0, OPERATION_BYTES_MAX + 1)));
-    let replies = wrong_replies(liar, read, Reading).map(Message::Reading);
+    let replies = wrong_replies(faulty, read, Reading).map(Message::Reading);
     replies.chain([too_large]).collect()
 }
 
@@ -321,13 +321,13 @@ fn view_change(view: View, checkpoint: Checkpoint) -> ViewChange {
 }
 
 /// Lies and forgeries about the views after `checkpoint`. The lie is a view change for view 2.
-pub(super) fn about_views(liar: NodeId, to: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
+pub(super) fn about_views(faulty: NodeId, to: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
     let lie = ViewChange {
         view: View(2),
         stable: None,
         prepared: Vec::new(),
     };
-    let mut messages = vec![Message::ViewChange(signed(liar, lie))];
+    let mut messages = vec![Message::ViewChange(signed(faulty, lie))];
     messages.extend(false_view_changes(to, checkpoint));
     messages.extend(false_new_views(to, checkpoint));
     messages
@@ -446,14 +446,18 @@ fn false_new_views(replica: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
 }
 
 /// A vote for a state that does not exist, and invalid votes for `checkpoint`.
-pub(super) fn about_checkpoint(liar: NodeId, to: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
+pub(super) fn about_checkpoint(
+    faulty: NodeId,
+    to: &Replica,
+    checkpoint: Checkpoint,
+) -> Vec<Message> {
     let at = |sequence| altered(&checkpoint, |it| it.sequence = Sequence(sequence));
     let votes = [
-        signed(liar, altered(&checkpoint, |it| it.digest = UNKNOWN)),
-        missigned(victim(liar, to.me), checkpoint),
+        signed(faulty, altered(&checkpoint, |it| it.digest = UNKNOWN)),
+        missigned(victim(faulty, to.me), checkpoint),
         signed(OUTSIDER, checkpoint),
-        signed(liar, at(checkpoint.sequence.0 + 1)),
-        signed(liar, at(0)),
+        signed(faulty, at(checkpoint.sequence.0 + 1)),
+        signed(faulty, at(0)),
     ];
     votes.map(Message::Checkpoint).into()
 }

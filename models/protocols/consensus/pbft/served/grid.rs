@@ -230,7 +230,7 @@ impl Row {
         self.features.contains(&feature)
     }
 
-    fn liar(&self) -> Option<NodeId> {
+    fn faulty(&self) -> Option<NodeId> {
         match self.fault {
             Byzantine(node) => Some(node),
             Flood => Some(N3),
@@ -240,7 +240,7 @@ impl Row {
 
     /// The correct replica that answers the subject's requests for states and for old replies.
     fn helper(&self) -> NodeId {
-        let is_free = |node: &NodeId| *node != self.subject && Some(*node) != self.liar();
+        let is_free = |node: &NodeId| *node != self.subject && Some(*node) != self.faulty();
         [N0, N1].into_iter().find(is_free).unwrap_or(N2)
     }
 
@@ -306,7 +306,7 @@ impl Row {
             }
         }
         // Only just a quorum of votes is in flight, since each spare vote doubles the states.
-        past.lose([self.liar().unwrap_or(N3), self.subject], |message| {
+        past.lose([self.faulty().unwrap_or(N3), self.subject], |message| {
             matches!(message, Message::PrePrepare { .. } | Message::NewView(_))
         });
         past
@@ -442,20 +442,20 @@ impl Row {
         format!("served settings; {features} at {}; {fault}", self.subject)
     }
 
-    /// The messages that `liar` has made up for the subject, whose settings are `to`.
-    fn lies(&self, liar: NodeId, to: &Replica, past: &Past) -> Vec<Message> {
+    /// The messages that `faulty` has made up for the subject, whose settings are `to`.
+    fn lies(&self, faulty: NodeId, to: &Replica, past: &Past) -> Vec<Message> {
         if self.fault == Flood {
-            return forgeries::flood(liar);
+            return forgeries::flood(faulty);
         }
         let [.., last] = writes();
         let write = request(to.me, &last);
         let (stable, _) = past.checkpoints.last().expect("checkpoint 4 is stable");
         let of_feature = |feature: &Feature| match feature {
-            Ordering => forgeries::about_ordering(liar, to, Sequence(LAST), &write),
-            Checkpoint => forgeries::about_checkpoint(liar, to, stable.checkpoint),
+            Ordering => forgeries::about_ordering(faulty, to, Sequence(LAST), &write),
+            Checkpoint => forgeries::about_checkpoint(faulty, to, stable.checkpoint),
             Transfer => forgeries::about_states(to, &past.checkpoints),
-            ViewChange => forgeries::about_views(liar, to, stable.checkpoint),
-            Reads => forgeries::about_read(liar, &request(to.me, &read())),
+            ViewChange => forgeries::about_views(faulty, to, stable.checkpoint),
+            Reads => forgeries::about_read(faulty, &request(to.me, &read())),
             // False requests have worlds of their own, in `requests.rs`.
             Batches | Tokens => Vec::new(),
         };
@@ -466,7 +466,7 @@ impl Row {
     fn cluster(&self, name: &str, replicas: &[Replica], bug: Option<Bug>) -> Model {
         let past = self.past(replicas);
         let mut nodes = replicas.to_vec();
-        nodes.extend(self.liar().map(|_| scaled(OUTSIDER, 4)));
+        nodes.extend(self.faulty().map(|_| scaled(OUTSIDER, 4)));
         let whole: Vec<_> = nodes.iter().map(|node| seeded(node, bug)).collect();
         let bounded = |machine: &Variant<Replica>| {
             past.resumed(&self.describe_past(), machine.clone())
@@ -487,21 +487,27 @@ impl Row {
         if self.fault == Crash {
             world = world.crashes(self.subject, 1);
         }
-        let Some(liar) = self.liar() else {
+        let Some(faulty) = self.faulty() else {
             return world;
         };
         let subject = replicas.iter().find(|it| it.me == self.subject);
-        let lies = self.lies(liar, subject.expect("the subject is a replica"), &past);
+        let lies = self.lies(faulty, subject.expect("the subject is a replica"), &past);
         let words = format!(
             "Byzantine nodes send only their messages in flight, and {} listed ones to {}",
             lies.len(),
             self.subject
         );
-        let mut messages = past.delayed_from(liar);
+        let mut messages = past.delayed_from(faulty);
         messages.extend(lies.into_iter().map(|lie| (self.subject, lie)));
-        let byzantine = NodeSet::from(liar).union(OUTSIDER.into());
+        let byzantine = NodeSet::from(faulty).union(OUTSIDER.into());
         world
-            .byzantine(byzantine, Forgeries { by: liar, messages })
+            .byzantine(
+                byzantine,
+                Forgeries {
+                    by: faulty,
+                    messages,
+                },
+            )
             .bounded_by(&words)
     }
 
@@ -562,7 +568,7 @@ impl Row {
             });
         }
         // A Byzantine replica falls silent in the recovery, so no other may fail.
-        let may_fail = match self.liar() {
+        let may_fail = match self.faulty() {
             Some(_) => NodeSet::EMPTY,
             None => sizes.replicas.difference(self.subject.into()),
         };
