@@ -25,7 +25,7 @@ function stepper() {
     nodes.forEach((node, place) => {
       const state = states[place];
       node.classList.toggle("acts", state.parentNode === step);
-      one("small", node).textContent = { up: "", down: "down", byzantine: "Byzantine" }[state.dataset.status];
+      one("small", node).textContent = { up: "", down: "down", byzantine: "Byzantine" }[state.dataset.status ?? "up"];
       one(".state", node).replaceWith(state.cloneNode(true));
     });
     one("#place").textContent = step ? `After step ${step.id.slice(5)}` : "At the start";

@@ -86,11 +86,11 @@ struct ListedWorld {
     cuts: u32,
     /// The number of Byzantine nodes.
     byzantine: usize,
-    /// Every bound of the world, each as a clause.
+    /// Every bound of the world, each as a clause. Empty for a seeded bug, since a counterexample
+    /// is a real run whatever the bounds.
     bounds: Vec<String>,
-    /// Those of the bounds that fix a beginning, withhold inputs or script a disk.
-    restrictions: Vec<String>,
-    /// True if the restrictions leave fewer than 1,000 states: a script with a little branching.
+    /// True if a fixed beginning or withheld inputs leave fewer than 1,000 states: a script with a
+    /// little branching.
     scenario: bool,
     /// The properties; for a seeded bug, only the one that it violates.
     properties: Vec<Named>,
@@ -125,8 +125,10 @@ impl ListedWorld {
             cuts: world.faults.cut_budget,
             byzantine: world.faults.byzantine.len(),
             properties: world.properties().iter().map(Named::new).collect(),
-            bounds: world.bounds(),
-            restrictions: world.restrictions(),
+            bounds: match check.expected {
+                Expected::Unpinned | Expected::Holds(_) => world.bounds(),
+                Expected::Violates { .. } => Vec::new(),
+            },
             scenario: check.is_scenario(),
             deep: check.depth == Depth::Deep,
             expected: check.expected,

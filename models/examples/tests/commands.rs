@@ -198,11 +198,11 @@ fn assert_all_succeed(commands: &[&str], programs: &Path) {
 #[test]
 fn the_chain_is_exhausted() {
     let chain = Shell::new(CHAIN);
-    chain.expect("", 0, "27,753 states");
+    chain.expect("", 0, "39,816 states");
     chain.expect("random-walk --walks 50", 0, "no property was violated");
     chain.expect("trace", 0, "\"all calls return\" is reached");
     chain.expect("trace --property linearizable", 2, "there is no trace");
-    chain.expect("check --engine stateright", 0, "27,753 states");
+    chain.expect("check --engine stateright", 0, "39,816 states");
 }
 
 #[test]
@@ -453,12 +453,12 @@ fn the_pbft_of_the_paper_is_exhausted() {
 
 #[test]
 fn the_raft_of_the_paper_is_exhausted() {
-    Shell::new(RAFT).expect("", 0, "40,047 states");
+    Shell::new(RAFT).expect("", 0, "60,145 states");
 }
 
 #[test]
 fn the_bank_is_exhausted() {
-    Shell::new(BANK).expect("", 0, "138,408 maximal states");
+    Shell::new(BANK).expect("", 0, "233,291 maximal states");
 }
 
 #[test]

@@ -195,7 +195,7 @@ fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     }
     let world = world
         .crashes(cluster.all(), cluster.crashes)
-        .cuts(Cut::all(cluster.members as u64), cluster.cuts);
+        .cuts(distinct_cuts(cluster.members), cluster.cuts);
     let call_id = u64::MAX;
     let key = "x".into();
     let value = "new".into();
@@ -271,6 +271,14 @@ pub fn protocol() -> Suite {
         bugs: bugs.collect(),
         obligations: obligations(),
     }
+}
+
+/// Every cut, each once. To isolate either of two members is one cut, and a renaming of symmetric
+/// members must not confuse two names for it.
+fn distinct_cuts(members: usize) -> Vec<Cut> {
+    let mut cuts = Cut::all(members as u64);
+    cuts.retain(|cut| members != 2 || *cut != Cut::Isolate(NodeId(1)));
+    cuts
 }
 
 fn small_worlds() -> Vec<Check> {
