@@ -297,20 +297,17 @@ pub(super) fn bugs() -> Vec<Check> {
             bug.label(with_a_put(&with(bug)))
         }),
         Check::violates(OPEN_CALLS, move || {
-            let bug = Bug::AnsweredCallKept;
-            with_a_put(&with(bug))
-                .named(&name_of(bug))
+            with_a_put(&with(AnsweredCallKept))
+                .named(&name_of(AnsweredCallKept))
                 .describe("a member keeps a forwarded call in its slot after the answer")
         }),
     ]
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    AnsweredCallKept,
-}
+struct AnsweredCallKept;
 
-impl Modification<Server> for Bug {
+impl Modification<Server> for AnsweredCallKept {
     fn modify_output(
         &self,
         _: &Server,
