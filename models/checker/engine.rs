@@ -85,6 +85,9 @@ const READABLE: &str = "states on disk can be read back";
 
 /// Explores `world` with one worker. Calls `watch` regularly, which may stop the search.
 ///
+/// A recovery that violates safety counts against its `recovers` property, even if the search
+/// itself would reach the same violation later. [`AnyWorld::report`] tells the two apart.
+///
 /// # Panics
 ///
 /// Panics if [`search_with`] returns an error.

@@ -14,7 +14,6 @@
 //! state:
 //!
 //! ```
-//! use quorate_checker::engine::{Options, Verdict, ignore_progress, search};
 //! use quorate_checker::prelude::*;
 //!
 //! state! {
@@ -38,18 +37,17 @@
 //!     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
 //! }
 //!
-//! let verdict = |crashes| {
-//!     let world = World::of("counter", 1, Counter)
+//! let world = |crashes| {
+//!     World::of("counter", 1, Counter)
 //!         .client([Increment, Increment])
 //!         .crashes(0..1, crashes)
 //!         .linearizable(|count: &mut u8, _| {
 //!             *count += 1;
 //!             *count
-//!         });
-//!     search(&world, Options::default(), &mut ignore_progress).verdict
+//!         })
 //! };
-//! assert_eq!(verdict(0), Verdict::Exhausted);
-//! assert_eq!(verdict(1), Verdict::Refuted { property: LINEARIZABLE });
+//! world(0).assert_holds();
+//! world(1).assert_violates(LINEARIZABLE);
 //! ```
 //!
 //! For a protocol of your own, begin at [`World::of`](world::World::of). To read the checker, begin

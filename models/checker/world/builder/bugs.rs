@@ -16,7 +16,6 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// [`AnyWorld::with_obsolete`](crate::world::AnyWorld::with_obsolete) to keep those messages.
     ///
     /// ```
-    /// # use quorate_checker::engine::{Options, Verdict, ignore_progress, search};
     /// # use quorate_checker::prelude::*;
     /// use quorate_checker::variant::Modification;
     /// use quorate_machine::Output;
@@ -45,9 +44,6 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// #             *count
     /// #         })
     /// # };
-    /// # let verdict = |world: WorldOf<Counter>| {
-    /// #     search(&world, Options::default(), &mut ignore_progress).verdict
-    /// # };
     ///
     /// #[derive(Clone, Debug)]
     /// struct ForgetsUpdates;
@@ -66,9 +62,8 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// }
     ///
     /// // A client increments a counter twice. With the bug, both calls return 1.
-    /// assert_eq!(verdict(counter()), Verdict::Exhausted);
-    /// let buggy = counter().with_bug(ForgetsUpdates);
-    /// assert_eq!(verdict(buggy), Verdict::Refuted { property: LINEARIZABLE });
+    /// counter().assert_holds();
+    /// counter().with_bug(ForgetsUpdates).assert_violates(LINEARIZABLE);
     /// ```
     #[must_use]
     pub fn with_bug(self, bug: impl Modification<M> + Clone) -> Self {
