@@ -271,7 +271,7 @@ fn search_and_list(
         Condition::Of(scope, Arc::new(note)),
     );
     // Otherwise the list would also get the states of recoveries.
-    let world = world.without_safety_in_recoveries();
+    world.only_within_bounds.push("is listed");
     let outcome = run(&world, subsumption, threads)?;
     let mut list = list.lock().unwrap_or_else(PoisonError::into_inner);
     list.extend(starting_states(&world).into_iter().map(|state| {

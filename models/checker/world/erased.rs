@@ -71,7 +71,7 @@ pub struct AnyWorld {
     /// The names of all promises that were ever added, including those that were removed since.
     pub(super) promised: Vec<&'static str>,
     /// The names of [`World::only_within_bounds`].
-    pub(super) only_within_bounds: Vec<&'static str>,
+    pub(crate) only_within_bounds: Vec<&'static str>,
     /// In the copy in which recoveries run, the safety properties that they must keep.
     pub(crate) kept_in_recoveries: Vec<Property>,
     pub(super) recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
