@@ -115,6 +115,11 @@ impl Record {
         }
     }
 
+    /// True if the store refused the command because it has forgotten the request id.
+    pub(super) fn is_forgotten(&self) -> bool {
+        self.outcome == Outcome::of(&self.operation, Answer::Forgotten)
+    }
+
     /// The values that a read returned.
     pub(super) fn values(&self) -> Option<&[i64]> {
         let (Reply::Values(values) | Reply::Current(values)) = self.reply()? else {

@@ -1,6 +1,7 @@
 //! A steady load on a cluster without faults, and the promises that hold under it.
 //!
-//! - No command fails. Only under overload may one be refused, and then as not executed.
+//! - No command fails. Only under overload may one be refused, and then as not executed. So may a
+//!   command whose request id has outlived the tombstones: see [`has_outlived`].
 //! - Every client gets its share of the calls.
 //! - The items that members keep besides live data level off.
 //! - A member that is slow, or keeps restarting, does not take the service from the others. Calls
@@ -90,9 +91,11 @@ impl Simulation {
         self.loading = None;
         self.finish_scripts(2 * FAILOVER_MAX)?;
         let calls = &self.history[first..];
+        let timeouts = self.setup.settings.timeouts.as_ref();
+        let tombstones_ms = timeouts.and_then(|it| it.get("collect_ms").copied());
         let judged = match troubled {
             Some(_) => is_mostly_served(calls, load),
-            None => has_no_errors(calls, load).and_then(|()| is_fair(calls, load)),
+            None => has_no_errors(calls, load, tombstones_ms).and_then(|()| is_fair(calls, load)),
         };
         judged.map_err(Violation::Degraded)?;
         growing.map_or(Ok(()), |why| Err(Violation::Uncollected(why)))
@@ -223,10 +226,21 @@ fn is_growing(counts: &[usize]) -> bool {
         .is_some_and(|(early, late)| *late > early + early / 4 + 50)
 }
 
-fn has_no_errors(calls: &[Record], load: &Load) -> Result<(), String> {
+/// True if a call was refused as forgotten after it had waited for longer than a tombstone must be
+/// kept. An earlier attempt might by then have been executed, deleted and collected without a
+/// trace, so no store with bounded garbage can execute the command. With the default timeouts no
+/// call waits that long, but the simulator shortens them a hundredfold.
+fn has_outlived(call: &Record, tombstones_ms: Option<u32>) -> bool {
+    let waited = call.ended.saturating_sub(call.called);
+    call.is_forgotten() && tombstones_ms.is_some_and(|ms| waited > Duration::from_millis(ms.into()))
+}
+
+fn has_no_errors(calls: &[Record], load: &Load, tombstones_ms: Option<u32>) -> Result<(), String> {
     let is_error = |call: &&Record| match call.outcome {
         Outcome::Applied(_) => false,
-        Outcome::NotExecuted(_) => load.clients <= CLIENTS_WITHOUT_OVERLOAD,
+        Outcome::NotExecuted(_) => {
+            load.clients <= CLIENTS_WITHOUT_OVERLOAD && !has_outlived(call, tombstones_ms)
+        }
         Outcome::Unknown => true,
     };
     let errors: Vec<&Record> = calls.iter().filter(is_error).collect();

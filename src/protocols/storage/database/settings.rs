@@ -136,8 +136,8 @@ quorate_values::timeouts! {
         compare_ms = 1_000,
         /// The interval between two attempts to collect tombstones. Each interval is drawn at
         /// random between this value and twice this value. A shorter interval rejects more delayed
-        /// writes, since a write must be later than the collected tombstones. A longer one keeps
-        /// tombstones for longer.
+        /// writes, since a write must be later than the collected tombstones. So must the request
+        /// id of a command on an absent key. A longer interval keeps tombstones for longer.
         collect_ms = 10_000,
         /// The shortest time for which a proposal stays open before a replica presumes its
         /// coordinator dead and finishes it. The actual time is random, up to four times this
