@@ -238,7 +238,9 @@ impl Cut {
                 .filter(move |side: &NodeSet| sizes.contains(&side.len()))
         };
         let members = usize::try_from(count).unwrap_or(usize::MAX);
-        let mut cuts: Vec<Self> = (0..count).map(|n| Self::Isolate(NodeId(n))).collect();
+        // To isolate either of two nodes is the same cut.
+        let isolated = if count == 2 { 1 } else { count };
+        let mut cuts: Vec<Self> = (0..isolated).map(|n| Self::Isolate(NodeId(n))).collect();
         let canonical = |side: &NodeSet| side.contains(NodeId(0));
         cuts.extend(
             sides(2..=members.saturating_sub(2))
