@@ -18,13 +18,8 @@ const PERMUTATIONS_MAX: usize = 24;
 /// The permutations under which the audit compares a state, without the identity. The swaps are
 /// enough to expose a property that names one node.
 fn permutations(world: &AnyWorld) -> Vec<Permutation> {
-    let mut swaps = Vec::new();
-    for &kind in &world.symmetric {
-        for one in kind {
-            let later = kind.iter().filter(|other| one < *other);
-            swaps.extend(later.map(|other| Permutation::swap(world.len(), one, other)));
-        }
-    }
+    let swap = |[one, other]: [NodeId; 2]| Permutation::swap(world.len(), one, other);
+    let swaps: Vec<Permutation> = world.symmetric_pairs().into_iter().map(swap).collect();
     let identity: Vec<NodeId> = (0..).map(NodeId).take(world.len()).collect();
     let mut all = vec![identity];
     let mut done = 0;
@@ -44,6 +39,18 @@ fn permutations(world: &AnyWorld) -> Vec<Permutation> {
 }
 
 impl AnyWorld {
+    /// Every pair of nodes that the world declares interchangeable.
+    pub(crate) fn symmetric_pairs(&self) -> Vec<[NodeId; 2]> {
+        let mut pairs = Vec::new();
+        for &kind in &self.symmetric {
+            for one in kind {
+                let later = kind.iter().filter(|other| one < *other);
+                pairs.extend(later.map(|other| [one, other]));
+            }
+        }
+        pairs
+    }
+
     /// The [`permutations`] of this world, computed once.
     pub(crate) fn audited_permutations(&self) -> &[Permutation] {
         self.audited.get_or_init(|| permutations(self))

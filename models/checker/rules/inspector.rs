@@ -77,12 +77,28 @@ impl Sampler {
 /// A counter of the hash tables that this thread has created. Reading it counts as creating one.
 ///
 /// The standard library increments a thread's first hash key for each table, and shows the key in
-/// the `Debug` output of a hasher. It promises neither. If either changes, steps with hash tables
-/// are merely sampled like all others, and a test fails.
+/// the `Debug` output of a hasher. It promises neither, and offers no other way to notice a table.
+/// So the counter is used only if it [is seen to work](can_count_hash_tables).
 fn hash_tables_created() -> Option<u64> {
     let hasher = format!("{:?}", RandomState::new().build_hasher());
     let (_, rest) = hasher.split_once("k0: ")?;
     rest.split(',').next()?.parse().ok()
+}
+
+/// True if [`hash_tables_created`] notices a new table. If it does not, every rechecked step is
+/// suspected of creating one, which makes a check slower but no weaker.
+fn can_count_hash_tables() -> bool {
+    let has_table = || drop(std::collections::HashSet::<()>::new());
+    creates_hash_table(has_table) && !creates_hash_table(|| ())
+}
+
+/// True if `run` creates a `HashMap` or a `HashSet` of the standard library.
+fn creates_hash_table(run: impl FnOnce()) -> bool {
+    let before = hash_tables_created();
+    run();
+    before
+        .zip(hash_tables_created())
+        .is_some_and(|(before, after)| after.wrapping_sub(before) > 1)
 }
 
 /// The first node state that was seen with a given hash.
@@ -105,6 +121,7 @@ pub(crate) struct Inspector<'w> {
     steps: Sampler,
     /// The steps that are not sampled, but create a hash table.
     hashing_steps: Sampler,
+    can_count_hash_tables: bool,
     forgeries: Sampler,
     folds: Sampler,
     volatile_states: Sampler,
@@ -183,21 +200,15 @@ impl<'w> Inspector<'w> {
             first: samples,
             seen: 0,
         };
-        let mut swaps = Vec::new();
-        for &kind in &world.symmetric {
-            for one in kind {
-                let later = kind.iter().filter(|other| one < *other);
-                swaps.extend(later.map(|other| [one, other]));
-            }
-        }
         let mut inspector = Self {
             world,
             steps: sampler,
             hashing_steps: sampler,
+            can_count_hash_tables: can_count_hash_tables(),
             forgeries: sampler,
             folds: sampler,
             volatile_states: sampler,
-            swaps,
+            swaps: world.symmetric_pairs(),
             nodes: HashMap::default(),
             durable_states: HashSet::default(),
             writes: HashSet::default(),
@@ -278,7 +289,8 @@ impl<'w> Inspector<'w> {
                 self.inspect_symmetry(at, &effect, *swap);
             }
         } else if is_thorough {
-            let is_suspect = self.creates_hash_table(at) && self.hashing_steps.takes_next();
+            let is_suspect = !self.can_count_hash_tables
+                || self.creates_hash_table(at) && self.hashing_steps.takes_next();
             self.repeat(at, &effect, if is_suspect { REPEATS } else { 1 }, detail);
         }
         Some(effect)
@@ -290,19 +302,11 @@ impl<'w> Inspector<'w> {
         let Some(machine) = self.world.machine(at.id) else {
             return false;
         };
-        let before = hash_tables_created();
+        let disk = self.world.faults.disk;
         let outcomes = Outcomes::Given(at.outcomes);
-        machine.step(
-            self.world.faults.disk,
-            at.id,
-            at.before,
-            at.input,
-            outcomes,
-            Detail::Quick,
-        );
-        before
-            .zip(hash_tables_created())
-            .is_some_and(|(before, after)| after.wrapping_sub(before) > 1)
+        creates_hash_table(|| {
+            machine.step(disk, at.id, at.before, at.input, outcomes, Detail::Quick);
+        })
     }
 
     fn compute(&self, at: At<'_>, detail: Detail) -> Option<Effect> {
