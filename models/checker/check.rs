@@ -48,6 +48,10 @@ pub use witness::Trace;
 /// example for determinism.
 const SAMPLES_MIN: usize = 50;
 
+/// For each sampled step, a world with pinned counts audits the symmetry of its properties in this
+/// many [images](Options::audited_images). An image costs far less than a sample.
+const IMAGES_PER_SAMPLE: usize = 40;
+
 /// The expected result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -211,7 +215,8 @@ pub struct Report {
     /// The property that was violated, or the `sometimes` property that was never reached.
     pub refuted: Option<&'static str>,
     /// Every property that the search found violated, beginning with the counterexample's property.
-    /// The list is complete only if the search keeps going after a violation (`--keep-going`).
+    /// The list is complete only if the search keeps going after a violation (`--keep-going`). Even
+    /// then, a safety property that only recoveries violate is listed only if it is `refuted`.
     pub violated: Vec<&'static str>,
     /// Every `sometimes` property that is false in all states. Empty if states were left out.
     pub unreached: Vec<&'static str>,
@@ -230,14 +235,6 @@ pub struct Report {
     pub counterexample: Option<Counterexample>,
     /// The difference from the expected result. The check passes if there is none.
     pub mismatch: Option<String>,
-}
-
-impl Report {
-    /// The safety property that is violated once faults end, if that is why the progress property
-    /// in `refuted` fails.
-    pub fn violated_in_recovery(&self) -> Option<&'static str> {
-        self.counterexample.as_ref()?.violated_in_recovery()
-    }
 }
 
 /// The settings of a search.
@@ -298,9 +295,12 @@ impl Check {
         }
     }
 
-    /// Expects `property` to be violated. Until the length of the trace is [pinned](Self::pinned),
-    /// a large world is searched by subsumption. That search can find a bug that lies too deep for
-    /// a breadth-first search, but its trace may not be a shortest one.
+    /// Expects `property` to be violated. If it is a safety property that no state of the search
+    /// violates, the world's recoveries are tried too, each until it first fails.
+    ///
+    /// Until the length of the trace is [pinned](Self::pinned), a large world is searched by
+    /// subsumption. That search can find a bug that lies too deep for a breadth-first search, but
+    /// its trace may not be a shortest one.
     pub fn violates<W: Into<AnyWorld> + 'static>(
         property: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
@@ -357,7 +357,7 @@ impl Check {
         let world = (self.make)();
         match self.expected {
             Expected::Unpinned | Expected::Holds { .. } => world,
-            Expected::Violates { property, .. } => world.only(&[property]),
+            Expected::Violates { property, .. } => world.only_to_violate(property),
         }
     }
 
@@ -414,13 +414,7 @@ impl Check {
     /// one.
     pub(crate) fn violation(&self, world: &AnyWorld) -> Option<(&'static str, Vec<Action>)> {
         let options = self.options(Settings::default().options);
-        let find = |world| counterexample(world, &search(world, options, &mut ignore_progress));
-        if !world.judges_recoveries() {
-            return find(world);
-        }
-        // As in `Self::search`, a violation in the search itself comes first.
-        let unjudged = world.clone().without_safety_in_recoveries();
-        find(&unjudged).or_else(|| find(world))
+        counterexample(world, &search(world, options, &mut ignore_progress))
     }
 
     /// Searches the world, and compares the result with the expected one. `protocol` is the name
@@ -452,36 +446,18 @@ impl Check {
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<(Report, Verdict), CheckError> {
-        let (report, verdict) = self.search_once(protocol, world, compared, settings, watch)?;
-        // A recovery from an early state may run into a violation of safety that the search would
-        // have reached a little later. If so, the search's own trace is the better one, and
-        // progress is not to blame.
-        let may_mislead = report.violated_in_recovery().is_some()
-            || report.violated.len() > 1 && world.judges_recoveries();
-        if may_mislead {
-            let unjudged = world.clone().without_safety_in_recoveries();
-            let (direct, verdict) =
-                self.search_once(protocol, &unjudged, compared, settings, watch)?;
-            if direct.counterexample.is_some() {
-                let bounds = report.bounds;
-                return Ok((Report { bounds, ..direct }, verdict));
-            }
-        }
-        Ok((report, verdict))
-    }
-
-    fn search_once(
-        &self,
-        protocol: &str,
-        world: &AnyWorld,
-        compared: Compared,
-        settings: &Settings,
-        watch: &mut Watch<'_>,
-    ) -> Result<(Report, Verdict), CheckError> {
         let mut options = self.options(settings.options);
-        if self.expected == Expected::Unpinned {
-            options.samples = options.samples.max(SAMPLES);
-            options.audits_properties = true;
+        match self.expected {
+            Expected::Unpinned => {
+                options.samples = options.samples.max(SAMPLES);
+                options.audited_images = usize::MAX;
+            }
+            // A property can change, and come to name a node, while the counts stay the same.
+            Expected::Holds(_) => {
+                let share = options.samples.saturating_mul(IMAGES_PER_SAMPLE);
+                options.audited_images = options.audited_images.max(share);
+            }
+            Expected::Violates { .. } => {}
         }
         if settings.keeps_going {
             options.stop = Stop::Never;
@@ -570,7 +546,7 @@ impl Check {
             mismatch.extend(queue_advice(world));
         }
         if let (Some(mismatch), Some(counterexample)) = (&mut mismatch, &counterexample) {
-            *mismatch += &describe_failure(counterexample);
+            *mismatch += &describe_failure(world, refuted, counterexample);
         }
         Report {
             protocol: protocol.into(),
@@ -846,13 +822,23 @@ fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
     }
 }
 
-/// The words that a mismatch gets if its counterexample ends with a panic or a violated invariant.
-fn describe_failure(counterexample: &Counterexample) -> String {
+/// The words that a mismatch gets if its counterexample ends with a panic, a violated invariant or
+/// a recovery that violates safety.
+fn describe_failure(
+    world: &AnyWorld,
+    refuted: Option<&str>,
+    counterexample: &Counterexample,
+) -> String {
     let mut words = String::new();
-    // A progress property also fails if a node panics after faults have ended. Name the panic, or
-    // it would look like a mere lack of progress.
     if let Some(failure) = counterexample.failure_in_recovery() {
-        words += &format!(", because {failure}");
+        let mut properties = world.properties().iter();
+        if properties.any(|it| Some(it.name) == refuted && it.kind == Kind::Always) {
+            words += " in a recovery";
+        } else {
+            // A progress property also fails if a node panics after faults have ended. Name the
+            // panic, or it would look like a mere lack of progress.
+            words += &format!(", because {failure}");
+        }
     }
     if let Some(location) = counterexample.panic_location() {
         words += &format!("; the panic is at {location}");

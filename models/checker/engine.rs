@@ -1,6 +1,7 @@
 //! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World),
 //! or [by subsumption](crate::reductions::subsumption) over only the states that no other state
-//! covers with more messages in flight. `stages.rs` chooses between the two.
+//! covers with more messages in flight. `stages.rs` chooses between the two, and `blame.rs` names
+//! the property if a recovery has failed.
 //!
 //! The engine finds the same states as a naive search that calls
 //! [`AnyWorld::apply`](crate::world::AnyWorld::apply) for every action; a test compares the two on
@@ -42,6 +43,7 @@
 //! and `workers` (threads, processes and checkpoints). `outcome.rs` defines the options and the
 //! results, which all of them share.
 
+mod blame;
 mod coverage;
 // Public for `quorate-cluster`, which implements it.
 #[doc(hidden)]
@@ -85,8 +87,9 @@ const READABLE: &str = "states on disk can be read back";
 
 /// Explores `world` with one worker. Calls `watch` regularly, which may stop the search.
 ///
-/// A recovery that violates safety counts against its `recovers` property, even if the search
-/// itself would reach the same violation later. [`AnyWorld::report`] tells the two apart.
+/// If a [recovery](crate::world::recovery) violates a safety property, the verdict names that
+/// property, and the trace ends in the state from which the recovery starts. Such a violation is
+/// reported only if the search finds none in its own states.
 ///
 /// # Panics
 ///
@@ -111,7 +114,7 @@ pub fn search_with(
     workers: &Workers,
     watch: &mut Watch<'_>,
 ) -> Result<Outcome, CheckError> {
-    let outcome = guarded(|| stages::run(world, options, workers, watch))
+    let outcome = guarded(|| blame::run(world, options, workers, watch))
         .and_then(|outcome| outcome.map_err(CheckError::Search));
     if let (Err(error), Some(processes)) = (&outcome, &workers.processes) {
         processes.link.abort(error.to_string());

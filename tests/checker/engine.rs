@@ -20,7 +20,7 @@ use quorate_models::register;
 use quorate_reference_models::{Stage, two_phase};
 use stateright::{Checker, Model as _};
 
-use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, comparing, plan};
+use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, as_brute_force, comparing, plan};
 
 proptest! {
     #![proptest_config(comparing(750))]
@@ -31,7 +31,7 @@ proptest! {
         let expected = count(plan.world());
         let world = plan.world();
         for exact in [false, true] {
-            let options = Options { exact, ..Options::default() };
+            let options = Options { exact, ..as_brute_force() };
             let outcome = search(&world, options, &mut ignore_progress);
             prop_assert_eq!(&Counts::from(&outcome), &expected);
             // The two ways to follow a recovery agree.
@@ -47,7 +47,7 @@ proptest! {
     fn a_trace_is_a_shortest_one_and_only_its_end_decides_the_property(plan in plan()) {
         prop_assume!(plan.is_small());
         let world = plan.world();
-        let outcome = search(&world, Options::default(), &mut ignore_progress);
+        let outcome = search(&world, as_brute_force(), &mut ignore_progress);
         for finding in outcome.findings {
             let path = example(&world, finding.property);
             prop_assert_eq!(path.as_ref().map(Vec::len), finding.steps);
@@ -351,7 +351,7 @@ fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
         messages_max: 2,
         ..Plan::default()
     };
-    let outcome = search(&plan.world(), Options::default(), &mut ignore_progress);
+    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
     assert_eq!(Counts::from(&outcome), count(plan.world()));
 }
 
@@ -366,6 +366,6 @@ fn recoveries_differ_by_what_a_restart_sends() {
         messages_max: 4,
         ..Plan::default()
     };
-    let outcome = search(&plan.world(), Options::default(), &mut ignore_progress);
+    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
     assert_eq!(Counts::from(&outcome), count(plan.world()));
 }

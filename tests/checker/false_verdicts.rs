@@ -1,13 +1,19 @@
 //! Wrong protocols and weak worlds for which "every property holds" would be a false verdict, and
 //! the bounds that a true verdict names.
 
-use quorate_checker::calls::{SERVES_WHILE_CUT, TOLERATES};
-use quorate_checker::check::{Report, Settings};
-use quorate_checker::engine::ignore_progress;
+use std::ops::ControlFlow;
+
+use quorate_checker::calls::TOLERATES;
+use quorate_checker::check::{Counts, Report, Settings};
+use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 use quorate_checker::prefix::{N0, N1, N2, client_calls};
 use quorate_checker::prelude::*;
+use quorate_checker::property::Kind;
+use quorate_checker::random_walk::{Walks, walk};
+use quorate_checker::refinement::{Judge, REFINES, Step};
 use quorate_checker::scope::of_nodes;
-use quorate_checker::world::{NO_PANIC, TransitionKind, kind};
+use quorate_checker::world::{AnyWorld, NO_PANIC, TransitionKind, kind};
+use quorate_machine::protocol::{Answer, Numbered};
 
 state! {
     /// A register at n0. Other nodes forward their calls to it, and retry on a timer.
@@ -172,8 +178,16 @@ fn a_property_that_names_one_symmetric_node_is_refused_however_rarely_it_is_fals
             })
             .symmetric(NodeSet::from(1..3));
         let check = Check::holds(move || world.clone());
-        let checked = check.run("test", &Settings::default(), &mut ignore_progress);
-        for error in [checked.unwrap_err(), check.audit(100_000).unwrap_err()] {
+        let run = |check: &Check| check.run("test", &Settings::default(), &mut ignore_progress);
+        let audited = check.audit(100_000).unwrap_err();
+        let unpinned = run(&check).unwrap_err();
+        // Pinned counts do not change with a property, so they are no reason to trust it.
+        let counts = Counts::States {
+            states: 1,
+            transitions: 1,
+        };
+        let pinned = run(&check.pinned(counts)).unwrap_err();
+        for error in [audited, unpinned, pinned] {
             assert!(error.to_string().contains("the named node"), "{error}");
         }
     }
@@ -186,11 +200,16 @@ fn safety_is_judged_along_a_recovery() {
     for world in [held_back, bounded] {
         assert_eq!(check(world(Register::Correct)).mismatch, None);
         world(Register::Guesses).assert_violates(LINEARIZABLE);
-        let mismatch = check(world(Register::Guesses)).mismatch.unwrap();
+        let report = check(world(Register::Guesses));
+        assert_eq!(report.violated, [LINEARIZABLE]);
+        let mismatch = report.mismatch.unwrap();
         assert!(
-            mismatch.ends_with("because \"linearizable\" is violated"),
+            mismatch.ends_with("\"linearizable\" is violated in a recovery"),
             "{mismatch}"
         );
+        let trace = report.trace.unwrap();
+        assert!(trace.contains("All faults end here"), "{trace}");
+        assert!(trace.contains("emits") && trace.contains('7'), "{trace}");
     }
     let exempt = check(held_back(Register::Guesses).only_within_bounds(LINEARIZABLE));
     assert_eq!(exempt.mismatch, None);
@@ -204,13 +223,158 @@ fn safety_is_judged_under_a_lasting_cut() {
         .except(RETURNS)
         .serves_despite(vec![Cut::Link(N0, N1)], Duration::from_secs(5), Call::Get);
     let report = check(world);
-    assert_eq!(report.refuted, Some(SERVES_WHILE_CUT));
-    assert!(
-        report
-            .mismatch
-            .unwrap()
-            .contains("\"linearizable\" is violated")
-    );
+    assert_eq!(report.refuted, Some(LINEARIZABLE));
+    assert!(report.trace.unwrap().contains("do not reach each other"));
+}
+
+/// Allows every reply but the guess.
+struct NoGuess;
+
+impl Judge<MachineOf<Register>> for NoGuess {
+    fn specification(&self) -> &'static str {
+        "no guess"
+    }
+
+    fn judge(&self, step: &Step<'_, MachineOf<Register>>) -> Result<(), String> {
+        let mut events = step.events.iter();
+        if events.any(|event| matches!(event, Numbered(_, Answer::Reply(7)))) {
+            return Err("the reply is a guess".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// The verdict of a search, and the properties that it finds violated.
+fn violated(world: &AnyWorld, options: Options) -> (Verdict, Vec<&'static str>) {
+    let outcome = search(world, options, &mut ignore_progress);
+    assert_eq!(outcome.trace.is_none(), options.without_trace);
+    let findings = outcome.findings.iter();
+    let violated = findings.filter(|it| it.kind != Kind::Sometimes && it.steps.is_some());
+    (outcome.verdict, violated.map(|it| it.property).collect())
+}
+
+#[test]
+fn every_search_names_the_safety_property_that_a_recovery_violates() {
+    let guesses = || remote_read(Register::Guesses).fires_only_in_recovery("retries", |()| true);
+    for (world, property) in [
+        (guesses(), LINEARIZABLE),
+        (guesses().symmetric(NodeSet::from(1..3)), LINEARIZABLE),
+        (guesses().except(LINEARIZABLE).refines(NoGuess), REFINES),
+    ] {
+        for stop in [Stop::Never, Stop::AtViolation, Stop::AtUnexpectedViolation] {
+            for without_trace in [false, true] {
+                let options = Options {
+                    stop,
+                    without_trace,
+                    ..Options::default()
+                };
+                let expected = (Verdict::Refuted { property }, vec![property]);
+                assert_eq!(violated(&world, options), expected);
+            }
+        }
+        assert_eq!(world.report().unwrap().violated, [property]);
+        world.assert_violates(property);
+        let walks = Walks {
+            seed: 1,
+            walks: 1_000,
+            steps: 1,
+        };
+        let walked = walk(&world, walks, &mut |_| ControlFlow::Continue(()));
+        assert_eq!(walked.violated.unwrap().0, property);
+    }
+}
+
+#[test]
+fn a_seeded_bug_is_not_caught_by_a_recovery_that_only_misses_its_goal() {
+    let world = remote_read(Register::Correct)
+        .fires_only_in_recovery("retries", |()| true)
+        .recovers("pigs fly", 3, |_| false);
+    assert_eq!(world.report().unwrap().violated, ["pigs fly"]);
+    let bug = Check::violates(LINEARIZABLE, move || world.clone());
+    let report = bug.run("test", &Settings::default(), &mut ignore_progress);
+    assert!(report.unwrap().mismatch.unwrap().ends_with("which holds"));
+}
+
+#[test]
+fn a_broken_assumption_stays_broken_along_a_recovery() {
+    let world = || {
+        World::of("register", 3, Register::Correct)
+            .client_at(N1, [Call::Get])
+            .fires_only_in_recovery("retries", |()| true)
+            .always("no call is answered", |state| {
+                let operations = state.ghost.operations();
+                operations.iter().all(|it| it.reply.is_none())
+            })
+    };
+    assert_eq!(check(world()).violated, ["no call is answered"]);
+    // The call breaks this assumption, and its reply makes it true again.
+    let assuming = world().assuming("no call is open", |calls| {
+        calls.operations().iter().all(|it| it.reply.is_some())
+    });
+    assert!(check(assuming).violated.is_empty());
+    // An assumption that a recovery keeps excuses nothing.
+    let guesses = remote_read(Register::Guesses)
+        .fires_only_in_recovery("retries", |()| true)
+        .assuming("nothing", |_| true);
+    assert_eq!(check(guesses).violated, [LINEARIZABLE]);
+}
+
+#[test]
+fn a_condition_must_be_met_under_each_cut() {
+    let world = |is_asked: fn(&Cut) -> bool| {
+        remote_read(Register::Correct).tolerates_cuts(
+            "all is well",
+            1,
+            vec![Cut::Deaf(N1), Cut::Deaf(N2), Cut::Deaf(N1)],
+            |_, _| true,
+            |recovery, cut| {
+                let is_asked = is_asked(cut);
+                recovery.when(move |_| is_asked)
+            },
+        )
+    };
+    assert_eq!(check(world(|_| true)).mismatch, None);
+    let partly = || world(|cut| *cut == Cut::Deaf(N1));
+    for world in [partly(), partly().only(&["all is well"])] {
+        let unasked = "some state asks that all is well, while n2 receives nothing";
+        assert_eq!(check(world).unreached, [unasked]);
+    }
+    assert_eq!(check(partly().except("all is well")).mismatch, None);
+}
+
+#[test]
+fn a_fault_that_hits_no_node_is_refused() {
+    let world = || remote_read(Register::Correct);
+    let despite = |count, nodes| {
+        world().recovers_with("all is well", 1, |_| true, |it| it.despite(count, nodes))
+    };
+    for (world, sentence) in [
+        (despite(0, NodeSet::first(3)), "lets no node fail"),
+        (despite(1, NodeSet::EMPTY), "lets no node fail"),
+        (
+            world().byzantine_any_of(NodeSet::EMPTY, []),
+            "the set of Byzantine nodes is empty",
+        ),
+    ] {
+        let error = world.report().unwrap_err().to_string();
+        assert!(error.contains(sentence), "{error}");
+    }
+    let none = NodeSet::EMPTY;
+    world()
+        .recovers_with("all is well", 1, |_| true, |it| it.despite_if_any(0, none))
+        .assert_holds();
+}
+
+#[test]
+fn no_two_of_all_cuts_block_the_same_links() {
+    for count in 2..6 {
+        let nodes = || (0..count).map(NodeId);
+        let links = || nodes().flat_map(|from| nodes().map(move |to| (from, to)));
+        let cuts = Cut::all(count);
+        let blocked = |cut: &Cut| links().map(|(from, to)| cut.blocks(from, to)).collect();
+        let distinct: BTreeSet<Vec<bool>> = cuts.iter().map(blocked).collect();
+        assert_eq!(distinct.len(), cuts.len(), "{count} nodes");
+    }
 }
 
 #[test]
@@ -219,6 +383,9 @@ fn a_violation_that_the_search_can_reach_gets_its_own_trace() {
         write_and_read(Register::AcknowledgesRetry).timers_fire_if("no timers", |_, ()| false);
     let report = world.report().unwrap();
     assert_eq!(report.refuted, Some(LINEARIZABLE));
+    assert!(!report.trace.unwrap().contains("All faults end here"));
+    // Even a search that keeps going does not blame progress.
+    assert_eq!(violated(&world, Options::default()).1, [LINEARIZABLE]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use quorate_checker::action::Cut;
 use quorate_checker::brute_force::states_up_to;
+use quorate_checker::engine::Options;
 use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_clients, of_nodes};
 use quorate_checker::state::{Envelope, Snapshot, nobody_waits};
@@ -449,3 +450,11 @@ impl Plan {
 pub(crate) const RETURNS: &str = "calls return";
 /// The same goal, evaluated on whole states.
 pub(crate) const RETURNS_BY_SNAPSHOT: &str = "calls return, by snapshot";
+
+/// The options with which the engine's findings are those of brute force.
+pub(crate) fn as_brute_force() -> Options {
+    Options {
+        blames_recoveries: true,
+        ..Options::default()
+    }
+}

@@ -19,7 +19,7 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_reference_models::two_phase;
 use serde::{Deserialize, Serialize};
 
-use crate::random_worlds::{comparing, is_within};
+use crate::random_worlds::{as_brute_force, comparing, is_within};
 
 /// A machine whose behaviour is a hash of its seed, its input and the numbers of nodes that it
 /// knows, never of their ids: unless it is biased, nodes are symmetric.
@@ -246,12 +246,12 @@ proptest! {
         let expected = count(plan.world());
         let world = plan.world();
         for exact in [false, true] {
-            let options = Options { exact, ..Options::default() };
+            let options = Options { exact, ..as_brute_force() };
             let outcome = search(&world, options, &mut ignore_progress);
             prop_assert_eq!(&Counts::from(&outcome), &expected);
         }
         // Without the reduction there are more states, and the same results for the properties.
-        let whole = search(&plan.whole(), Options::default(), &mut ignore_progress);
+        let whole = search(&plan.whole(), as_brute_force(), &mut ignore_progress);
         prop_assert!(expected.unique <= whole.unique);
         prop_assert_eq!(&Counts::from(&whole).decided, &expected.decided);
         let discharged = obligations(|| plan.world());

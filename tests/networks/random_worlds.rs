@@ -230,7 +230,12 @@ fn varied_cases(
 
 #[track_caller]
 fn assert_equals_brute_force(case: &Case, world: WorldOf<Dice>) -> Counts {
-    let found = Counts::from(&exhaust(&world));
+    world.validate().unwrap();
+    let options = Options {
+        blames_recoveries: true,
+        ..Options::default()
+    };
+    let found = Counts::from(&search(&world, options, &mut ignore_progress));
     assert_eq!(found, brute_force::count(world), "{case:?}");
     found
 }
@@ -284,6 +289,7 @@ fn symmetry_meets_its_obligations() {
         assert!(done.reduced < done.states);
         let exact = Options {
             exact: true,
+            blames_recoveries: true,
             ..Options::default()
         };
         let exact = Counts::from(&search(&make(), exact, &mut ignore_progress));

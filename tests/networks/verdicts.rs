@@ -85,8 +85,7 @@ fn judged(nodes: usize, network: Network) -> WorldOf<Stream> {
 }
 
 fn violated(world: &AnyWorld) -> Vec<&'static str> {
-    let world = world.clone().without_safety_in_recoveries();
-    let findings = exhaust(&world).findings.into_iter();
+    let findings = exhaust(world).findings.into_iter();
     findings
         .filter_map(|it| it.steps.and(Some(it.property)))
         .collect()

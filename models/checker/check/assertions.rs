@@ -47,16 +47,7 @@ impl AnyWorld {
     #[track_caller]
     pub fn assert_violates(&self, property: &'static str) {
         let world = self.clone();
-        let check = Check::violates(property, move || world.clone());
-        let is_caught = |report: &Report| report.mismatch.is_none();
-        // The check keeps no other property, and so runs no recovery that could violate this one.
-        let in_recovery = || {
-            self.report()
-                .ok()
-                .filter(|it| it.violated_in_recovery() == Some(property))
-        };
-        let found = self.run(&check).ok().filter(is_caught).or_else(in_recovery);
-        let report = found.unwrap_or_else(|| self.passed(&check));
+        let report = self.passed(&Check::violates(property, move || world.clone()));
         println!("{}", report.trace.unwrap_or_default());
     }
 

@@ -45,7 +45,7 @@ impl Check {
             states_max: Some(states_max.div_ceil(10)),
             stop: Stop::AtUnexpectedViolation,
             without_trace: true,
-            audits_properties: true,
+            audited_images: usize::MAX,
             ..Options::default()
         };
         // Properties are slow to evaluate, and matter here only for the audit of symmetry.
@@ -85,10 +85,10 @@ pub(super) fn premises(
             "recoveries follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
         );
     }
-    let kept = &world.recovering().kept_in_recoveries;
     for property in world.properties().iter().filter(|it| recovers(it)) {
         let ignores_history = |case: &Property| {
-            !case.plan.tracks_history(kept) && !matches!(case.condition, Condition::Clients(_))
+            !world.recovering().tracks_history(&case.plan)
+                && !matches!(case.condition, Condition::Clients(_))
         };
         if property.recoveries().iter().any(ignores_history) {
             premises.push(format!(

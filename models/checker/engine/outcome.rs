@@ -165,8 +165,12 @@ pub struct Options {
     /// more, all of them get it, and with fewer, a proportional share does.
     pub samples: usize,
     /// In a symmetric world, evaluate each property in the images of each state too, and fail if it
-    /// has another value there.
-    pub audits_properties: bool,
+    /// has another value there. Each worker stops doing so after about this number of images.
+    pub audited_images: usize,
+    /// Count every failing recovery against its `recovers` property, even one that fails by
+    /// violating safety. The findings are then those of [`AnyWorld::satisfies`], and can be
+    /// compared with an oracle's.
+    pub blames_recoveries: bool,
 }
 
 /// The progress of a search.

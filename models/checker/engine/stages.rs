@@ -202,7 +202,7 @@ fn unless_refutation_is_lost(later: Outcome, earlier: Outcome) -> Outcome {
 }
 
 /// The index of the violated property that the verdict names, if it names one.
-fn violated(outcome: &Outcome) -> Option<usize> {
+pub(super) fn violated(outcome: &Outcome) -> Option<usize> {
     let Verdict::Refuted { property } = outcome.verdict else {
         return None;
     };

@@ -121,6 +121,9 @@ pub(crate) fn successors(world: &AnyWorld, last: &WorldState) -> Vec<(Action, Wo
     successors
 }
 
+/// The search must have had the option
+/// [`blames_recoveries`](crate::engine::Options::blames_recoveries), or `decided` may differ from
+/// that of [`count`].
 impl From<&Outcome> for Counts {
     fn from(outcome: &Outcome) -> Self {
         let findings = outcome.findings.iter();

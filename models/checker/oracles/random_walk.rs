@@ -188,8 +188,8 @@ fn evaluate(world: &AnyWorld, state: &WorldState, recovers: bool, found: &mut Wa
             Kind::Eventually => {}
             Kind::Recovers { .. } if !recovers => {}
             Kind::Always | Kind::Recovers { .. } => {
-                if !world.satisfies(property, state) {
-                    found.violated = Some((property.name, Vec::new()));
+                if let Some(violated) = world.violated_by(property, state) {
+                    found.violated = Some((violated, Vec::new()));
                     return true;
                 }
             }
@@ -201,7 +201,10 @@ fn evaluate(world: &AnyWorld, state: &WorldState, recovers: bool, found: &mut Wa
 /// Removes the steps of `path` that are not needed to violate the property. It tries to remove long
 /// runs of steps first, then shorter ones.
 pub(crate) fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action> {
-    let mut path = violating(world, property, path.iter()).unwrap_or(path);
+    let direct = violating(world, property, false, path.iter());
+    // A violation in the last state of a path is not traded for one in a recovery.
+    let in_recovery = direct.is_none();
+    let mut path = direct.unwrap_or(path);
     let mut piece = path.len().div_ceil(2);
     while 0 < piece {
         let mut start = 0;
@@ -209,7 +212,7 @@ pub(crate) fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec
         while start < path.len() {
             let end = (start + piece).min(path.len());
             let rest = path[..start].iter().chain(&path[end..]);
-            match violating(world, property, rest) {
+            match violating(world, property, in_recovery, rest) {
                 Some(shorter) => path = shorter,
                 None => start = end,
             }
@@ -225,10 +228,12 @@ pub(crate) fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec
 }
 
 /// Replays `path`, skipping actions that are impossible or change nothing. Returns the actions
-/// taken up to the violation, or `None` if the property is not violated.
+/// taken up to the violation, or `None` if the property is not violated. With `in_recovery`, a
+/// recovery from the last state may violate a safety property, too.
 fn violating<'p>(
     world: &AnyWorld,
     property: &str,
+    in_recovery: bool,
     path: impl Iterator<Item = &'p Action>,
 ) -> Option<Vec<Action>> {
     let property = world.properties().iter().find(|p| p.name == property)?;
@@ -247,5 +252,10 @@ fn violating<'p>(
             state = next;
         }
     }
-    (!world.satisfies(property, &state)).then_some(taken)
+    let is_violated = if in_recovery {
+        world.is_refuted_in(property, &state)
+    } else {
+        world.violated_by(property, &state) == Some(property.name)
+    };
+    is_violated.then_some(taken)
 }

@@ -233,6 +233,7 @@ fn run(world: &AnyWorld, subsumption: Subsumption, threads: usize) -> Result<Out
     let options = Options {
         subsumption,
         without_trace: true,
+        blames_recoveries: true,
         ..Options::default()
     };
     let workers = Workers {

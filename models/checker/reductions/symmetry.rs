@@ -162,23 +162,22 @@ fn commutes(
     Ok(())
 }
 
-/// Renames the nodes in `path` so that the `recovers` property named `property` fails from the
-/// path's last state. The run that checks such a property breaks ties by node id, so it may fail
-/// from only some states of an equivalence class. For other kinds of properties, returns `path`
-/// unchanged.
+/// Renames the nodes in `path` so that it is a counterexample to the property named `property`. A
+/// recovery breaks ties by node id, so it may fail from only some states of an equivalence class.
+/// For a `sometimes` or `eventually` property, returns `path` unchanged.
 pub(crate) fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) -> Vec<Action> {
     let mut properties = world.properties().iter();
-    let recovery = properties
-        .find(|other| other.name == property && matches!(other.kind, Kind::Recovers { .. }));
+    let refuted = properties
+        .find(|it| it.name == property && matches!(it.kind, Kind::Always | Kind::Recovers { .. }));
     let swaps = swaps(world.len(), &world.symmetric);
     let mut images = Images::all(world, &swaps);
     let mut seen = HashSet::new();
     let mut waiting = vec![path.to_vec()];
-    while let Some((recovery, path)) = recovery.zip(waiting.pop()) {
+    while let Some((refuted, path)) = refuted.zip(waiting.pop()) {
         let end = path
             .iter()
             .try_fold(world.initial(), |state, action| world.apply(&state, action));
-        if end.is_some_and(|end| !world.satisfies(recovery, &end)) {
+        if end.is_some_and(|end| world.is_refuted_in(refuted, &end)) {
             return as_offered(world, path);
         }
         if seen.insert(path.clone()) {

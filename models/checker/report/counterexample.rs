@@ -101,11 +101,6 @@ impl Counterexample {
         self.recovery.as_ref()?.failure.as_deref()
     }
 
-    /// The safety property that the failing recovery violates, if it violates one.
-    pub(crate) fn violated_in_recovery(&self) -> Option<&'static str> {
-        self.recovery.as_ref()?.violated
-    }
-
     /// The file, line and column of the panic that ends the run or its recovery, if one does.
     pub(crate) fn panic_location(&self) -> Option<&str> {
         let in_recovery = || self.recovery.as_ref()?.panic_location.as_deref();

@@ -45,6 +45,9 @@ impl Explorer {
         // stateright takes an address and does not tell which port it got, so a free one is found
         // first.
         let backend = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        // stateright would blame progress for a recovery that violates safety. The engine has named
+        // the right property in `violation`.
+        let world = world.without_safety_in_recoveries();
         std::thread::Builder::new().spawn(move || {
             Reference::new(world).checker().serve(backend);
         })?;

@@ -215,8 +215,8 @@ pub fn page(
             page.line("", &format!("Then: {ghost}"));
         }
     }
-    if let (Kind::Recovers { within }, Some(property)) = (kind, found) {
-        page.0 += &schedule(world, end, within, property);
+    if let Some((within, progress)) = found.and_then(|it| recovery::ending(world, end, it)) {
+        page.0 += &schedule(world, end, within, progress);
     }
     page.0
 }

@@ -22,7 +22,7 @@ use crate::world::ghost::AnyGhost;
 use crate::world::memo::Memo;
 use crate::world::node::AnyMachine;
 use crate::world::prefix::AnyStep;
-use crate::world::property::{Condition, Kind, Property, Scope};
+use crate::world::property::{Condition, Kind, Plan, Property, Scope};
 use crate::world::refinement::{REFINES, Tie};
 use crate::world::state::{FailureKind, Parts};
 use crate::world::transition_kind::TransitionKind;
@@ -74,6 +74,11 @@ pub struct AnyWorld {
     pub(crate) only_within_bounds: Vec<&'static str>,
     /// In the copy in which recoveries run, the safety properties that they must keep.
     pub(crate) kept_in_recoveries: Vec<Property>,
+    /// In the same copy, the assumption on which those properties are promised.
+    pub(crate) assumed_in_recoveries: Option<Assumption>,
+    /// In the world of a seeded bug, the `recovers` properties that were
+    /// [set aside](AnyWorld::only_to_violate).
+    pub(crate) spare_recoveries: Vec<Property>,
     pub(super) recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
     /// The copy of this world in which recoveries run, built on first use.
     recovering: OnceLock<Box<Self>>,
@@ -132,6 +137,8 @@ impl Clone for AnyWorld {
             promised: self.promised.clone(),
             only_within_bounds: self.only_within_bounds.clone(),
             kept_in_recoveries: self.kept_in_recoveries.clone(),
+            assumed_in_recoveries: self.assumed_in_recoveries.clone(),
+            spare_recoveries: self.spare_recoveries.clone(),
             recovery_machines: self.recovery_machines.clone(),
             is_recovering: self.is_recovering,
             specification: self.specification.clone(),
@@ -178,6 +185,8 @@ impl AnyWorld {
             promised: Vec::new(),
             only_within_bounds: Vec::new(),
             kept_in_recoveries: Vec::new(),
+            assumed_in_recoveries: None,
+            spare_recoveries: Vec::new(),
             recovery_machines: None,
             is_recovering: false,
             specification: None,
@@ -226,13 +235,15 @@ impl AnyWorld {
         self.recovering.get_or_init(|| {
             let machines = self.recovery_machines.as_ref().unwrap_or(&self.machines);
             let unbounded = |machine| Arc::new(Unbounded(Arc::clone(machine))) as _;
+            let kept = self.safety_in_recoveries();
             Box::new(Self {
                 machines: machines.iter().map(unbounded).collect(),
                 properties: self.refinement_in_recoveries(),
                 prefix: Vec::new(),
                 obsolete: None,
                 assumption: None,
-                kept_in_recoveries: self.safety_in_recoveries(),
+                assumed_in_recoveries: self.assumption.clone().filter(|_| !kept.is_empty()),
+                kept_in_recoveries: kept,
                 is_recovering: true,
                 ..self.clone()
             })
@@ -251,12 +262,6 @@ impl AnyWorld {
                 && !self.about_failures.contains(&property.name)
                 && !self.only_within_bounds.contains(&property.name)
         });
-        // A recovery may leave the world's assumption, and nothing is promised beyond it.
-        if let Some(assumption) = &self.assumption {
-            for property in &mut kept {
-                property.condition = property.condition.assuming(Arc::clone(&assumption.holds));
-            }
-        }
         kept
     }
 
@@ -266,6 +271,15 @@ impl AnyWorld {
         kept.retain(|it| it.name == REFINES && !self.only_within_bounds.contains(&REFINES));
         kept.retain(|_| self.withholds_steps());
         kept
+    }
+
+    /// In the copy in which recoveries run, true if a recovery with this `plan` updates the ghost:
+    /// for its goal, for the safety properties that it must keep, or for their assumption.
+    pub(crate) fn tracks_history(&self, plan: &Plan) -> bool {
+        let mut kept = self.kept_in_recoveries.iter();
+        plan.has_history
+            || self.assumed_in_recoveries.is_some()
+            || kept.any(|it| !it.condition.is_of_nodes())
     }
 
     /// True if some safety property is judged along recoveries.

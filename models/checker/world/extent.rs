@@ -38,7 +38,7 @@ fn counted(count: usize, one: &str, several: &str) -> String {
 
 impl AnyWorld {
     /// Every bound of this world, each as a clause: its size, its faults, and then its
-    /// [restrictions](Self::restrictions).
+    /// *restrictions*, such as a fixed beginning, withheld inputs, a boundary or an assumption.
     pub fn bounds(&self) -> Vec<String> {
         let mut bounds = match &self.simulated {
             Some(cluster) => vec![cluster.clone()],
@@ -65,7 +65,7 @@ impl AnyWorld {
 
     /// The bounds that take runs away from a world of this size: a fixed beginning, inputs that are
     /// withheld, scripted disks, a boundary and an assumption.
-    pub fn restrictions(&self) -> Vec<String> {
+    pub(super) fn restrictions(&self) -> Vec<String> {
         let mut restrictions = Vec::new();
         if !self.prefix.is_empty() {
             let steps = counted(self.prefix.len(), "fixed step", "fixed steps");
@@ -94,7 +94,7 @@ impl AnyWorld {
     }
 
     /// True if this world, which has so many `states`, is a *scenario*: a script with a little
-    /// branching. That is so if it has [restrictions](Self::restrictions), and they leave fewer
+    /// branching. That is so if it has [restrictions](Self::bounds), and they leave fewer
     /// than 1,000 states.
     pub fn is_scenario(&self, states: usize) -> bool {
         states < SCENARIO_STATES && !self.restrictions().is_empty()
@@ -119,6 +119,7 @@ impl AnyWorld {
         let cases = self
             .properties
             .iter()
+            .chain(&self.spare_recoveries)
             .filter(recovers)
             .flat_map(Property::recoveries);
         cases.map(|case| &case.plan)

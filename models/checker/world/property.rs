@@ -17,7 +17,7 @@ use quorate_machine::{Machine, NodeSet};
 use crate::reductions::permutation::Permutation;
 use crate::rules::watchdog::{Code, Running};
 use crate::world::action::Cut;
-use crate::world::ghost::{AnyGhost, Ghost};
+use crate::world::ghost::Ghost;
 use crate::world::input::AnyEnvelope;
 use crate::world::node::{AnyNode, NodeState};
 use crate::world::rerun::Answers;
@@ -174,22 +174,6 @@ impl Condition {
         matches!(self, Self::Of(Scope::Nodes, _) | Self::OneValue(_))
     }
 
-    /// This condition for a recovery, but true wherever the ghost does not satisfy `assumption`.
-    pub(crate) fn assuming(
-        &self,
-        assumption: Arc<dyn Fn(&AnyGhost) -> bool + Send + Sync>,
-    ) -> Self {
-        let condition = self.clone();
-        let scope = match self {
-            Self::Clients(_) | Self::Of(Scope::Observed, _) => Scope::Observed,
-            Self::OneValue(_) | Self::Of(..) => Scope::Whole,
-        };
-        let assumed = move |parts: &Parts<'_>| {
-            !assumption(&parts.environment.ghost) || condition.holds_in_recovery(parts)
-        };
-        Self::Of(scope, Arc::new(assumed))
-    }
-
     pub(crate) fn any_of(conditions: Vec<Self>) -> Self {
         let any = move |parts: &Parts<'_>| conditions.iter().any(|it| it.holds(parts));
         Self::Of(Scope::Whole, Arc::new(any))
@@ -248,6 +232,12 @@ impl Property {
         } else {
             &self.cases
         }
+    }
+
+    /// The names of the `sometimes` properties which check that a recovery is ever asked for.
+    pub(super) fn preconditions(&self) -> impl Iterator<Item = String> {
+        let conditional = self.recoveries().iter().filter(|it| it.plan.when.is_some());
+        conditional.map(|case| precondition_of(self.name, case.plan.cut.as_ref()))
     }
 
     /// Splits a recovery that asks for several new calls into one case for each call.
@@ -319,9 +309,13 @@ impl fmt::Debug for Property {
 }
 
 /// Given the name of a progress property, returns the name of the `sometimes` property which checks
-/// that its [condition](Recovery::when) is true in some state.
-pub(super) fn precondition_of(recovery: &str) -> String {
-    format!("some state asks that {recovery}")
+/// that its [condition](Recovery::when), under the lasting `cut` if there is one, is true in some
+/// state.
+pub(super) fn precondition_of(recovery: &str, cut: Option<&Cut>) -> String {
+    match cut {
+        Some(cut) => format!("some state asks that {recovery}, while {cut}"),
+        None => format!("some state asks that {recovery}"),
+    }
 }
 
 /// The options of a [`Recovery`], without types.
@@ -365,13 +359,6 @@ impl Default for Plan {
             delivers: true,
             restarts: false,
         }
-    }
-}
-
-impl Plan {
-    /// True if the recovery updates the ghost, for its goal or for the safety properties `kept`.
-    pub(crate) fn tracks_history(&self, kept: &[Property]) -> bool {
-        self.has_history || !kept.iter().all(|it| it.condition.is_of_nodes())
     }
 }
 
@@ -419,7 +406,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// crashes, and all messages in flight are lost. On ordered links, only the messages from and
     /// to the failed nodes are lost.
     ///
-    /// A second call adds alternatives: its nodes do not fail together with those of the first.
+    /// A second call adds alternatives: its nodes do not fail together with those of the first. The
+    /// world is refused if `count` is 0 or `nodes` is empty, since no node would fail.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -434,6 +422,19 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// # }
     /// ```
     pub fn despite(mut self, count: usize, nodes: NodeSet) -> Self {
+        if count == 0 || nodes.is_empty() {
+            self.plan.mistake = Some(
+                "has a `.despite(..)` that lets no node fail: let at least one, or use \
+                 `.despite_if_any(..)` if this world is too small for that",
+            );
+        }
+        self.despite_if_any(count, nodes)
+    }
+
+    /// As [`Recovery::despite`], but asks for nothing if `count` is 0 or `nodes` is empty. This
+    /// suits a function that builds clusters of several sizes, of which the smallest tolerate no
+    /// failure. The verdict's bounds say how many nodes were down.
+    pub fn despite_if_any(mut self, count: usize, nodes: NodeSet) -> Self {
         self.plan.failures.extend(subsets(count, nodes));
         self
     }
@@ -589,7 +590,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     }
 
     /// Requires a recovery only from states in which `condition` is true. The world also gets a
-    /// `sometimes` property that such a state exists.
+    /// `sometimes` property that such a state exists, and under lasting cuts one for each cut.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

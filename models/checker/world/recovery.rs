@@ -33,10 +33,12 @@
 //! schedule while a cut lasts: the messages that the cut blocks are lost.
 //!
 //! A recovery takes steps that the search may withhold, such as those of a timer that is held back.
-//! So every safety property is judged after each step of a recovery, too, and a violation makes the
-//! recovery fail. There are three limits. A property that reads the messages in flight is skipped.
-//! Only properties of the nodes alone are judged during a new call, which the ghost does not see.
-//! And [`World::only_within_bounds`](crate::world::World::only_within_bounds) exempts a property.
+//! So every safety property is judged after each step of a recovery, too, and the verdict names the
+//! one that is violated. There are four limits. A property that reads the messages in flight is
+//! skipped. Only properties of the nodes alone are judged during a new call, which the ghost does
+//! not see. [`World::only_within_bounds`](crate::world::World::only_within_bounds) exempts a
+//! property. And in a world with an [assumption](crate::world::World::assuming), only refinement is
+//! judged from the first step that breaks the assumption, or from the first new call.
 //!
 //! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
 //! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's
@@ -211,8 +213,6 @@ pub(crate) struct Recorded {
     end: String,
     /// The panic, or the violation of safety, that ends the schedule, if one does.
     pub(crate) failure: Option<String>,
-    /// The safety property that the schedule violates, if it violates one.
-    pub(crate) violated: Option<&'static str>,
     /// The file, line and column of that panic.
     #[serde(skip)]
     pub(crate) panic_location: Option<String>,
@@ -230,28 +230,44 @@ impl Recorded {
     }
 }
 
-/// Records the first recovery from `state` that fails. Returns `None` if all succeed, or if the
-/// property is not a `recovers` property.
+/// The `recovers` property, with its bound, whose failing recovery follows `state` in a
+/// counterexample to `property`. That is `property` itself if it is a `recovers` property. A safety
+/// property has one only if it is true in `state`, and a recovery from there violates it.
+pub(crate) fn ending<'a>(
+    world: &'a AnyWorld,
+    state: &WorldState,
+    property: &'a Property,
+) -> Option<(Within, &'a Property)> {
+    let with_bound = |property: &'a Property| match property.kind {
+        Kind::Recovers { within } => Some((within, property)),
+        Kind::Always | Kind::Sometimes | Kind::Eventually => None,
+    };
+    if property.kind != Kind::Always || !world.satisfies(property, state) {
+        return with_bound(property);
+    }
+    let all = world.properties.iter().chain(&world.spare_recoveries);
+    all.filter_map(with_bound)
+        .find(|(_, progress)| world.violated_by(progress, state) == Some(property.name))
+}
+
+/// Records the recovery with which a counterexample to `property` ends, after its last `state`.
+/// Returns `None` if there is no such recovery.
 pub(crate) fn record(
     world: &AnyWorld,
     state: &WorldState,
     property: &Property,
 ) -> Option<Recorded> {
-    let Kind::Recovers { within } = property.kind else {
-        return None;
-    };
+    let (within, property) = ending(world, state, property)?;
     let start = failing(world, state, within, property)?;
     let mut schedule = Schedule::new(world, state, start, Some(Vec::new()));
     schedule.recovers(within);
     let failed = schedule.state.environment.failure.as_deref();
-    let is_unrefined = failed.is_some_and(|it| matches!(it.kind, FailureKind::Refinement(_)));
     Some(Recorded {
         delivers: start.delivers,
         down: start.failed.iter().map(|node| node.0).collect(),
         cut: start.case.plan.cut.as_ref().map(ToString::to_string),
         end: schedule.log?.pop()?,
         failure: failed.map(failure).or(schedule.violated.map(violation)),
-        violated: schedule.violated.or(is_unrefined.then_some(REFINES)),
         panic_location: failed.and_then(|it| it.location.clone()),
         ..schedule.recorded
     })
@@ -371,6 +387,8 @@ struct Schedule<'a> {
     has_history: bool,
     /// The safety property that a step has violated.
     violated: Option<&'static str>,
+    /// True once the world's assumption has been broken, even if it holds again by now.
+    is_beyond_assumption: bool,
     attempts: Attempts,
     log: Option<Vec<String>>,
     /// The steps as data. Filled only if `log` is `Some`.
@@ -405,8 +423,9 @@ impl<'a> Schedule<'a> {
             probe: None,
             is_served: false,
             rerun: None,
-            has_history: plan.tracks_history(&world.recovering().kept_in_recoveries),
+            has_history: world.recovering().tracks_history(plan),
             violated: None,
+            is_beyond_assumption: false,
             attempts: Attempts::default(),
             log,
             recorded: Recorded::default(),
@@ -425,6 +444,7 @@ impl<'a> Schedule<'a> {
                 world.observe_crash(&mut schedule.state.environment, id);
             }
         }
+        schedule.test_assumption();
         for (id, node) in (0..).map(NodeId).zip(schedule.state.nodes.clone()) {
             match node.status() {
                 Status::Up => schedule.set(id, &node.timers()),
@@ -492,9 +512,23 @@ impl<'a> Schedule<'a> {
         self.state.environment.failure.is_some() || self.violated.is_some()
     }
 
+    /// False during the calls of a new client, which the ghost does not see.
+    fn sees_ghost(&self) -> bool {
+        self.probe.is_none() && self.rerun.is_none()
+    }
+
+    /// Notes whether the present state breaks the world's assumption. A new client's call counts as
+    /// breaking it, since the ghost cannot tell.
+    fn test_assumption(&mut self) {
+        if let Some(assumption) = &self.world.assumed_in_recoveries {
+            self.is_beyond_assumption |=
+                !self.sees_ghost() || !(assumption.holds)(&self.state.environment.ghost);
+        }
+    }
+
     /// Judges the present state by the safety properties.
     fn judge(&mut self) {
-        let sees_ghost = self.probe.is_none() && self.rerun.is_none();
+        let sees_ghost = self.sees_ghost();
         let parts = self.state.parts();
         let mut kept = self.world.kept_in_recoveries.iter();
         let violated = kept.find(|Property { condition, .. }| {
@@ -637,6 +671,8 @@ impl<'a> Schedule<'a> {
             }
         }
         self.step(id, &input);
+        // A call changes the ghost even if the node does nothing.
+        self.test_assumption();
     }
 
     /// Gives an input to a node. Each message that the node sends is queued, even if an equal one
@@ -668,7 +704,8 @@ impl<'a> Schedule<'a> {
         let node = &mut self.state.nodes[usize::try_from(id.0).expect("a node of this world")];
         let changes = *node != effect.after || !effect.events.is_empty();
         node.clone_from(&effect.after);
-        if changes && !self.has_failed() {
+        self.test_assumption();
+        if changes && !self.has_failed() && !self.is_beyond_assumption {
             self.judge();
         }
         let cut = self.plan.cut.as_ref();
@@ -768,7 +805,8 @@ impl<'a> Schedule<'a> {
 
 impl AnyWorld {
     /// Evaluates a property in a state. For `recovers`, returns whether every recovery from the
-    /// state reaches the goal. For `eventually`, returns whether the goal is true in the state.
+    /// state reaches the goal without violating safety. For `eventually`, returns whether the goal
+    /// is true in the state.
     pub fn satisfies(&self, property: &Property, state: &WorldState) -> bool {
         if state.environment.is_starting() {
             return matches!(property.kind, Kind::Always | Kind::Recovers { .. });
@@ -779,5 +817,35 @@ impl AnyWorld {
             }
             Kind::Recovers { within } => failing(self, state, within, property).is_none(),
         }
+    }
+
+    /// Evaluates an `always` or `recovers` property in a state, and returns the name of the
+    /// property that is violated. If the first failing recovery violates safety, that is the name
+    /// of the safety property.
+    pub(crate) fn violated_by(
+        &self,
+        property: &Property,
+        state: &WorldState,
+    ) -> Option<&'static str> {
+        let within = match property.kind {
+            Kind::Recovers { within } if !state.environment.is_starting() => within,
+            Kind::Always | Kind::Sometimes | Kind::Recovers { .. } | Kind::Eventually => {
+                return (!self.satisfies(property, state)).then_some(property.name);
+            }
+        };
+        let start = failing(self, state, within, property)?;
+        let mut schedule = Schedule::new(self, state, start, None);
+        schedule.recovers(within);
+        let failed = schedule.state.environment.failure.as_deref();
+        let is_unrefined = failed.is_some_and(|it| matches!(it.kind, FailureKind::Refinement(_)));
+        let unsafe_by = schedule.violated.or(is_unrefined.then_some(REFINES));
+        Some(unsafe_by.unwrap_or(property.name))
+    }
+
+    /// True if a path that ends in `state` is a counterexample to an `always` or `recovers`
+    /// property. A safety property is refuted by the state itself, or by a recovery from it.
+    pub fn is_refuted_in(&self, property: &Property, state: &WorldState) -> bool {
+        self.violated_by(property, state) == Some(property.name)
+            || property.kind == Kind::Always && ending(self, state, property).is_some()
     }
 }

@@ -5,7 +5,7 @@
 //! to it. So refinement adds no states to a world, and all reductions still apply.
 //!
 //! The judge sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
-//! of [recoveries](crate::world::recovery) are not judged.
+//! of [recoveries](crate::world::recovery) are judged too.
 
 use std::marker::PhantomData;
 use std::sync::atomic::Ordering;

@@ -107,7 +107,11 @@ impl AnyWorld {
             faults.disk == DiskModel::Honest || faults.crashes > 0,
             || "disks lose writes, but only in a crash: add `.crashes(..)`".into(),
         )?;
-        if !faults.byzantine.is_empty() {
+        if faults.forge.is_some() {
+            require(!faults.byzantine.is_empty(), || {
+                "the set of Byzantine nodes is empty: name at least one, or remove the forger"
+                    .into()
+            })?;
             self.require_nodes("the Byzantine nodes are", faults.byzantine)?;
         }
         require(!faults.has_signatures || !self.is_symmetric(), || {

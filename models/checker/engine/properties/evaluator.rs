@@ -58,6 +58,8 @@ pub(crate) struct Evaluator<'w> {
     pending: Vec<Pending>,
     /// The images in which properties are evaluated too, if their symmetry is audited.
     images: Vec<Images<'w>>,
+    /// The number of images that may still be audited.
+    images_left: usize,
 }
 
 /// A recovery that delivers the messages in flight, and whose cache lookup is deferred until the
@@ -75,7 +77,7 @@ impl<'w> Evaluator<'w> {
     /// skipped because of a matching hash, except for recoveries.
     pub(crate) fn new(world: &'w AnyWorld, options: &Options) -> Self {
         let exact = options.exact;
-        let audited = if options.audits_properties {
+        let audited = if options.audited_images > 0 {
             world.audited_permutations()
         } else {
             &[]
@@ -84,6 +86,7 @@ impl<'w> Evaluator<'w> {
             properties: world.properties(),
             open: u64::MAX,
             images: Images::all(world, audited),
+            images_left: options.audited_images,
             ..Self::default()
         };
         for (place, property) in world.properties().iter().enumerate() {
@@ -260,6 +263,10 @@ impl<'w> Evaluator<'w> {
                     );
                 }
             }
+        }
+        self.images_left = self.images_left.saturating_sub(self.images.len());
+        if self.images_left == 0 {
+            self.images.clear();
         }
     }
 

@@ -299,10 +299,16 @@ impl<'w> Safety<'w> {
 }
 
 /// The state of a recovery in progress.
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the flags are independent of each other"
+)]
 struct Schedule<'w> {
     plan: &'w Plan,
     has_history: bool,
     safety: Option<Box<Safety<'w>>>,
+    /// True once the world's assumption has been broken, even if it holds again by now.
+    is_beyond_assumption: bool,
     /// The cut that stays in effect throughout the recovery, if any.
     barrier: Option<Barrier>,
     nodes: Vec<u32>,
@@ -341,7 +347,8 @@ impl<'w> Recoveries<'w> {
         let schedule = Schedule {
             plan: &property.plan,
             barrier: cut.map(|cut| Barrier::new(cut, world.len())),
-            has_history: property.plan.tracks_history(kept),
+            has_history: world.recovering().tracks_history(&property.plan),
+            is_beyond_assumption: false,
             safety: Safety::new(kept),
             nodes: Vec::new(),
             history: WAITING,
@@ -705,6 +712,7 @@ impl Schedule<'_> {
         } = space.parts(start);
         nodes.clone_into(&mut self.nodes);
         self.down = 0;
+        self.is_beyond_assumption = false;
         self.history = if self.has_history {
             History::Environment(environment)
         } else {
@@ -739,6 +747,7 @@ impl Schedule<'_> {
         self.due.clear();
         self.failed = false;
         self.attempts = Attempts::default();
+        self.test_assumption(space);
         for place in 0..self.nodes.len() {
             for timer in space.timers(self.nodes[place]) {
                 self.due.push(DueTimer {
@@ -801,10 +810,12 @@ impl Schedule<'_> {
         result
     }
 
-    /// Hashes the history and the nodes. Permanently failed nodes are left out until a goal reads
-    /// them. From then on they are included, so results cached without them no longer match.
+    /// Hashes the history, the nodes, and whether safety is still judged. Permanently failed nodes
+    /// are left out until a goal reads them. From then on they are included, so results cached
+    /// without them no longer match.
     fn hash(&self) -> u64 {
-        self.hash_nodes(self.history.word())
+        // The highest bit of the history's word is never set.
+        self.hash_nodes(self.history.word() | u64::from(self.is_beyond_assumption) << 63)
     }
 
     fn hash_nodes(&self, seed: u64) -> u64 {
@@ -868,8 +879,10 @@ impl Schedule<'_> {
                 }
             }
         }
+        self.test_assumption(space);
         if (moves || observation != NONE)
             && !self.failed
+            && !self.is_beyond_assumption
             && let Some(mut safety) = self.safety.take()
         {
             self.failed = !self.is_safe(space, &mut safety);
@@ -899,6 +912,21 @@ impl Schedule<'_> {
                 place: short(place),
                 timer: *timer,
             });
+        }
+    }
+
+    /// Notes whether the present state breaks the world's assumption. A new client's call counts as
+    /// breaking it, since the ghost cannot tell.
+    #[inline]
+    fn test_assumption(&mut self, space: &Space<'_>) {
+        let interner = &space.interner;
+        if let Some(assumption) = &interner.world.assumed_in_recoveries {
+            self.is_beyond_assumption |= match self.history {
+                History::Environment(environment) => {
+                    !(assumption.holds)(&interner.environment_content(environment).ghost)
+                }
+                History::Clients(_) | History::Probe { .. } | History::Rerun(_) => true,
+            };
         }
     }
 
@@ -1019,6 +1047,8 @@ impl Schedule<'_> {
             History::Clients(space.clients_after_call(clients, client, place))
         };
         self.step(space, place, Input::Call(call));
+        // A call changes the ghost even if the node does nothing.
+        self.test_assumption(space);
         Some(())
     }
 

@@ -179,9 +179,12 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Assumes a condition that the properties need but no machine can enforce, such as a bound on
     /// clock drift. `words` describes the assumption, and `holds` evaluates it on the ghost.
     ///
-    /// Steps that would violate the assumption are not taken, except in a recovery. The verdict can
-    /// still be EXHAUSTED, so the assumption is part of the result, and traces print it. Assume
-    /// only what is needed: without the assumption, some property should be violated.
+    /// Steps that would violate the assumption are not taken, except in a recovery. Once a recovery
+    /// has taken one, it need no longer keep the safety properties, even if `holds` is true again.
+    ///
+    /// The verdict can still be EXHAUSTED, so the assumption is part of the result, and traces
+    /// print it. Assume only what is needed: without the assumption, some property should be
+    /// violated.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

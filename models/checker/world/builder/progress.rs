@@ -211,14 +211,23 @@ impl AnyWorld {
             ));
         }
         let mut cases = Vec::new();
+        let mut preconditions = Vec::new();
         for cut in cuts {
             let plan = Plan {
                 cut: Some(cut.clone()),
                 ..common.clone()
             };
+            let precondition = precondition_of(name, Some(&cut));
             let CutRecovery { goal, plan, probes } =
                 case(cut, plan, std::mem::take(&mut self.probes));
             self.probes = probes;
+            // A list may name a cut twice.
+            if preconditions
+                .iter()
+                .all(|(known, _)| *known != precondition)
+            {
+                preconditions.extend(plan.when.clone().map(|when| (precondition, when)));
+            }
             let under_cut = Property {
                 name,
                 kind,
@@ -229,8 +238,6 @@ impl AnyWorld {
             cases.extend(under_cut.into_cases());
         }
         let goals = cases.iter().map(|case| case.condition.clone());
-        let conditions = cases.iter().filter_map(|case| case.plan.when.clone());
-        let conditions: Vec<Condition> = conditions.collect();
         let condition = Condition::any_of(goals.collect());
         self.properties.push(Property {
             name,
@@ -239,9 +246,9 @@ impl AnyWorld {
             plan: common,
             cases,
         });
-        if !conditions.is_empty() {
-            let name = precondition_of(name).leak();
-            self.add_property(name, Kind::Sometimes, Condition::any_of(conditions));
+        // Under a cut whose `when` is never true, the property would hold vacuously.
+        for (precondition, when) in preconditions {
+            self.add_property(precondition.leak(), Kind::Sometimes, when);
         }
     }
 
@@ -254,7 +261,7 @@ impl AnyWorld {
         property.cases = property.clone().into_cases();
         // If the `when` condition were never true, the property would hold vacuously.
         if let Some(when) = when {
-            let name = precondition_of(property.name).leak();
+            let name = precondition_of(property.name, None).leak();
             self.add_property(name, Kind::Sometimes, when);
         }
     }
@@ -264,6 +271,7 @@ impl AnyWorld {
     pub fn without_progress(mut self) -> Self {
         self.properties
             .retain(|property| matches!(property.kind, Kind::Always | Kind::Sometimes));
+        self.spare_recoveries.clear();
         self
     }
 }

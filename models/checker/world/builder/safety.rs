@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_machine::{Machine, Value};
 
 use crate::world::ghost::Ghost;
-use crate::world::property::{Condition, Kind, Pairs, Plan, Property, precondition_of};
+use crate::world::property::{Condition, Kind, Pairs, Plan, Property};
 use crate::world::scope::{Name, NamedCondition};
 use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, INVARIANTS, NO_PANIC, World};
@@ -130,7 +130,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
         // A kept property would hold vacuously without the test that its `when` is ever true.
-        let guards: Vec<String> = names.iter().map(|name| precondition_of(name)).collect();
+        let guards = self.preconditions_of(names);
         let known = self.properties.iter().map(|property| property.name);
         let mut kept = names.to_vec();
         for name in known {
@@ -147,12 +147,21 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Removes the property with this name, if the world has one.
     #[must_use]
     pub fn except(self, name: &str) -> Self {
-        let names = [name, &precondition_of(name)];
-        self.with(|world| world.properties.retain(|it| !names.contains(&it.name)))
+        let guards = self.preconditions_of(&[name]);
+        let is_kept =
+            |it: &Property| it.name != name && guards.iter().all(|guard| guard != it.name);
+        self.with(|world| world.properties.retain(is_kept))
     }
 }
 
 impl AnyWorld {
+    /// The names of the `sometimes` properties which check that the `when` of one of the named
+    /// properties is ever true.
+    fn preconditions_of(&self, names: &[&str]) -> Vec<String> {
+        let named = self.properties.iter().filter(|it| names.contains(&it.name));
+        named.flat_map(Property::preconditions).collect()
+    }
+
     /// True if the world has a `recovers` property.
     pub(crate) fn has_recoveries(&self) -> bool {
         self.properties
@@ -192,6 +201,31 @@ impl AnyWorld {
         }
         self.properties
             .retain(|property| names.contains(&property.name));
+        self.spare_recoveries.clear();
         self
+    }
+
+    /// Keeps only the property that a seeded bug must violate. If that is a safety property, the
+    /// `recovers` properties are set aside, since it may be only their recoveries that violate it.
+    pub(crate) fn only_to_violate(self, name: &str) -> Self {
+        let mut spare = self.properties.clone();
+        let is_safety = spare
+            .iter()
+            .any(|it| it.name == name && it.kind == Kind::Always);
+        spare.retain(|it| is_safety && matches!(it.kind, Kind::Recovers { .. }));
+        let mut world = self.only(&[name]);
+        world.changing().spare_recoveries = spare;
+        world
+    }
+
+    /// For each `recovers` property that was [set aside](Self::only_to_violate), a copy of this
+    /// world that checks it too. Leaves out the copies that are invalid, or judge no recovery.
+    pub(crate) fn with_each_spare_recovery(&self) -> impl Iterator<Item = Self> {
+        let worlds = self.spare_recoveries.iter().map(|recovery| {
+            let mut world = self.clone();
+            world.properties.push(recovery.clone());
+            world
+        });
+        worlds.filter(|world| world.validate().is_ok() && world.judges_recoveries())
     }
 }

@@ -123,7 +123,11 @@ fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
             SERVED,
             ROUNDS,
             |state| nobody_waits(state.clients),
-            |recovery| recovery.without_history().despite(clients - 1, contacts),
+            |recovery| {
+                recovery
+                    .without_history()
+                    .despite_if_any(clients - 1, contacts)
+            },
         )
         .recovers(OVERLAPS_END, ROUNDS, |snapshot| {
             !snapshot.ghost.overlapped || nobody_waits(snapshot.clients)

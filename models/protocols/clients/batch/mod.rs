@@ -125,7 +125,7 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
                 let value = "z".into();
                 recovery
                     .without_history()
-                    .despite(batchers.len() - 1, batchers)
+                    .despite_if_any(batchers.len() - 1, batchers)
                     .then_serves(batchers, Call::Append { call_id, value }, |event| {
                         matches!(event, Event::Returned { .. })
                     })

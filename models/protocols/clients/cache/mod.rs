@@ -160,7 +160,7 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
             let value = value_of(99);
             recovery
                 .without_history()
-                .despite(caches.len() - 1, caches)
+                .despite_if_any(caches.len() - 1, caches)
                 .then_serves(
                     caches,
                     Call::Put {

@@ -238,7 +238,7 @@ fn world(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
             };
             recovery
                 .without_history()
-                .despite(setup.callers - 1, callers)
+                .despite_if_any(setup.callers - 1, callers)
                 .then_serves(callers, new, |event| {
                     matches!(
                         event,

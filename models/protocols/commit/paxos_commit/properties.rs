@@ -65,8 +65,8 @@ pub(super) fn restarting(
             let others = cluster.all().difference(cluster.acceptors());
             recovery
                 .without_history()
-                .despite(cluster.tolerated(), cluster.acceptors())
-                .despite(1, others)
+                .despite_if_any(cluster.tolerated(), cluster.acceptors())
+                .despite_if_any(1, others)
         })
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }

@@ -196,7 +196,7 @@ where
         within,
         |it| nobody_waits(it.clients),
         |it| {
-            it.despite(failures, all)
+            it.despite_if_any(failures, all)
                 .without_history()
                 .without_messages()
         },

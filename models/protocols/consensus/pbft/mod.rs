@@ -331,7 +331,7 @@ impl Cluster {
                     Scope::Whole => recovery.without_messages(),
                     Scope::Safety => recovery.from_durable_states(),
                 };
-                let mut recovery = recovery.without_history().despite(spare, correct);
+                let mut recovery = recovery.without_history().despite_if_any(spare, correct);
                 for contacts in self.symmetric_images(contacts) {
                     recovery = recovery.then_serves(contacts, call.clone(), |event| {
                         matches!(event, Event::Replied { .. })

@@ -360,7 +360,7 @@ fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
         recovery
             .without_history()
             .without_calls()
-            .despite(all.len() - all.majority(), all)
+            .despite_if_any(all.len() - all.majority(), all)
             .then_serves(all, calls(NEW_CLIENT, &[Put("Z")]).remove(0), is_reply)
     })
 }

@@ -119,7 +119,7 @@ impl Bounds {
                 |world| is_settled(world) || !has_majority(world),
                 |recovery| {
                     recovery
-                        .despite(all.len() - all.majority(), all)
+                        .despite_if_any(all.len() - all.majority(), all)
                         .without_history()
                         .without_messages()
                 },

@@ -310,7 +310,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
             let recovery = recovery
                 .without_history()
                 .without_calls()
-                .despite(1, may_fail)
+                .despite_if_any(1, may_fail)
                 .then_serves(workers, Call::Write { call_id, value }, move |event| {
                     *event == written
                 });

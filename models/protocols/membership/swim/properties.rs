@@ -117,7 +117,7 @@ fn recovers(
                 .without_history()
                 .without_calls()
                 .without_messages()
-                .despite(failures, setting.may_fail.unwrap_or(may_fail))
+                .despite_if_any(failures, setting.may_fail.unwrap_or(may_fail))
         })
 }
 

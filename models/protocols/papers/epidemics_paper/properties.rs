@@ -120,12 +120,10 @@ pub(super) fn promises(world: WorldOf<Epidemics>, sites: Vec<NodeId>) -> WorldOf
     let goals = [(CONVERGE, converge), (DIE_OUT, nobody_is_infective)];
     goals.into_iter().fold(world, |world, (name, goal)| {
         world.recovers_with(name, PATIENCE, goal, |recovery| {
-            let recovery = recovery.without_calls().without_history();
-            if failures == 0 {
-                recovery
-            } else {
-                recovery.despite(failures, all)
-            }
+            recovery
+                .without_calls()
+                .without_history()
+                .despite_if_any(failures, all)
         })
     })
 }

@@ -50,7 +50,7 @@ fn cp(nodes: usize, make: Make<'_, Cap>) -> Model {
         .recovers_with(FREED, BOUND, nothing_is_pending, |recovery| {
             recovery
                 .without_history()
-                .despite(nodes - all.majority(), all)
+                .despite_if_any(nodes - all.majority(), all)
         })
         .tolerates_cuts(
             SERVES,

@@ -170,7 +170,7 @@ fn recovering<G: Ghost<Variant<Cap>>>(world: World<Variant<Cap>, G>) -> World<Va
         |recovery| {
             recovery
                 .without_history()
-                .despite(all.len() - all.majority(), all)
+                .despite_if_any(all.len() - all.majority(), all)
                 .then_serves(all, call(Put("Z"), 999, KEY), |event| {
                     matches!(event, Event::Done { .. })
                 })

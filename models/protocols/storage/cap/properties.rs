@@ -80,7 +80,9 @@ pub(super) fn of_ap(world: Model) -> Model {
             !seen.ghost.violates(EFFECTS_LATER)
         })
         .recovers_with(CONVERGENCE, ROUNDS, all_are_equal, |recovery| {
-            recovery.without_history().despite(all.len() - 2, all)
+            recovery
+                .without_history()
+                .despite_if_any(all.len() - 2, all)
         })
         .sometimes("two writes have one time", |state| {
             let stamps: Vec<Stamp> = state

@@ -104,7 +104,7 @@ pub(super) fn with_survivors(world: Model) -> Model {
         |recovery| {
             recovery
                 .without_history()
-                .despite(all.len().saturating_sub(2), all)
+                .despite_if_any(all.len().saturating_sub(2), all)
         },
     )
 }

@@ -346,7 +346,7 @@ fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
                 .without_history()
                 .without_calls()
                 .without_messages()
-                .despite((cluster.replicas - 1) / 2, cluster.nodes())
+                .despite_if_any((cluster.replicas - 1) / 2, cluster.nodes())
                 .then_serves(cluster.nodes(), call, is_served)
         },
     )

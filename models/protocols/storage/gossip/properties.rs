@@ -147,7 +147,7 @@ pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: Nod
             && (gossip.exchange.is_none() || is_equal_and_clean(state, gossip.conflicts))
     };
     world.recovers_with(RECOVERY, timers, goal, |recovery| {
-        recovery.despite(failures, may_fail)
+        recovery.despite_if_any(failures, may_fail)
     })
 }
 
@@ -166,7 +166,7 @@ pub(super) fn repairs(world: Model) -> Model {
         |_| true,
         |recovery| {
             recovery
-                .despite(count - 2, NodeSet::first(count).difference(first))
+                .despite_if_any(count - 2, NodeSet::first(count).difference(first))
                 .then_reaches(first, call(Put("N"), 99), agree)
         },
     )

@@ -373,7 +373,7 @@ fn changing<G: Ghost<Variant<Database>>>(
                 .without_history()
                 .without_calls()
                 .without_messages()
-                .despite((scenario.factor as usize - 1) / 2, may_fail)
+                .despite_if_any((scenario.factor as usize - 1) / 2, may_fail)
                 .then_serves(
                     scenario.members(),
                     Call::Database(new_call),

@@ -143,7 +143,7 @@ fn recovering(world: Model, deployment: &Deployment) -> Model {
                 .without_history()
                 .without_calls()
                 .without_messages()
-                .despite((deployment.factor - 1) / 2, all)
+                .despite_if_any((deployment.factor - 1) / 2, all)
                 .then_serves(
                     all,
                     Call::Database(new_write()),

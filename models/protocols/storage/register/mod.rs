@@ -161,7 +161,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
                 let value = "new".into();
                 recovery
                     .without_history()
-                    .despite(
+                    .despite_if_any(
                         cluster.replicas - cluster.read.max(cluster.write),
                         everyone(cluster),
                     )

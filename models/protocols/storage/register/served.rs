@@ -85,7 +85,7 @@ fn with_lasting_cuts(world: Model) -> Model {
             |recovery| {
                 recovery
                     .without_history()
-                    .despite(all.len() - all.majority(), all)
+                    .despite_if_any(all.len() - all.majority(), all)
             },
         )
 }

@@ -75,7 +75,7 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
             Duration::from_secs(2),
             |it| nobody_waits(it.clients),
             |it| {
-                it.despite(all.len() - all.majority(), all)
+                it.despite_if_any(all.len() - all.majority(), all)
                     .without_history()
             },
         )

@@ -52,7 +52,7 @@ fn world(members: usize, timers: Timers) -> Model {
         )
         .recovers_with(SERVES, Duration::from_secs(2), has_leader, |recovery| {
             let recovery = recovery.without_history().without_messages();
-            recovery.despite(members - all.majority(), all)
+            recovery.despite_if_any(members - all.majority(), all)
         })
         .tolerates_cuts(
             UNDER_CUTS,

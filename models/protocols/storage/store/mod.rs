@@ -195,14 +195,14 @@ fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     }
     let world = world
         .crashes(cluster.all(), cluster.crashes)
-        .cuts(distinct_cuts(cluster.members), cluster.cuts);
+        .cuts(Cut::all(cluster.members as u64), cluster.cuts);
     let call_id = u64::MAX;
     let key = "x".into();
     let value = "new".into();
     safety(world, cluster.all()).recovers_with(SERVES, ROUNDS, has_leader, |recovery| {
         recovery
             .without_history()
-            .despite((cluster.members - 1) / 2, cluster.all())
+            .despite_if_any((cluster.members - 1) / 2, cluster.all())
             .then_serves(
                 cluster.all(),
                 Call::Put {
@@ -271,14 +271,6 @@ pub fn protocol() -> Suite {
         bugs: bugs.collect(),
         obligations: obligations(),
     }
-}
-
-/// Every cut, each once. To isolate either of two members is one cut, and a renaming of symmetric
-/// members must not confuse two names for it.
-fn distinct_cuts(members: usize) -> Vec<Cut> {
-    let mut cuts = Cut::all(members as u64);
-    cuts.retain(|cut| members != 2 || *cut != Cut::Isolate(NodeId(1)));
-    cuts
 }
 
 fn small_worlds() -> Vec<Check> {

@@ -79,7 +79,7 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
         .recovers_with(SERVES, Duration::from_secs(2), has_leader, |recovery| {
             recovery
                 .without_history()
-                .despite(all.len() - all.majority(), all)
+                .despite_if_any(all.len() - all.majority(), all)
                 .then_serves(all, put.clone(), is_done)
         })
         .recovers_with(PROMPT, 0, has_leader, |recovery| {

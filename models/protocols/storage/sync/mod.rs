@@ -125,7 +125,9 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
         .recovers_with(CONVERGED, ROUNDS, all_are_equal, |recovery| {
             // Only the replicas at the ends may stay down, since any other would cut the line.
             let ends = NodeSet::from_iter([0, line.count as u64 - 1].map(NodeId));
-            recovery.without_history().despite(line.count - 2, ends)
+            recovery
+                .without_history()
+                .despite_if_any(line.count - 2, ends)
         })
         .sometimes("everyone has all that was written", move |snapshot| {
             snapshot.ghost.values.len() > 1

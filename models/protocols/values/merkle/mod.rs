@@ -151,7 +151,7 @@ fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) ->
             |recovery| {
                 recovery
                     .without_history()
-                    .despite(clients.saturating_sub(2), nodes_of(clients))
+                    .despite_if_any(clients.saturating_sub(2), nodes_of(clients))
             },
         )
         .sometimes("two clients were shown a fork", has_hidden_fork)

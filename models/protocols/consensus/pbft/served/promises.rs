@@ -53,7 +53,7 @@ pub(super) fn with_progress(
             |recovery| {
                 let recovery = recovery.without_messages().without_history();
                 recovery
-                    .despite(may_fail.len().min(1), may_fail)
+                    .despite_if_any(1, may_fail)
                     .then_serves(contact.into(), probe, is_done)
             },
         )
