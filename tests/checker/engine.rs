@@ -369,3 +369,18 @@ fn recoveries_differ_by_what_a_restart_sends() {
     let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
     assert_eq!(Counts::from(&outcome), count(plan.world()));
 }
+
+/// With one node, the key of a safe history once equalled that of a safe node with another history.
+#[test]
+fn a_recovery_of_one_node_is_judged_by_its_history() {
+    let plan = Plan {
+        seed: 4_808_130_858_430_179_153,
+        nodes: 1,
+        clients: vec![vec![1, 2]],
+        crashes: 1,
+        messages_max: 2,
+        ..Plan::default()
+    };
+    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(plan.world()));
+}

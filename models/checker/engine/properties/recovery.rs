@@ -943,7 +943,9 @@ impl Schedule<'_> {
             let key = match index {
                 _ if group.is_empty() => continue,
                 0 => self.hash_nodes(u64::MAX),
-                1 => mix(mix(0, 1), self.history.word()),
+                // No history has this seed as its word. With such a seed, the key could equal
+                // that of the last group in a world of one node.
+                1 => mix(mix(0, u64::MAX - 1), self.history.word()),
                 _ => self.hash(),
             };
             if safety.safe.get(key).is_none() {
