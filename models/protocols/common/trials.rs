@@ -76,17 +76,6 @@ impl<M: Machine> Trial<M> {
         self.machine.machine()
     }
 
-    /// The node after a crash and a restart.
-    #[must_use]
-    pub fn restarted(&self) -> Self {
-        let mut durable = self.state.durable.clone();
-        let mut out = Outbox::default();
-        let volatile = self.machine.boot(&mut durable, &mut out);
-        let mut restarted = Self::new(&self.machine, State { durable, volatile }, &[]);
-        restarted.react(out);
-        restarted
-    }
-
     pub fn call(&mut self, call: M::Call) -> Reaction<M> {
         self.give(Input::Call(call))
     }

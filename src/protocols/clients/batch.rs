@@ -20,14 +20,12 @@
 //!   whichever node crashes. *order is kept*: the items of one batcher are appended in the order of
 //!   its calls. *answered once*: no call returns twice. *each item gets its own outcome*: the index
 //!   in a reply is that of the call's own item, and only an item that is too long is refused as
-//!   such. *bounds are kept*: no batch exceeds its limits of items and bytes. *reads return
-//!   appended items*: a read returns each item at its index and without gaps, and an item never
-//!   changes. *calls return*: once faults end, every call at a live batcher returns. *pages are
-//!   full*: a page has as many items as the log, the call and the limits allow. *refusals have
-//!   their reason*: a call is refused exactly as [`Refusal`] says. *full batches do not linger*
-//!   while the server has capacity. *nothing is left over*: the server keeps the outcomes of one
-//!   batch for each batcher. A batcher that reaches the server *serves while a cut lasts*
-//!   elsewhere.
+//!   such. *bounds are kept*: no batch or page exceeds its limits of items and bytes, except that a
+//!   page always has room for one item. *reads return appended items*: a read returns each item at
+//!   its index and without gaps, and an item never changes. *calls return*: once faults end, every
+//!   call at a live batcher returns. *nothing is left over*: the server keeps the outcomes of one
+//!   batch for each batcher, and no queue exceeds its limit. A batcher that reaches the server
+//!   *serves while a cut lasts* elsewhere.
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its
 //!   incarnation. A batcher that crashes forgets its calls, whose outcome is then unknown. An
 //!   application that repeats such a call needs request ids

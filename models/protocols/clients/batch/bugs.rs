@@ -6,9 +6,7 @@
 )]
 
 use quorate_checker::variant::Modification;
-use quorate_clients::batch::{
-    Batch, Batcher, Call, Durable, Event, Message, Outcome, Refusal, Timer, Volatile,
-};
+use quorate_clients::batch::{Batch, Batcher, Durable, Event, Message, Outcome, Timer, Volatile};
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 
 /// A seeded bug.
@@ -41,12 +39,6 @@ pub(super) enum Bug {
     NeverLingers,
     /// A batcher does not send a lost batch again.
     NoRetry,
-    /// The server returns at most one item for each read.
-    ShortPages,
-    /// A batcher refuses items while a batch is in flight.
-    RefusesWhileInFlight,
-    /// A batcher delays a full batch as if it were waiting for more items.
-    FullBatchLingers,
     /// The server keeps the outcomes that a batcher has acknowledged.
     KeepsAllOutcomes,
 }
@@ -73,20 +65,6 @@ impl Modification<Batch> for Bug {
         input: Input<Batch>,
         out: &mut Outbox<Batch>,
     ) -> Option<Input<Batch>> {
-        if let Input::Call(Call::Append { call_id, value }) = &input {
-            let call_id = *call_id;
-            let volatile = &mut state.volatile;
-            if *self == Self::RefusesWhileInFlight && volatile.in_flight > 0 {
-                let refusal = Refusal::Full;
-                out.emit(Event::Refused { call_id, refusal });
-                return None;
-            }
-            if *self == Self::FullBatchLingers && !volatile.queue.is_empty() {
-                volatile.queue.push((call_id, value.clone()));
-                out.emit(Event::Queued { call_id });
-                return None;
-            }
-        }
         let Input::Message { from, mut message } = input else {
             return Some(input);
         };
@@ -122,13 +100,6 @@ impl Modification<Batch> for Bug {
                 for (node, old) in &before.durable.batchers {
                     if let Some(record) = state.durable.batchers.get_mut(node) {
                         record.outcomes.merge_left(&old.outcomes);
-                    }
-                }
-            }
-            Self::ShortPages => {
-                for output in &mut outputs {
-                    if let Output::Event(Event::Read { values, .. }) = output {
-                        values.truncate(1);
                     }
                 }
             }

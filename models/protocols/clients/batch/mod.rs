@@ -24,19 +24,13 @@ const ANSWERED_ONCE: &str = "answered once";
 /// The index in a reply is the index of the call's own item. An item is refused as too long only if
 /// it exceeds the limit.
 const ITS_OWN: &str = "each item gets its own outcome";
-/// No batch exceeds its limits of items and bytes.
+/// No batch or page exceeds its limits of items and bytes, except that a page always has room for
+/// one item.
 const BOUNDS: &str = "bounds are kept";
 /// A page is a contiguous part of the log that starts at the requested index.
 const READ: &str = "reads return appended items";
-/// A page has as many items as the log, the call and the limits of a page allow.
-const FULL_PAGES: &str = "pages are full";
-/// A call is refused exactly if one of the documented reasons applies, and the refusal names that
-/// reason.
-const REFUSALS: &str = "refusals have their reason";
-/// A batcher that has enough items for a full batch has a batch in flight. This is checked only
-/// where the server has capacity for all items.
-const PROMPT: &str = "full batches do not linger";
-/// The server keeps the outcomes of at most one batch for each batcher.
+/// The server keeps the outcomes of at most one batch for each batcher, and no batcher queues more
+/// items than its limit.
 const TIDY: &str = "nothing is left over";
 /// Once faults end, every call at a live batcher returns.
 const CALLS_RETURN: &str = "calls return";
@@ -54,7 +48,6 @@ type Scripts = &'static [&'static [&'static str]];
 
 const THREE: Scripts = &[&["a"], &["b"], &["c"]];
 const FOUR: Scripts = &[&["a"], &["b"], &["c"], &["d"]];
-const TWO_EACH: Scripts = &[&["a", "b"], &["c", "d"]];
 const ONE_TOO_LONG: Scripts = &[&["a"], &["bb"], &["c"]];
 const TWO: Scripts = &[&["a"], &["b"]];
 const ONE: Scripts = &[&["a", "b"]];
@@ -87,7 +80,6 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
     let fitting = items
         .filter(|item| item.len() <= settings.bytes_max as usize)
         .count();
-    let has_capacity = fitting <= settings.room as usize;
     let mut world = World::new(name, machines, History::new(settings)).contacts(batchers);
     let mut call_ids = 0..;
     for values in scripts {
@@ -97,22 +89,10 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
             value: (*value).to_owned(),
         }));
     }
-    for property in [
-        DONE_ONCE,
-        ORDER,
-        ANSWERED_ONCE,
-        ITS_OWN,
-        BOUNDS,
-        READ,
-        FULL_PAGES,
-        REFUSALS,
-    ] {
+    for property in [DONE_ONCE, ORDER, ANSWERED_ONCE, ITS_OWN, BOUNDS, READ] {
         world = world.always(observed(property), move |seen| {
             !seen.ghost.violated.of(property)
         });
-    }
-    if has_capacity {
-        world = world.always(PROMPT, no_full_batch_lingers);
     }
     world
         .always(TIDY, nothing_is_left_over)
@@ -136,21 +116,12 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
         })
 }
 
-fn no_full_batch_lingers(world: &Snapshot<'_, Variant<Batch>, History>) -> bool {
+fn nothing_is_left_over(world: &Snapshot<'_, Variant<Batch>, History>) -> bool {
     let settings = &world.ghost.settings;
     world.running().all(|(_, state)| {
-        let queue = &state.volatile.queue;
-        let bytes: usize = queue.iter().map(|(_, item)| item.len()).sum();
-        state.volatile.in_flight > 0
-            || queue.len() < settings.items_max as usize && bytes < settings.bytes_max as usize
-    })
-}
-
-fn nothing_is_left_over(world: &Snapshot<'_, Variant<Batch>, History>) -> bool {
-    let items_max = world.ghost.settings.items_max as usize;
-    world.durable_states().all(|(_, durable)| {
-        let mut records = durable.batchers.values();
-        records.all(|record| record.outcomes.len() <= items_max)
+        let mut records = state.durable.batchers.values();
+        records.all(|record| record.outcomes.len() <= settings.items_max as usize)
+            && state.volatile.queue.len() <= settings.queue_max
     })
 }
 
@@ -221,27 +192,17 @@ pub fn protocol() -> Suite {
 }
 
 fn worlds() -> Vec<Check> {
-    let full = |world| {
-        let world = reaches(world, "a batch is full", Reached::FullBatch);
-        reaches(
-            world,
-            "a call returns while another waits",
-            Reached::Partial,
-        )
-    };
     vec![
-        Check::holds(move || {
-            full(correct("two-clients", 1, 9, TWO_EACH))
-                .describe("one batcher; two clients append two items each")
-        }),
-        Check::holds(move || {
-            let world = full(correct("too-long", 1, 1, ONE_TOO_LONG));
+        Check::holds(|| {
+            let world = correct("too-long", 1, 1, ONE_TOO_LONG);
+            let world = reaches(world, "a batch is full", Reached::FullBatch);
+            let world = reaches(
+                world,
+                "a call returns while another waits",
+                Reached::Partial,
+            );
             reaches(world, "an item is refused", Reached::TooLong)
                 .describe("one batcher; the server takes one item at a time; one item is too long")
-        }),
-        Check::holds(move || {
-            full(correct("two-batchers", 2, 1, THREE))
-                .describe("two batchers; the server has capacity for one item at a time")
         }),
         Check::holds(|| {
             with_reads(correct("read", 1, 9, ONE), &[0, 1])

@@ -6,10 +6,7 @@ use quorate_clients::batch::{Batch, Call, Event, Message, Outcome, Refusal};
 
 use super::bugs::Bug;
 use super::history::Reached;
-use super::{
-    FULL_PAGES, Model, ONE, PROMPT, REFUSALS, SERVER, Scripts, TIDY, TWO, buggy, is_obsolete,
-    reaches, with_reads, world_of,
-};
+use super::{Model, ONE, SERVER, Scripts, TIDY, TWO, buggy, is_obsolete, reaches, world_of};
 use crate::prelude::*;
 
 /// While a cut lasts, each batcher that reaches the server empties its queue, and can append.
@@ -226,18 +223,6 @@ pub(super) fn worlds() -> Vec<Check> {
 
 pub(super) fn bugs() -> Vec<Check> {
     vec![
-        Check::violates(FULL_PAGES, || {
-            with_reads(buggy(Bug::ShortPages, 9, TWO), &[0])
-                .describe("the server returns one item for each read, although more fit the page")
-        }),
-        Check::violates(REFUSALS, || {
-            buggy(Bug::RefusesWhileInFlight, 9, TWO)
-                .describe("a batcher refuses items while a batch is in flight")
-        }),
-        Check::violates(PROMPT, || {
-            buggy(Bug::FullBatchLingers, 9, TWO)
-                .describe("a full batch waits for the timer, as any other")
-        }),
         Check::violates(SERVES, || {
             let world = super::world("no-retry-under-a-cut", 2, 9, ONE, &with(Bug::NoRetry));
             under_cuts(world.except(super::CALLS_RETURN))

@@ -302,6 +302,7 @@ fn worlds() -> Vec<Check> {
             let world = correct("current", 1, PUT_AND_CURRENT).describe(
                 "one cache; one client puts, another gets the current value, a third a cached one",
             );
+            let world = reaches(world, "a put is everywhere", Reached::Everywhere);
             let world = reaches(world, "a put is not everywhere", Reached::NotEverywhere);
             reaches(world, "a get is not answered", Reached::Unanswered)
         }),

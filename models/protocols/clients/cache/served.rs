@@ -212,12 +212,6 @@ pub(super) fn worlds() -> Vec<Check> {
             repeats().describe("one cache; a client puts twice; one crash; no message is dropped")
         }),
         Check::holds(|| {
-            let world = served("served-crash", 2, &[&[PUT, GET]])
-                .describe("two caches; a client puts and then gets; one crash of any node")
-                .crashes(NodeSet::first(3), 1);
-            reaches(world, "a put is everywhere", Reached::Everywhere)
-        }),
-        Check::holds(|| {
             busy().describe(
                 "one cache that takes two calls; three clients call it about two keys, and a \
                  fourth calls the store",

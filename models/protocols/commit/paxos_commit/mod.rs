@@ -111,14 +111,10 @@ pub fn protocol() -> Suite {
 
 fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(|| {
-            correct("no-crash", PAIR, &[&[Transact("A")]])
-                .describe("two participants and a third node, all acceptors; one transaction")
-        })
-        .cross_checked(),
         Check::holds_by_subsumption(|| {
-            correct("crash", PAIR.with_crashes(1), &[&[Transact("A")]])
-                .describe("the same, and one crash of any node")
+            correct("crash", PAIR.with_crashes(1), &[&[Transact("A")]]).describe(
+                "two participants and a third node, all acceptors; one transaction, one crash",
+            )
         }),
         Check::holds_by_subsumption(|| {
             correct("crash-and-cut", PAIR.with_crashes(1), &[&[Transact("A")]])
@@ -211,11 +207,6 @@ fn large_worlds() -> Vec<Check> {
         Check::holds_by_subsumption(|| {
             correct("all-apart", LONE.with_crashes(1), &[&[Transact("A")]])
                 .describe("a participant, a coordinator and three acceptors; one crash of any node")
-        })
-        .deep(),
-        Check::holds_by_subsumption(|| {
-            correct("coordinator-apart", THREE, &[&[Transact("A")]])
-                .describe("two participants and a coordinator, all acceptors; one transaction")
         })
         .deep(),
         Check::holds_by_subsumption(|| {

@@ -315,14 +315,8 @@ fn worlds() -> Vec<Check> {
 fn single_transactions() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            correct("no-crash", THREE, &[&[Transact("A")]], 0)
-                .describe("three participants and a coordinator; one transaction")
-                .eventually(TERMINATION, everything_is_settled)
-        })
-        .cross_checked(),
-        Check::holds(|| {
             correct("crash", THREE, &[&[Transact("A")]], 1)
-                .describe("the same, and one crash of any node")
+                .describe("three participants and a coordinator; one transaction, one crash")
                 .eventually(TERMINATION, everything_is_settled)
         })
         .cross_checked(),
@@ -330,11 +324,6 @@ fn single_transactions() -> Vec<Check> {
             correct("crash-and-cut", THREE, &[&[Transact("A")]], 1)
                 .describe("the same, with one crash and one partition")
                 .cuts(Cut::all(4), 1)
-        }),
-        Check::holds(|| {
-            crash_stop("crash-stop")
-                .describe("three participants and a coordinator; any node may crash permanently")
-                .except(AC5)
         }),
         Check::holds(|| {
             correct(

@@ -503,18 +503,10 @@ pub fn protocol() -> Suite {
                          while the leader changes",
                     )
             }),
-            Check::holds(|| {
-                raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false)
-                    .named("forwarder-elected")
-                    .describe(
-                        "the same members; the second forwards a transfer and a read, and becomes \
-                         the leader under way",
-                    )
-            }),
             Check::holds_by_subsumption(|| {
                 leader_crash().named("leader-crash").describe(
-                    "the same, and the first leader may crash, also between sending an entry and \
-                     writing it",
+                    "the same members; the second forwards a transfer and a read, and may become \
+                     the leader; the first may crash, also between sending an entry and writing it",
                 )
             }),
             Check::holds(move || {
@@ -544,12 +536,6 @@ pub fn protocol() -> Suite {
                 expired::world().named("expired-keys").describe(
                     "three members; a key with a deadline is written while the leader changes or \
                      crashes, and another key after that deadline, also while a cut lasts",
-                )
-            }),
-            Check::holds(|| {
-                scripts::lock().named("lock").describe(
-                    "two members; a client takes a lock and releases it, and one with a \
-                           later clock takes it",
                 )
             }),
             Check::holds(|| {

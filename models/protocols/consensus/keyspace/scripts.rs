@@ -1,4 +1,4 @@
-//! Worlds that take the commands of Redis through Raft, its snapshots and its forwarding.
+//! A world that takes the commands of Redis through Raft and its snapshots.
 
 use quorate_consensus::pbft;
 use quorate_consensus::raft::Timer::Election;
@@ -26,31 +26,6 @@ fn with_client(world: Model<Server>, node: u64, script: Vec<Operation>) -> Model
         })
     });
     world.client_at(NodeId(node), calls)
-}
-
-/// Two clients compete for a lock as Redlock does on one server: `SET NX PX`, and a delete by the
-/// holder alone. By the second client's clock, the first client's lock has expired.
-pub(super) fn lock() -> Model<Server> {
-    let acquire = |holder: &str| {
-        let action = Action::Set {
-            value: holder.into(),
-            condition: Condition::Absent,
-            expiry: Expiry::In(5),
-        };
-        [on("lock", action)]
-    };
-    let release = [on("lock", Action::Delete(Condition::Equals("a".into())))];
-    let first = vec![at(0, &acquire("a")), at(1, &release)];
-    let world = with_client(raft(2, &[], false), 1, first);
-    with_client(world, 0, vec![at(6, &acquire("b"))]).sometimes(
-        "the second client holds the lock",
-        |it| {
-            let mut keyspaces = it
-                .running()
-                .map(|(_, node)| &node.volatile.raft.store.values);
-            keyspaces.any(|keyspace| keyspace.get(&"lock".into()) == Some("b".into()))
-        },
-    )
 }
 
 /// One member takes a snapshot after every second entry, and may crash once.

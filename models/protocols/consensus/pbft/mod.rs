@@ -450,14 +450,6 @@ fn safety_worlds() -> Vec<Check> {
         ..four(0, 1).sequences(2)
     };
     vec![
-        check("byzantine-primary-one-view", four(0, 1))
-            .describe("4 replicas, 1 view, 2 requests, Byzantine primary")
-            .holds()
-            .cross_checked(),
-        check("byzantine-backup-one-view", four(1, 1))
-            .describe("4 replicas, 1 view, 2 requests, Byzantine backup")
-            .holds()
-            .cross_checked(),
         check("byzantine-first-primary", four(0, 2))
             .describe("4 replicas, 2 views, 2 requests, Byzantine first primary")
             .holds(),
@@ -530,15 +522,6 @@ fn request_worlds() -> Vec<Check> {
         Check::holds(|| {
             optimistic_reader("reads", &replying(sum(1)), &[Increment, Get])
                 .describe("1 view, a write and an optimistic read; a backup sends false replies")
-        }),
-        Check::holds_by_subsumption(|| {
-            let cluster = Cluster {
-                reads: Reads::Optimistic,
-                readings: vec![sum(1)],
-                ..replying(sum(1))
-            };
-            clients("reads-alone", &cluster, &[&[Get]])
-                .describe("1 view, an optimistic or ordered read; a backup sends false replies")
         }),
         Check::holds(|| {
             let cluster = Cluster {

@@ -15,7 +15,7 @@ use quorate_consensus::raft::{Elections, MemberChange, MemberChanges, Message, R
 use quorate_machine::{NodeId, NodeSet};
 
 use super::bugs::{Bug, make};
-use super::members::{CHANGED, changing};
+use super::members::changing;
 use super::properties::{NOT_DEPOSED, is_leader};
 use super::{
     Candidates, Cluster, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN, TWO_LEADERS, drop_obsolete,
@@ -79,29 +79,19 @@ fn is_led_by_first(nodes: &[&NodeState<Member>]) -> bool {
     is_leader(&leader.volatile) && leader.durable.term == follower.durable.term
 }
 
-fn correct(name: &str, changes: &[MemberChange]) -> Model {
-    drop_obsolete(healthy(name, HEALTHY, changes, &Variant::correct), HEALTHY)
-        // The election is over.
-        .never(kind!(deliver Message::PreVote))
-        .never(kind!(deliver Message::Vote))
-}
-
 pub(super) fn worlds() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            correct("healthy-leader", &[])
-                .describe(
-                    "three members; one leads, one follows, the third is out of reach and crashes \
-                     once",
-                )
-                .except(CHANGED)
-        })
-        .cross_checked(),
-        Check::holds(|| {
-            correct("removed-member", &[MemberChange::Remove(NodeId(2))])
-                .describe("the same, and the third is removed, and may never learn that")
-        }),
-    ]
+    vec![Check::holds(|| {
+        let changes = [MemberChange::Remove(NodeId(2))];
+        let world = healthy("removed-member", HEALTHY, &changes, &Variant::correct);
+        drop_obsolete(world, HEALTHY)
+            // The election is over.
+            .never(kind!(deliver Message::PreVote))
+            .never(kind!(deliver Message::Vote))
+            .describe(
+                "three members; one leads, one follows, the third is out of reach, crashes once, \
+                 and may be removed without learning that",
+            )
+    })]
 }
 
 pub(super) fn bugs() -> Vec<Check> {

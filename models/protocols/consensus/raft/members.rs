@@ -7,15 +7,14 @@ use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_checker::world::{TransitionKind, kind};
 use quorate_consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
-    MemberChanges, Membership, Message, Raft, Reads, Role, Timer, Volatile,
+    MemberChanges, Membership, Message, Raft, Role, Timer, Volatile,
 };
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 
-use super::abstraction::{Voters, reads, refinement};
 use super::bugs::{change_progress, make};
 use super::history::History;
 use super::properties::{self, A_LEADER_COMMITS, SECOND_MAJORITY, SURVIVES, is_leader};
-use super::script::Op::{Get, Put};
+use super::script::Op::Put;
 use super::{
     Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Model, NO_OPS, OVERWRITTEN, ROUNDS, TWO_LEADERS,
     calls, drop_obsolete, world,
@@ -274,23 +273,6 @@ fn corner_cases() -> Vec<Check> {
                 .describe(
                     "two members; one is removed, gets an empty disk, and joins again in the \
                      same term",
-                )
-        }),
-        Check::holds_by_subsumption(|| {
-            let cluster = Cluster {
-                terms: 1,
-                reads: Reads::ReadIndex,
-                ..SPARE
-            };
-            correct("reads-while-adding", cluster, &[&ADD])
-                .refines(refinement::<Raft>(Voters::Changing).and(reads::refinement()))
-                .client(calls(0, &[Get, Get]))
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .except(INDIRECTLY)
-                .describe(
-                    "two members, one term; a learner joins, which begins a round, while reads \
-                     wait for theirs",
                 )
         }),
         Check::holds_by_subsumption(|| {

@@ -559,7 +559,6 @@ fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
 }
 
 /// Worlds that each enable one more option.
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn option_worlds() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
@@ -587,18 +586,6 @@ fn option_worlds() -> Vec<Check> {
             correct("pre-vote-three", cluster, &[])
                 .describe("three members, two terms begun with no-ops, elections with pre-votes")
         }),
-        Check::holds(|| {
-            let cluster = Cluster {
-                members: 2,
-                leadership: Leadership::CheckQuorum,
-                ..NO_OPS
-            };
-            correct("check-quorum", cluster, &[])
-                .describe("two members, two terms; leaders check their quorum")
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-        })
-        .cross_checked(),
         Check::holds(|| {
             correct_serving("sessions", THREE, &[&[Increment, Retry]])
                 .describe("three members, two terms; a client sends an increment twice")

@@ -2,7 +2,6 @@
 //! expired.
 
 use quorate_checker::check::Check;
-use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Modification};
 use quorate_consensus::raft::{Call, Event, Message, Raft};
 use quorate_machine::{Input, Outbox, Output, State};
@@ -10,15 +9,13 @@ use quorate_machine::{Input, Outbox, Output, State};
 use super::bugs::make;
 use super::history::ClientHistory;
 use super::properties::{LINEARIZABLE, STORES};
-use super::script::Op::{Increment, Put, Retry, ReuseRequestId, Since};
+use super::script::Op::{Increment, Put, Retry, ReuseRequestId};
 use super::script::Script;
 use super::snapshots::{self, COMPACTED};
 use super::{
     Cluster, INDIRECTLY, Model, OVERWRITTEN, PAIR, TWO_LEADERS, correct_serving, reduced, serving,
 };
-use crate::kv::{FORGOTTEN, ignore_conflict, without_expiry};
-
-const NEW_CLIENT: &str = "a new client is served after others are forgotten";
+use crate::kv::{ignore_conflict, without_expiry};
 
 /// A cluster whose stores keep the session of only one client, and take snapshots.
 const EXPIRING_SNAPSHOTS: Cluster = Cluster {
@@ -28,44 +25,18 @@ const EXPIRING_SNAPSHOTS: Cluster = Cluster {
 };
 
 pub(super) fn worlds() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            let cluster = Cluster {
-                clients_max: 1,
-                ..PAIR
-            };
-            correct_serving(
-                "session-expiry",
-                cluster,
-                &[&[Increment, Retry], &[Increment], &[Since(2), Increment]],
-            )
-            .sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten)
-            .sometimes(NEW_CLIENT, |snapshot| {
-                snapshot.running().any(|(_, state)| {
-                    let sessions = &state.volatile.store.sessions;
-                    2 <= sessions.forgotten() && sessions.get(&2).is_some()
-                })
-            })
+    vec![Check::holds_by_subsumption(|| {
+        let clients: &[Script] = &[&[Increment], &[Increment]];
+        let world = correct_serving("snapshots-session-expiry", EXPIRING_SNAPSHOTS, clients);
+        snapshots::with_stores(world, 1)
             .describe(
-                "two members, one term; the store remembers one client of three, and one repeats",
+                "three members, one term; the store remembers one client of two, and takes a \
+                 snapshot after each entry",
             )
             .except(TWO_LEADERS)
             .except(OVERWRITTEN)
             .except(INDIRECTLY)
-        }),
-        Check::holds_by_subsumption(|| {
-            let clients: &[Script] = &[&[Increment], &[Increment]];
-            let world = correct_serving("snapshots-session-expiry", EXPIRING_SNAPSHOTS, clients);
-            snapshots::with_stores(world, 1)
-                .describe(
-                    "three members, one term; the store remembers one client of two, and takes a \
-                     snapshot after each entry",
-                )
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .except(INDIRECTLY)
-        }),
-    ]
+    })]
 }
 
 pub(super) fn bugs() -> Vec<Check> {

@@ -167,7 +167,6 @@ pub fn protocol() -> Suite {
         worlds: vec![
             holds("normal", normal),
             subsumed("two-view-changes", two_views),
-            holds("restart", restart).cross_checked(),
             subsumed(
                 "restart-and-transfer",
                 Bounds {

@@ -309,11 +309,6 @@ fn worlds() -> Vec<Check> {
                      or one node is cut permanently",
                 )
         }),
-        Check::holds(|| {
-            correct("no-crash", WRITE)
-                .describe("two clients acquire and write, each at any of two nodes")
-        })
-        .cross_checked(),
         Check::holds_by_subsumption(|| {
             correct("crash", WRITE_CRASH)
                 .describe("two clients acquire and write; one crash of any node")

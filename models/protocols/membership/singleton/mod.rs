@@ -285,14 +285,10 @@ fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
-            correct("split", SPLIT).describe(
+            correct("crash", SPLIT_CRASH).describe(
                 "two nodes, each of which may learn that it is alone; two clients write, each at \
-                 any of them",
+                 any of them; one crash of any node",
             )
-        })
-        .cross_checked(),
-        Check::holds(|| {
-            correct("crash", SPLIT_CRASH).describe("the same, and one crash of any node")
         }),
         Check::holds_by_subsumption(|| {
             healing("healing", &Variant::correct).never(RETRY).describe(

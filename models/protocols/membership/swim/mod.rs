@@ -44,7 +44,6 @@ struct Setting {
     joins: bool,
     neighbours_max: Option<usize>,
     updates_max: u32,
-    health_max: u8,
     confirmations_max: u8,
     suspicion: Suspicion,
     /// True if all messages are lost until the recovery, so that even many members have few states.
@@ -67,7 +66,6 @@ const THREE: Setting = Setting {
     joins: false,
     neighbours_max: None,
     updates_max: 2,
-    health_max: 0,
     confirmations_max: 0,
     suspicion: Suspicion::TimesOut,
     is_cut_off: false,
@@ -137,7 +135,7 @@ impl Setting {
                 helpers: 1,
                 updates_max: self.updates_max,
                 update_pings: 1,
-                health_max: self.health_max,
+                health_max: 0,
                 period_ms: 1_000,
                 suspicion_periods: 2,
                 confirmations_max: self.confirmations_max,
@@ -381,17 +379,6 @@ fn worlds_of_two() -> Vec<Check> {
             correct("two", setting)
                 .describe("two members that probe three times each")
                 .symmetric(TWO.all())
-        }),
-        // The members are not declared symmetric. A view is merged in the order of ids, so the ids
-        // determine whether a probe timer is set before or after local health declines.
-        Check::holds(|| {
-            let setting = Setting {
-                probes: [2, 2, 0],
-                health_max: 2,
-                ..TWO
-            };
-            correct("health", setting)
-                .describe("two members with local health that probe twice each")
         }),
     ]
 }

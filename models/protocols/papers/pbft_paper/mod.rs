@@ -67,7 +67,6 @@ pub fn protocol() -> Suite {
 
 fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(byzantine_primary),
         Check::holds(early_votes),
         Check::holds(crash),
         Check::holds(byzantine_backup),
@@ -150,14 +149,6 @@ fn rivals(bounds: Bounds) -> Domains<Message> {
     with_complete_certificates(messages(N0, bounds, &[Add(1), Add(2)]))
 }
 
-fn byzantine_primary() -> Model {
-    serving(equivocating(replicas("byzantine-primary", ONE_VIEW)))
-        .byzantine_from(N0, rivals(ONE_VIEW))
-        .never(REQUESTS)
-        .never(REPLIES)
-        .describe("1 view; a Byzantine primary has 2 requests for 1 sequence number")
-}
-
 fn early_votes() -> Model {
     equivocating(replicas("early-votes", EARLY_VOTES))
         .byzantine_from(N0, rivals(EARLY_VOTES))
@@ -176,8 +167,10 @@ fn sparing_n3(messages: Domains<Message>) -> Domains<Message> {
 }
 
 fn crash() -> Model {
-    byzantine_primary()
-        .named("crash")
+    serving(equivocating(replicas("crash", ONE_VIEW)))
+        .byzantine_from(N0, rivals(ONE_VIEW))
+        .never(REQUESTS)
+        .never(REPLIES)
         .crashes(1..4, 1)
         .describe("1 view, 2 requests, Byzantine primary; a correct replica crashes too")
 }

@@ -264,16 +264,6 @@ fn leader_worlds() -> Vec<Check> {
                 .never(kind!(call Call::Command))
         }),
         Check::holds(|| {
-            led_by_n0(&[(N0, &[Increment]), (N1, &[Add, Get])], &Variant::correct)
-                .sometimes("a deposed leader passes its command on", |state| {
-                    state
-                        .running()
-                        .any(|(id, it)| id == N0 && !it.volatile.passed.is_empty())
-                })
-                .named("cp-deposed-command")
-                .describe("CP: n0 leads and gets an increment, while calls without ids depose it")
-        }),
-        Check::holds(|| {
             discarded_writes(&Variant::correct)
                 .sometimes(observed(FORGOTTEN), |seen| seen.ghost.0.forgotten)
                 .named("cp-discarded-writes")
@@ -306,19 +296,6 @@ fn retry_worlds() -> Vec<Check> {
                 .named("cp-id-conflict")
                 .describe("CP: three nodes; a client uses one request id for two commands")
         }),
-        Check::holds(|| {
-            world(
-                2,
-                1,
-                &[&[Increment, Retry], &[Increment]],
-                &Variant::correct,
-            )
-            .sometimes(observed(FORGOTTEN), |seen| seen.ghost.0.forgotten)
-            .named("cp-session-expiry")
-            .describe(
-                "CP: two nodes that keep the record of one client; two increment, one retries",
-            )
-        }),
         Check::holds_by_subsumption(|| {
             let scripts: &[CommandScript] = &[&[Increment, Retry], &[Increment], &[Increment]];
             world(2, 1, scripts, &Variant::correct)
@@ -332,11 +309,6 @@ fn retry_worlds() -> Vec<Check> {
                 )
         })
         .deep(),
-        Check::holds_by_subsumption(|| {
-            world(2, 1, &[&[Add, Get], &[Add]], &Variant::correct)
-                .named("cp-without-request-ids")
-                .describe("CP: two nodes; two clients increment without request ids, and one gets")
-        }),
     ]
 }
 

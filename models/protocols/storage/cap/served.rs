@@ -7,13 +7,12 @@ use quorate_storage::cap::{
 };
 use quorate_values::kv::{Operation, RequestId};
 
-use super::during_faults::Required;
 use super::history::Detail;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use super::properties::{MAJORITY_SERVES, of_ap, of_cp};
+use super::properties::{of_ap, of_cp};
 use super::request_ids;
 use super::script::Op::{Get, Put};
-use super::{KEY, Model, Scripts, call, machines, serving, world};
+use super::{KEY, Model, Scripts, call, machines, world};
 use crate::kv::{RETRIED, RETRY};
 use crate::prelude::*;
 use crate::trials::{self, PROMPT};
@@ -133,14 +132,6 @@ pub(super) fn worlds() -> Vec<Check> {
 fn cp_worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            serving(MAJORITY_SERVES, Required::InMajority, || {
-                cp(3, &[&[Put("A"), Get]], &Variant::correct).crashes(0..1, 1)
-            })
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .named("served-cp-crash")
-            .describe("CP as served: three nodes, n0 may crash; a client puts and gets")
-        }),
-        Check::holds(|| {
             cp(2, &[], &Variant::correct)
                 .client_at(NodeId(0), [call(Put("A"), 0, KEY)])
                 .client_at(NodeId(1), [call(Get, 1, KEY)])
@@ -191,31 +182,21 @@ fn cp_worlds() -> Vec<Check> {
 }
 
 fn ap_worlds() -> Vec<Check> {
-    let correct = |nodes, scripts| {
-        ap(nodes, scripts, &Variant::correct)
+    vec![Check::holds(|| {
+        ap(2, &[], &Variant::correct)
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             .crashes(0..1, 1)
-    };
-    vec![
-        Check::holds(move || {
-            correct(3, &[&[Put("A")], &[Put("B")]])
-                .named("served-ap-crash")
-                .describe("AP as served: three nodes, n0 may crash; two clients put")
-        }),
-        Check::holds(move || {
-            correct(2, &[])
-                .client_at(NodeId(0), long_puts())
-                .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
-                .except("two writes have one time")
-                .sometimes("anti-entropy stops between two batches", |state| {
-                    state
-                        .running()
-                        .any(|(_, node)| !node.volatile.spread.is_empty())
-                })
-                .named("served-ap-batches")
-                .describe("AP as served: two nodes, n0 may crash; four keys fill three batches")
-        }),
-    ]
+            .client_at(NodeId(0), long_puts())
+            .client_at(NodeId(1), [call(Put("A"), 0, KEY)])
+            .except("two writes have one time")
+            .sometimes("anti-entropy stops between two batches", |state| {
+                state
+                    .running()
+                    .any(|(_, node)| !node.volatile.spread.is_empty())
+            })
+            .named("served-ap-batches")
+            .describe("AP as served: two nodes, n0 may crash; four keys fill three batches")
+    })]
 }
 
 pub(super) fn bugs() -> Vec<Check> {

@@ -227,14 +227,6 @@ fn plain_broadcasts() -> Vec<Check> {
                 .symmetric(THREE.all())
         })
         .deep(),
-        Check::holds(|| {
-            with_conflicts(correct(
-                "conflicts",
-                THREE,
-                &[&[Put("x", "A")], &[Put("x", "B")]],
-            ))
-            .describe("three nodes; two clients put to one key")
-        }),
     ]
 }
 

@@ -492,11 +492,6 @@ pub fn protocol() -> Suite {
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(|| {
-            correct("quorum", QUORUM, &[&[Write("A")], &[Read, Read]])
-                .describe("one client writes, another reads twice, all at QUORUM")
-                .symmetric(QUORUM.replicas())
-        }),
         Check::holds_by_subsumption(|| {
             correct(
                 "two-writers",

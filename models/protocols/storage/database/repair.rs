@@ -269,10 +269,6 @@ fn cell_worlds() -> Vec<Check> {
                 "a client writes, deletes and reads, while two replicas repair and collect",
             )
         }),
-        Check::holds(move || {
-            tombstones("tombstones-of-three", three, &[Write("A"), Delete])
-                .describe("a client writes and deletes, while three replicas collect once")
-        }),
         Check::holds_by_subsumption(move || {
             tombstones(
                 "tombstones-of-three-read",

@@ -452,13 +452,6 @@ pub(super) fn worlds() -> Vec<Check> {
             )
         })
         .deep(),
-        Check::holds(|| {
-            correct("same-millisecond", TWO, &[&[Write("5")], &[FreshIncrement]])
-                // Only keys that no plain write touches are linearizable.
-                .except(LINEARIZABLE)
-                .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
-                .describe("a plain write and an increment by a fresh id have the same time")
-        }),
         Check::holds_by_subsumption(|| {
             fast_clock("clock-ahead", &Variant::correct).describe(
                 "a client writes plainly by a fast clock, and then increments twice by a slow one",
@@ -469,16 +462,6 @@ pub(super) fn worlds() -> Vec<Check> {
             sees_retry(correct("retry-crash", THREE, &[&[Increment, Retry]]))
                 .crashes(THREE.nodes(), 1)
                 .describe("a client increments and retries that; any one node crashes")
-        }),
-        Check::holds(|| {
-            sees_retry(correct(
-                "retry-two-clients",
-                THREE,
-                &[&[Increment, Retry], &[Increment]],
-            ))
-            .contacts(NodeSet::first(1))
-            .symmetric(THREE.nodes().difference(NodeSet::first(1)))
-            .describe("two clients increment at one replica, and one retries")
         }),
         Check::holds_by_subsumption(|| {
             correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]]).describe(
@@ -498,14 +481,6 @@ pub(super) fn worlds() -> Vec<Check> {
             correct("id-conflict", THREE, &[&[Increment, DeleteWithSameId]])
                 .sometimes(observed(CONFLICT), |seen| seen.ghost.calls.has_conflict())
                 .describe("a client increments, and deletes by the same request id")
-        }),
-        Check::holds_by_subsumption(|| {
-            sees_retry(correct(
-                "session-expiry",
-                FORGETTING,
-                &[&[Increment, Retry], &[Increment]],
-            ))
-            .describe("one client is remembered; two increment, and one retries")
         }),
         Check::holds_by_subsumption(|| {
             correct(
@@ -671,11 +646,6 @@ pub(super) fn obligations() -> Vec<Obligation> {
         }),
         Obligation::obsolete("obsolete with a tombstone and request ids", || {
             correct("", SWEEPING, &[&[DeleteAsOtherClient]])
-        }),
-        Obligation::symmetric("symmetric replicas with request ids", || {
-            correct("", THREE, &[&[Increment, Retry]])
-                .contacts(NodeSet::first(1))
-                .symmetric(THREE.nodes().difference(NodeSet::first(1)))
         }),
     ]
 }

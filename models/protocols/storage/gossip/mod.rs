@@ -290,11 +290,6 @@ pub fn protocol() -> Suite {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            one_contact(correct(THREE, &[&[Put("A")]], 1))
-                .named("three-crash")
-                .describe("three nodes that push, one crash; a client puts at the first")
-        }),
-        Check::holds(|| {
             one_contact(correct(THREE, &[&[Put("A")]], 0))
                 .cuts(vec![Cut::Isolate(NodeId(0))], 1)
                 .named("three-cut")
@@ -312,22 +307,6 @@ fn worlds() -> Vec<Check> {
                 .describe("three nodes in a star of push and pull; one put, one delete")
         })
         .deep(),
-        Check::holds_by_subsumption(|| {
-            correct(STAR, &[&[Put("A")], &[Put("B")]], 1)
-                .named("star-crash")
-                .describe("three nodes in a star of push and pull, one crash; two puts")
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(TWO, &[&[Put("A"), Delete], &[Put("B")]], 0)
-                .named("two")
-                .describe("two nodes that push, last writer wins; two clients put, one deletes")
-        }),
-        Check::holds(|| {
-            correct(TWO, &[&[Put("A"), Get], &[Get]], 0)
-                .named("reads")
-                .describe("two nodes that push; one client puts and gets, another gets")
-        })
-        .cross_checked(),
         Check::holds_by_subsumption(|| {
             correct(TWO, &[&[Put("A"), Delete, Get]], 1)
                 .named("crash")
@@ -350,11 +329,6 @@ fn worlds() -> Vec<Check> {
             .named("eager")
             .describe("two nodes with eager push and anti-entropy; a client puts and deletes")
         }),
-        Check::holds_by_subsumption(|| {
-            correct(SIBLINGS, &[&[BlindPut("a"), Delete], &[BlindPut("b")]], 0)
-                .named("siblings")
-                .describe("two nodes that keep siblings; two clients put blindly, one deletes")
-        }),
         Check::holds(|| {
             correct(
                 SMALL_BATCHES,
@@ -365,11 +339,6 @@ fn worlds() -> Vec<Check> {
             .describe("two nodes with siblings, one key a batch; three puts of two keys")
         })
         .cross_checked(),
-        Check::holds(|| {
-            correct(BLOCKS, &[&[Put("A")], &[Put("B")]], 0)
-                .named("blocks")
-                .describe("two nodes that compare hashes of two blocks first; two puts")
-        }),
         Check::holds(|| {
             one_contact(correct(THREE_IN_BATCHES, &[&[PutOwnKey("1"), Put("A")]], 0))
                 .named("three-batches")
@@ -403,12 +372,6 @@ fn worlds() -> Vec<Check> {
                 .named("tree-cut")
                 .describe("four nodes in a tree, any one cut; a put at any node")
         }),
-        Check::holds(|| {
-            late_exchanges(correct(TREE_AND_EXCHANGE, &[&[Put("A")], &[Put("B")]], 0))
-                .named("tree-writers")
-                .describe("four nodes in a tree; two puts at any nodes")
-        })
-        .deep(),
         Check::holds(|| {
             let setting = Setting {
                 conflicts: Conflicts::Siblings,

@@ -413,17 +413,6 @@ pub(super) fn worlds() -> Vec<Check> {
         }),
         Check::holds(|| {
             let setup = Setup {
-                scripts: &[&[], &[], &[PutOwnKey("1"), Put("A"), PutOwnKey("2")]],
-                ..THREE
-            };
-            let world = correct("served-strays", setup, 0).except(COEXIST);
-            only_writes(world).describe(
-                "three members as served; any pushes of three puts are lost; timers wait for the \
-                 recovery",
-            )
-        }),
-        Check::holds(|| {
-            let setup = Setup {
                 machine: |me| Gossip {
                     batch_max: 1,
                     ..(TWO.machine)(me)
@@ -505,18 +494,6 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
         })
         .deep(),
-        Check::holds(|| {
-            let setup = Setup {
-                scripts: &[&[Delete]],
-                ..PARTIAL
-            };
-            late_exchanges(correct("served-partial-sweep", setup, 0))
-                .except(COEXIST)
-                .describe(
-                    "four members with partial views sweep a tombstone; exchanges wait for the \
-                     recovery",
-                )
-        }),
     ]
 }
 

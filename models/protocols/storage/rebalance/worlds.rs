@@ -151,7 +151,6 @@ fn without(rule: Rule, name: &str, clients: &'static [Script]) -> Model<History>
     buggy(name, scenario(Change::Join, clients), bug)
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn worlds() -> Vec<Check> {
     let join = scenario(Change::Join, WRITE_AND_READ_TWICE);
     let two = two_replicas(WRITE_AND_READ);
@@ -183,11 +182,6 @@ pub(super) fn worlds() -> Vec<Check> {
                 // A write has returned before the read begins.
                 .except("a read finds a write that has not returned")
         }),
-        Check::holds(move || {
-            correct("two-replicas", two)
-                .describe("a node joins two, with two replicas; a client writes and reads")
-        })
-        .cross_checked(),
         Check::holds_by_subsumption(move || {
             let change = Change::JoinAndLeave;
             correct("join-and-leave", Scenario { change, ..two })

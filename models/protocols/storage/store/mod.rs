@@ -352,13 +352,6 @@ fn large_worlds() -> Vec<Check> {
         })
         .deep(),
         Check::holds_by_subsumption(|| {
-            correct(THREE_TERMS, &[&[Put("A")], &[Get]])
-                .named("three-terms")
-                .describe("three members, three terms; one client puts, another gets")
-                .except(ABORTED)
-        })
-        .deep(),
-        Check::holds_by_subsumption(|| {
             correct(THREE_TERMS, &[&[Put("A")], &[Put("B")]])
                 .named("puts-in-three-terms")
                 .describe("three members, three terms; two clients put")

@@ -71,14 +71,4 @@ impl History {
             self.deleted.insert(here, *version);
         }
     }
-
-    /// True if two nodes wrote a key at the same logical time, which shows that neither knew of the
-    /// other's write.
-    pub(super) fn has_concurrent_writes(&self) -> bool {
-        self.values.keys().any(|(key, version)| {
-            self.values.keys().any(|(other, of)| {
-                other == key && of.time == version.time && of.node != version.node
-            })
-        })
-    }
 }

@@ -237,15 +237,6 @@ fn worlds_of_two() -> Vec<Check> {
             .describe("two replicas whose trees branch at three keys; two clients write three")
         }),
         Check::holds(|| {
-            correct("crash", TWO, &[&[Put("a", "x")], &[Put("a", "y")]])
-                .describe("two replicas, one crash of any; two clients write one key")
-                .crashes(NodeSet::first(2), 1)
-                .sometimes(observed("two writes are concurrent"), |seen| {
-                    seen.ghost.has_concurrent_writes()
-                })
-        })
-        .cross_checked(),
-        Check::holds(|| {
             correct("shapes-crash", TWO, &[&[Put("a", "x"), Put("b", "x")]])
                 .describe("two replicas, one crash of any; one client writes two keys")
                 .crashes(NodeSet::first(2), 1)

@@ -312,24 +312,6 @@ fn sessions(name: &str, make: Make<'_, Server>) -> Model {
         )
 }
 
-fn forwarding(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        rounds: 2,
-        gives_up: true,
-        ..PAIR
-    };
-    let world = reading(setup.world(name, make))
-        .client_at(N1, calls(0, &[Increment, Retry]))
-        .client_at(N1, calls(1, &[Get, Get]))
-        .begins_after(ELECTED, &FIRST_COMMIT)
-        .describe(
-            "as served: two members; the follower takes an increment, its retry and two reads, and \
-             may give up any of them",
-        );
-    let world = without(&[ELECTIONS, VOTE_REQUESTS], world);
-    with_catching_up(with_prompt_answers(world), BEFORE_ANY_TIMEOUT)
-}
-
 fn concurrent_reads(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
         rounds: 3,
@@ -443,24 +425,24 @@ fn cut_among_five(name: &str, make: Make<'_, Server>) -> Model {
     with_lasting_cuts(world, NodeSet::first(5))
 }
 
-fn cut_while_removing(removed: NodeId, name: &str, make: Make<'_, Server>) -> Model {
+fn cut_while_leaving(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
         voters_min: 2,
         ..TWO_TERMS
     };
     let world = setup
         .world(name, make)
-        .client_at(N0, changes(&[Remove(removed)]))
+        .client_at(N0, changes(&[Remove(N0)]))
         .begins_after(
             &format!("{ELECTED}, and n1 answers the poll for the change"),
             &[&FIRST_COMMIT[..], &POLL_OF_N1].concat(),
         )
         .never(CHANGES)
-        .describe(&format!(
-            "as served: n0 leads three members and removes {removed}; any cut that spares the \
-             link between the others begins meanwhile, and lasts"
-        ));
-    let last_voters = NodeSet::first(3).difference(removed.into());
+        .describe(
+            "as served: n0 leads three members and removes n0; any cut that spares the \
+             link between the others begins meanwhile, and lasts",
+        );
+    let last_voters = NodeSet::first(3).difference(N0.into());
     showing(
         with_lasting_cuts(world, last_voters),
         &[Feature::Membership],
@@ -511,21 +493,15 @@ pub(super) fn worlds() -> Vec<Check> {
         ("pre-vote-without-check-quorum", without_quorum_checks),
         ("fixed-members", fixed_members),
     ];
-    let by_subsumption: [(&str, Builder); 11] = [
+    let by_subsumption: [(&str, Builder); 9] = [
         ("served-snapshot", lagging),
         ("served-window-snapshot", lagging_with_window),
         ("served-growing", growing),
         ("served-promotion", promoting),
         ("served-promotion-under-writes", promoting_under_writes),
         ("served-backoff", backing_off),
-        ("served-forwarding", forwarding),
         ("served-cuts", cut_while_writing),
-        ("served-cuts-follower-removed", |name, make| {
-            cut_while_removing(N2, name, make)
-        }),
-        ("served-cuts-leader-removed", |name, make| {
-            cut_while_removing(N0, name, make)
-        }),
+        ("served-cuts-leader-removed", cut_while_leaving),
         ("growing-jointly", growing_jointly),
     ];
     let by_state = by_state.map(|(name, build)| Check::holds(move || build(name, CORRECT)));

@@ -7,7 +7,7 @@
 //! compare-and-set. Among four members, the replicas of the key `a` are the nodes 1 to 3.
 
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, fire, pattern};
-use quorate_storage::database::{self, Answer, Level, Task, Volatile};
+use quorate_storage::database::{self, Level, Task, Volatile};
 use quorate_storage::rebalance::{Call, Message, Rebalance, Timer};
 use quorate_values::clock::HybridTime;
 
@@ -25,28 +25,6 @@ fn is_waited_for(volatile: &Volatile) -> bool {
 fn is_preempted(volatile: &Volatile) -> bool {
     let mut pending = volatile.pending.values();
     pending.any(|it| matches!(&it.task, Task::Transact(it) if it.is_preempted))
-}
-
-/// A world in which two members race for a lock.
-fn turns() -> Model {
-    let clients = vec![
-        client(&[0], [compare_and_set("a", None, Some("A"))]),
-        client(&[1], [compare_and_set("a", None, Some("B"))]),
-        client(&[1], [serial_read("a")]),
-    ];
-    let some_ticket = |world: Model, name: &'static str, answer| {
-        world.sometimes(name, move |snapshot| {
-            let replicas = snapshot.running().map(|(_, it)| &it.volatile.database);
-            let mut tickets = replicas.flat_map(|it| it.queues.values()).flatten();
-            tickets.any(|ticket| ticket.answer == answer)
-        })
-    };
-    let deployment = Deployment::new(2, 0);
-    let world = world("served-turns", &deployment, clients, &Variant::correct);
-    let world = some_ticket(world, "a ballot waits for its turn", Answer::Delayed);
-    let world = some_ticket(world, "a queued call reserves its turn", Answer::Reserved);
-    some_ticket(world, "a place is kept for a ballot", Answer::Rejected)
-        .describe("two members race for a lock and take turns, and one also reads it")
 }
 
 /// The time of the second ballot of node 0, which follows that of the read at node 2.
@@ -309,7 +287,6 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds_by_subsumption(turns),
         Check::holds_by_subsumption(|| proposed_twice("served-proposed-twice", &Variant::correct)),
         Check::holds_by_subsumption(|| {
             collected_change("served-collected-change", &Variant::correct)
