@@ -54,6 +54,7 @@ use crate::member::Value;
 use crate::ports::redis::remote::display;
 use crate::ports::redis::resp::reply;
 use crate::settings::Cluster;
+use crate::settings::credentials::Credentials;
 use crate::settings::profile::{Deduplication, Profile};
 use crate::{locked, random};
 use quorate_machine::{CallId, Input, NodeId};
@@ -321,10 +322,11 @@ pub struct Caller {
 
 impl Caller {
     /// Starts the thread of a caller for `cluster`. No connection is opened until the first call.
+    /// The files of the password and of TLS are read again for each new connection.
     ///
     /// # Errors
     ///
-    /// If the operating system provides no thread or no random numbers, or the password cannot be
+    /// If the operating system provides no thread or no random numbers, or those files cannot be
     /// read.
     pub fn start(cluster: &Cluster, policy: Policy) -> io::Result<Self> {
         Self::start_observed(cluster, policy, |_| {})
@@ -341,9 +343,8 @@ impl Caller {
         policy: Policy,
         observer: impl FnMut(&CallerEvent) + Send + 'static,
     ) -> io::Result<Self> {
-        let password = cluster
-            .password()
-            .map_err(|error| io::Error::other(error.to_string()))?;
+        let credentials =
+            Credentials::read(cluster).map_err(|error| io::Error::other(error.to_string()))?;
         let machine = Service {
             work: RemoteWork,
             me: ME,
@@ -356,7 +357,7 @@ impl Caller {
         let (runner, _) = Runner::boot(machine, ME, Durable::default(), random()?)
             .map_err(|broken| io::Error::other(broken.to_string()))?;
         let (sender, receiver) = channel();
-        let router = Arc::new(Router::new(cluster, password, policy));
+        let router = Arc::new(Router::new(cluster, credentials, policy));
         let calls = CallLoop {
             runner,
             started: Instant::now(),

@@ -17,9 +17,11 @@
 //!     { id = 1, key = "3d4017c3e843895a92b70aa74d1b7ebc9c982ccf2ec4968cc0cd55f12af4660c" },
 //!     { id = 2, key = "fc51cd8e6218a1a38da47ed00230f0580816ed13ba3303ac5deb911548908025" },
 //! ]
-//! # password = "clients"     # a file whose first line is the password for clients (AUTH)
+//! # password = "clients"     # a file with the password for clients (AUTH), or with two
 //! operator_password = "operators"  # the same for operators, who alone may change the members
 //! # insecure = true          # no keys: anyone who can reach the network can act as any member
+//! # connections_max = 10000  # see [`Settings::connections_max`]
+//! # buffer_bytes = 1073741824  # see [`Settings::buffer_bytes`]
 //! snapshot_entries = 10000   # raft: log entries between snapshots
 //! # quota_bytes = 2147483648 # raft, pbft: see [`Settings::quota_bytes`]
 //! # lease_drift_ms = 30      # raft: lease reads, see [`Settings::lease_drift_ms`]
@@ -40,7 +42,7 @@
 //!
 //! A member with a `clients` address serves Redis clients there: see "Redis commands" in quorate's
 //! book. Relative paths are relative to the file's directory. `quorate init` writes such files and
-//! the keys.
+//! the keys. A table [`[tls]`](tls) turns on TLS for the clients.
 
 use std::collections::BTreeMap;
 
@@ -48,6 +50,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ParseError;
 use advice::ForOperators;
+use connections::ConnectionLimits;
 use keys::{KeyError, Password, PublicKey, SecretKey};
 use placement::{Placement, PlacementError};
 use profile::{MemberChanges, Profile};
@@ -61,12 +64,16 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use timeouts::TimeoutError;
+use tls::{Tls, TlsError, TlsFiles};
 
 pub(crate) mod advice;
+pub mod connections;
+pub mod credentials;
 pub mod keys;
 pub mod placement;
 pub mod profile;
 pub mod timeouts;
+pub mod tls;
 
 /// The consistency of the reads of a protocol that obeys the setting `reads`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -148,11 +155,22 @@ pub struct Settings {
     pub key: Option<PathBuf>,
     /// The public keys of all members.
     pub public_keys: Option<Vec<PublicKeyOf>>,
-    /// The file with the password that clients must send first. The password travels unencrypted.
+    /// The file with the password that clients must send first. While the password is changed, a
+    /// second line holds the other one: a member accepts both, and a client sends the first.
+    /// Without `tls`, the password travels unencrypted.
     pub password: Option<PathBuf>,
     /// The file with the password for operators. Without this setting, all commands of operators
     /// are refused.
     pub operator_password: Option<PathBuf>,
+    /// The number of clients that a member serves at once. The default is 10,000, or fewer if
+    /// `buffer_bytes` or half of the process's file descriptors do not suffice for that. A member
+    /// lowers a number for which it lacks descriptors, with a warning.
+    pub connections_max: Option<usize>,
+    /// The limit on the requests and replies that a member holds for all its clients together, in
+    /// bytes: see [`connections`]. The default is 1 GiB. The minimum is 32 MiB, and 96 KiB for each
+    /// of `connections_max`. Memory is taken only when it is needed. With a small limit, long
+    /// commands are refused sooner.
+    pub buffer_bytes: Option<usize>,
     /// True to run without keys, on a network that only the members can reach.
     pub insecure: Option<bool>,
     /// The number of log entries between Raft's snapshots. The default is 10,000.
@@ -175,6 +193,8 @@ pub struct Settings {
     pub clock_tolerance_ms: Option<u32>,
     /// The timeouts that differ from the protocol's defaults, by name, in milliseconds.
     pub timeouts: Option<BTreeMap<String, u32>>,
+    /// The files for TLS. If there are any, the clients' ports speak only TLS.
+    pub tls: Option<TlsFiles>,
 }
 
 /// A member's public key in the settings.
@@ -227,6 +247,10 @@ pub struct Cluster {
     pub password: Option<PathBuf>,
     /// The file of the operators' password, if there is one.
     pub operator_password: Option<PathBuf>,
+    /// The settings of TLS, if the clients' ports use it.
+    pub tls: Option<Tls>,
+    /// The limits on the clients of a member.
+    pub connection_limits: ConnectionLimits,
     /// The security of the network between members.
     pub network: Network,
     /// The number of log entries between Raft's snapshots; not 0.
@@ -277,7 +301,16 @@ impl Cluster {
         }
     }
 
-    /// Reads the clients' password, if they need one.
+    /// The address at which a client should call `node`. With TLS, this keeps the host name of the
+    /// settings, which the member's certificate names.
+    pub(crate) fn address_for_clients(&self, node: NodeId) -> Option<String> {
+        match &self.tls {
+            Some(tls) => tls.address(node).map(String::from),
+            None => self.clients.get(&node).map(ToString::to_string),
+        }
+    }
+
+    /// Reads the password that clients send, if they need one.
     ///
     /// # Errors
     ///
@@ -460,6 +493,29 @@ pub enum ConfigurationError {
     /// A key is missing or not valid.
     #[error("{}", ForOperators(.0))]
     Key(KeyError),
+    /// A file of passwords has more than two.
+    #[error(
+        "{path} has more than two lines: keep the password, and at most one other to change to",
+        path = .0.display()
+    )]
+    TooManyPasswords(PathBuf),
+    /// A setting or a file for TLS is not valid.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// `connections_max` is 0.
+    #[error("`connections_max` is 0: raise it, or leave out the member's address for clients")]
+    NoConnections,
+    /// `buffer_bytes` is below its minimum, or too small for `connections_max`.
+    #[error(
+        "`buffer_bytes` is {buffer_bytes}: give at least {needed}, which is 32 MiB, or 96 KiB for \
+         each of `connections_max`"
+    )]
+    BuffersTooSmall {
+        /// The setting, or its default.
+        buffer_bytes: usize,
+        /// The least valid setting.
+        needed: usize,
+    },
     /// There are no keys, and `insecure` is not set.
     #[error(
         "members need keys, and none are configured: create a cluster with `quorate init`, or set \
@@ -510,6 +566,7 @@ impl Settings {
             key: settings.key.map(|key| directory.join(key)),
             password: settings.password.map(|password| directory.join(password)),
             operator_password: settings.operator_password.map(|file| directory.join(file)),
+            tls: settings.tls.map(|files| files.within(directory)),
             ..settings
         })
     }
@@ -529,8 +586,8 @@ impl Settings {
         })
     }
 
-    /// Combines two sources: each setting that is missing here is taken from `others`. Timeouts are
-    /// combined name by name.
+    /// Combines two sources: each setting that is missing here is taken from `others`. Timeouts and
+    /// the files for TLS are combined name by name.
     ///
     /// ```
     /// use quorate_server::settings::Settings;
@@ -548,6 +605,10 @@ impl Settings {
                 all.extend(own);
                 Some(all)
             }
+            (own, others) => own.or(others),
+        };
+        let tls = match (self.tls, others.tls) {
+            (Some(own), Some(others)) => Some(own.or(others)),
             (own, others) => own.or(others),
         };
         Self {
@@ -569,12 +630,15 @@ impl Settings {
             public_keys: self.public_keys.or(others.public_keys),
             password: self.password.or(others.password),
             operator_password: self.operator_password.or(others.operator_password),
+            connections_max: self.connections_max.or(others.connections_max),
+            buffer_bytes: self.buffer_bytes.or(others.buffer_bytes),
             insecure: self.insecure.or(others.insecure),
             snapshot_entries: self.snapshot_entries.or(others.snapshot_entries),
             quota_bytes: self.quota_bytes.or(others.quota_bytes),
             lease_drift_ms: self.lease_drift_ms.or(others.lease_drift_ms),
             clock_tolerance_ms: self.clock_tolerance_ms.or(others.clock_tolerance_ms),
             timeouts,
+            tls,
         }
     }
 
@@ -633,6 +697,8 @@ impl Settings {
             public_keys,
             password: self.password.clone(),
             operator_password: self.operator_password.clone(),
+            tls: self.tls()?,
+            connection_limits: ConnectionLimits::new(self.connections_max, self.buffer_bytes)?,
             network: match self.insecure {
                 Some(true) => Network::Trusted,
                 Some(false) | None => Network::Hostile,
@@ -643,6 +709,12 @@ impl Settings {
             clock_tolerance_ms: self.clock_tolerance_ms(protocol)?,
             timeouts: self.timeouts.clone().unwrap_or_default(),
         })
+    }
+
+    fn tls(&self) -> Result<Option<Tls>, TlsError> {
+        let members = self.members.as_deref().unwrap_or_default();
+        let files = self.tls.as_ref();
+        files.map(|files| Tls::new(files, members)).transpose()
     }
 
     fn clock_tolerance_ms(&self, protocol: Profile) -> Result<u32, ConfigurationError> {

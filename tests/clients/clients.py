@@ -89,11 +89,16 @@ class Cluster(unittest.TestCase):
         network = f"127.{random.randint(1, 250)}.{random.randint(1, 250)}"
         hosts = [f"{network}.{id + 1}" for id in range(self.size)]
         subprocess.check_output([QUORATE, "init", self.folder / name, "--protocol", self.protocol, *(f"--host={it}" for it in hosts)])
+        options = self.secure(self.folder / name, hosts)
         self.members = [self.serve(name, id, "--bootstrap", "--chaos") for id in range(self.size)]
-        self.all = [self.enterContext(redis.Redis(host, PORT)) for host in hosts]
+        self.all = [self.enterContext(redis.Redis(host, PORT, **options)) for host in hosts]
         self.leader = until(lambda: [id for id, it in enumerate(self.all) if it.info().get("role", "leader") == "leader"])[0]
         self.hosts, self.host, self.client = hosts, hosts[self.leader - 1], self.all[self.leader - 1]
         self.url = f"redis://{self.host}:{PORT}"
+
+    def secure(self, folder, hosts):
+        """Changes the settings before the members start. Returns the options that redis-py then needs."""
+        return {}
 
     def chaos(self, *words):
         """Injects a fault at the member of `self.client`."""
@@ -260,6 +265,46 @@ class Raft(Cluster):
 
 class Pbft(Raft):
     protocol, size = "pbft", 4
+
+
+class Tls(Cluster):
+    """The members have a key of RSA, and demand certificates of their clients."""
+
+    def secure(self, folder, hosts):
+        def new(name, *options):
+            subprocess.run(["openssl", "req", "-x509", "-config", os.devnull, "-noenc", "-subj", f"/CN={name}", "-keyout", f"{name}.pem",
+                            "-out", f"{name}.crt", *options], cwd=folder, check=True, capture_output=True)
+
+        curve, signed = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"], ["-CA", "ca.crt", "-CAkey", "ca.pem", "-addext"]
+        new("ca", *curve, "-addext", "basicConstraints=critical,CA:TRUE", "-addext", "keyUsage=keyCertSign")
+        new("member", "-newkey", "rsa:2048", *signed, "subjectAltName=" + ",".join(f"IP:{it}" for it in hosts))
+        new("client", "-newkey", "ed25519", *signed, "subjectAltName=DNS:client")
+        for path in folder.glob("*.toml"):
+            path.write_text(path.read_text() + '[tls]\nca = "ca.crt"\ncertificate = "member.crt"\nkey = "member.pem"\nclient_ca = "ca.crt"\n')
+        self.ca, self.certificate, self.key = (str(folder / it) for it in ["ca.crt", "client.crt", "client.pem"])
+        return dict(ssl=True, ssl_ca_certs=self.ca, ssl_certfile=self.certificate, ssl_keyfile=self.key, ssl_check_hostname=True)
+
+    def test_redis_py_connects_with_tls_and_a_certificate_only(self):
+        value = random.randbytes(1 << 20)
+        patiently(self.client.set, "long", value)
+        self.assertEqual(patiently(self.client.get, "long"), value)
+        with self.assertRaisesRegex(redis.ResponseError, "requires TLS"):
+            redis.from_url(self.url, protocol=3).get("long")
+        with self.assertRaisesRegex(redis.ConnectionError, "certificate required"):
+            redis.from_url(f"rediss://{self.host}:{PORT}", ssl_ca_certs=self.ca).get("long")
+
+    def test_redis_cli_connects_with_tls_and_a_certificate_only(self):
+        def cli(*words):
+            return subprocess.run(["redis-cli", "-h", self.host, *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60).stdout
+
+        tls = ["--tls", "--cacert", self.ca]
+        until(lambda: cli(*tls, "--cert", self.certificate, "--key", self.key, "set", "colour", "green") == "OK\n")
+        self.assertEqual(patiently(self.client.get, "colour"), b"green")
+        self.assertIn("requires TLS", cli("get", "colour"))
+        self.assertIn("Error", cli(*tls, "get", "colour"))
+        self.secure = lambda *_: {}
+        self.start("plain")
+        self.assertIn("wrong version number", cli(*tls, "get", "colour"))
 
 
 class Libraries(Cluster):

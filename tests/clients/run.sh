@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs real Redis clients against real members: run.sh PROGRAM [TEST ...]
-# Needs Debian's redis-server, redis-tools, python3-pip, nodejs and npm.
+# Needs Debian's redis-server, redis-tools, openssl, python3-pip, nodejs and npm.
 set -euo pipefail
 here=$(realpath "$(dirname "$0")")
 python=(redis==8.2.1 valkey-glide==2.6.2 django==5.2.20 django-redis==7.0.0 flask-caching==2.5.1

@@ -5,7 +5,6 @@ use std::io::Write as _;
 use std::net::TcpStream;
 
 use quorate_server::command::loopback::free_addresses;
-use quorate_server::ports::redis::CONNECTIONS_MAX;
 
 use crate::members::{Finished, Members, ask, eventually, http, quorate, run};
 
@@ -52,18 +51,18 @@ fn silent_connections_take_neither_places_nor_the_descriptors_of_the_journal() {
 
 #[test]
 fn operators_have_places_when_clients_have_none() {
-    let members = Members::start("register", 1, "");
+    let members = Members::start("register", 1, "--connections-max=50");
     let ping = || {
         let mut client = members.connect_anonymously(0);
         (ask(&mut client, "PING"), client)
     };
-    let open: Vec<_> = (0..CONNECTIONS_MAX).map(|_| ping()).collect();
+    let open: Vec<_> = (0..50).map(|_| ping()).collect();
     assert!(open.iter().all(|(reply, _)| reply == "PONG"));
     assert_eq!(ping().0, "ERR max number of clients reached");
     assert!(members.log(0).contains("event=connections_refused"));
     let Finished { status, output, .. } = run(quorate("status --config").arg(&members.settings[0]));
     assert!(
-        status == 0 && output.contains("client_connections 51"),
+        status == 0 && output.contains("client_connections 5"),
         "{output}"
     );
     drop(open);

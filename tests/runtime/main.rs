@@ -11,6 +11,7 @@ mod causal;
 mod clocks;
 mod coins;
 mod commands;
+mod connections;
 mod counters;
 mod database;
 mod deadlines;
@@ -45,6 +46,7 @@ mod resp;
 mod salvage;
 mod served;
 mod timeouts;
+mod tls;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -17,8 +17,6 @@ use crate::members::{Finished, Members, ask, eventually, http, quorate, run};
 
 #[test]
 fn the_commands_of_the_guide_work() {
-    // Members end with the script, and clients are patient on a busy machine.
-    let mut script = String::from("trap 'kill $(jobs -p) 2> /dev/null || true' EXIT\n");
     // Each page continues with the cluster that the page before it has left.
     let pages = [
         include_str!("../../models/book/operations/README.md"),
@@ -28,6 +26,14 @@ fn the_commands_of_the_guide_work() {
         include_str!("../../models/book/operations/backups.md"),
         include_str!("../../models/book/operations/lost-majority.md"),
     ];
+    assert!(pages.concat().contains("quorate replace"));
+    run_guide(&pages);
+}
+
+/// Runs the `bash` blocks of these pages of the book in one shell.
+pub(crate) fn run_guide(pages: &[&str]) {
+    // Members end with the script, and clients are patient on a busy machine.
+    let mut script = String::from("trap 'kill $(jobs -p) 2> /dev/null || true' EXIT\n");
     let guide = pages
         .concat()
         .replace("quorate client", "quorate client --timeout=60");
@@ -38,7 +44,7 @@ fn the_commands_of_the_guide_work() {
             None => format!("{line}\n"),
         };
     }
-    assert!(script.contains("quorate replace"));
+    assert!(script.contains("quorate init"));
     let directory = TempDir::new().unwrap();
     let log = directory.path().join("log");
     let programs = Path::new(env!("CARGO_BIN_EXE_quorate")).parent().unwrap();

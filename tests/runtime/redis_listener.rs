@@ -65,7 +65,7 @@ fn without_a_quorum_reads_are_unanswered_and_writes_have_an_unknown_outcome() {
 fn a_client_without_the_password_is_refused() {
     let mut members = Members::prepare("register", 1, "");
     let file = members.directory.path().join("password");
-    fs::write(&file, "open-sesame\nnot this\n").unwrap();
+    fs::write(&file, "open-sesame\n").unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     let password = format!("--password={}", file.display());
     members.serve(0, &format!("--bootstrap {password}"));

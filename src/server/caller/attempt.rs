@@ -1,7 +1,5 @@
 //! One attempt of a call: finds the member that can execute the command.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -13,7 +11,7 @@ use crate::ports::redis::listener::{FORGOTTEN, FULL};
 use crate::ports::redis::remote::{Remote, RemoteError, display};
 use crate::ports::redis::resp::Version;
 use crate::settings::Cluster;
-use crate::settings::keys::Password;
+use crate::settings::credentials::Credentials;
 use quorate_machine::NodeId;
 use quorate_protocols::values::bytes::Bytes;
 use std::sync::Mutex;
@@ -25,8 +23,9 @@ const PAUSE: Duration = Duration::from_millis(15);
 /// The members and their connections, shared by all attempts.
 #[derive(Debug)]
 pub(super) struct Router {
-    members: BTreeMap<NodeId, SocketAddr>,
-    password: Option<Password>,
+    cluster: Cluster,
+    /// The credentials as they could last be read.
+    credentials: Mutex<Credentials>,
     /// The time that an attempt may spend on finding a member.
     search_time: Duration,
     /// The maximum wait for the reply of one member.
@@ -71,13 +70,12 @@ impl Router {
     /// The timeouts are chosen so that an attempt that no member accepts ends before the retry
     /// machine's timer fires. The caller then knows that the attempt had no effect. A member that
     /// accepted the command gets as long to reply as the client waits.
-    pub(super) fn new(cluster: &Cluster, password: Option<Password>, policy: Policy) -> Self {
+    pub(super) fn new(cluster: &Cluster, credentials: Credentials, policy: Policy) -> Self {
         let retry = policy.retry;
-        let members = cluster.clients.clone();
-        let first = members.keys().next().map_or(0, |node| node.0);
+        let first = cluster.clients.keys().next().map_or(0, |node| node.0);
         Self {
-            members,
-            password,
+            cluster: cluster.clone(),
+            credentials: Mutex::new(credentials),
             search_time: Duration::from_millis(retry.wait_ms),
             reply_timeout: Duration::from_millis(retry.wait_ms_max.saturating_mul(2)),
             leader: AtomicU64::new(first),
@@ -100,8 +98,8 @@ impl Router {
     /// problem may persist, so the next attempt begins with the next member, unless the preferred
     /// member has changed in the meantime.
     pub(super) fn suspect(&self, node: NodeId) {
-        let after = self.members.keys().find(|other| node < **other);
-        if let Some(next) = after.or(self.members.keys().next()) {
+        let after = self.cluster.clients.keys().find(|other| node < **other);
+        if let Some(next) = after.or(self.cluster.clients.keys().next()) {
             let order = Ordering::Relaxed;
             // An error means that the preference has already changed.
             let _ = self.leader.compare_exchange(node.0, next.0, order, order);
@@ -115,7 +113,7 @@ impl Router {
         let started = Instant::now();
         let allowed: Vec<NodeId> = match request.at {
             Some(only) => std::vec![only],
-            None => self.members.keys().copied().collect(),
+            None => self.cluster.clients.keys().copied().collect(),
         };
         loop {
             let mut next = Some(self.first());
@@ -202,10 +200,7 @@ impl Router {
             }
             remote
         } else {
-            let address = self.members.get(&node);
-            let address =
-                address.ok_or_else(|| RemoteError::Refused("there is no such member".into()))?;
-            Remote::connect(*address, self.reply_timeout)?.authenticated(self.password.as_ref())?
+            Remote::open(&self.cluster, &self.credentials(), node, self.reply_timeout)?
         };
         if let Some(session) = &request.session {
             let reply = remote.ask(&["SESSION", session])?;
@@ -214,6 +209,17 @@ impl Router {
             }
         }
         Ok(remote)
+    }
+
+    /// Reads the credentials again for a new connection, so that a program outlives a change of
+    /// its password or certificate. While the files are not valid, the last valid ones are used.
+    fn credentials(&self) -> Credentials {
+        let current = Credentials::read(&self.cluster);
+        let mut last = locked(&self.credentials);
+        if let Ok(current) = current {
+            *last = current;
+        }
+        last.clone()
     }
 
     fn command(

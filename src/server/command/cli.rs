@@ -26,8 +26,10 @@ use crate::operations::init::{self, Plan, init};
 use crate::ports::redis::remote::{Remote, display};
 use crate::served::own::ELSEWHERE;
 use crate::settings::advice::ForOperators;
+use crate::settings::credentials::Credentials;
 use crate::settings::keys::SecretKey;
 use crate::settings::profile::Profile;
+use crate::settings::tls::TlsFiles;
 use crate::settings::{Cluster, ConfigurationError, Member, PublicKeyOf, Settings};
 
 /// Exit status: a member had to stop, or a command did not succeed.
@@ -156,7 +158,7 @@ pub fn protocol_parser(protocols: &[Profile]) -> ValueParser {
 enum Command {
     /// Run one member of a cluster
     #[command(after_help = SERVE_EXAMPLE)]
-    Serve(Serve),
+    Serve(Box<Serve>),
     /// Create a new cluster: the settings and the key of each member
     #[command(after_help = INIT_EXAMPLE)]
     Init {
@@ -225,7 +227,7 @@ impl Command {
     fn run(self, registry: &Registry) -> ExitCode {
         let protocols = &registry.profiles();
         match self {
-            Self::Serve(arguments) => run_serve(arguments, registry),
+            Self::Serve(arguments) => run_serve(*arguments, registry),
             Self::Status(arguments) => run_status(arguments, protocols),
             #[cfg(feature = "built-in")]
             Self::Timeouts(cluster) => {
@@ -291,6 +293,70 @@ impl PlacementArguments {
     }
 }
 
+// A doc comment here would become the help text of the commands that flatten these arguments.
+#[derive(Clone, Debug, Args)]
+#[expect(clippy::struct_field_names, reason = "the fields name the flags")]
+struct TlsArguments {
+    /// Use TLS at the clients' ports, and trust the authorities in this PEM file
+    #[arg(global = true, long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+    /// Certificate that this command shows to members which demand one
+    #[arg(global = true, long, value_name = "FILE")]
+    tls_client_certificate: Option<PathBuf>,
+    /// Private key of --tls-client-certificate
+    #[arg(global = true, long, value_name = "FILE")]
+    tls_client_key: Option<PathBuf>,
+}
+
+impl TlsArguments {
+    fn files(self) -> Option<TlsFiles> {
+        let files = TlsFiles {
+            ca: self.tls_ca,
+            client_certificate: self.tls_client_certificate,
+            client_key: self.tls_client_key,
+            ..TlsFiles::default()
+        };
+        (files != TlsFiles::default()).then_some(files)
+    }
+}
+
+// A doc comment here would become the help text of `serve`.
+#[derive(Debug, Args)]
+struct ClientPortArguments {
+    /// The member's certificate for TLS at the clients' port, in PEM format
+    #[arg(long, value_name = "FILE")]
+    tls_certificate: Option<PathBuf>,
+    /// Private key of --tls-certificate
+    #[arg(long, value_name = "FILE")]
+    tls_key: Option<PathBuf>,
+    /// Admit only clients with a certificate from the authorities in this file
+    #[arg(long, value_name = "FILE")]
+    tls_client_ca: Option<PathBuf>,
+    /// Number of clients that the member serves at once [default: 10000, or as many as fit]
+    #[arg(long, value_name = "COUNT")]
+    connections_max: Option<usize>,
+    /// Limit on the requests and replies held for all clients together [default: 1073741824]
+    #[arg(long, value_name = "BYTES")]
+    buffer_bytes: Option<usize>,
+}
+
+impl ClientPortArguments {
+    fn settings(self) -> Settings {
+        let files = TlsFiles {
+            certificate: self.tls_certificate,
+            key: self.tls_key,
+            client_ca: self.tls_client_ca,
+            ..TlsFiles::default()
+        };
+        Settings {
+            tls: (files != TlsFiles::default()).then_some(files),
+            connections_max: self.connections_max,
+            buffer_bytes: self.buffer_bytes,
+            ..Settings::default()
+        }
+    }
+}
+
 /// Settings of the cluster. Flags override the file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ClusterArguments {
@@ -335,6 +401,8 @@ pub(super) struct ClusterArguments {
     /// File with the password for operators, who alone may change the members
     #[arg(global = true, long, value_name = "FILE")]
     operator_password: Option<PathBuf>,
+    #[command(flatten)]
+    tls: TlsArguments,
     /// Run without keys: anyone who can reach the network can act as any member
     #[arg(global = true, long)]
     insecure: bool,
@@ -380,6 +448,7 @@ impl ClusterArguments {
             public_keys: (!self.public_keys.is_empty()).then_some(self.public_keys),
             password: self.password,
             operator_password: self.operator_password,
+            tls: self.tls.files(),
             insecure: self.insecure.then_some(true),
             snapshot_entries: self.snapshot_entries,
             quota_bytes: self.quota_bytes,
@@ -438,6 +507,8 @@ struct Serve {
     /// Address for /metrics, /healthz and /readyz over HTTP
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
+    #[command(flatten)]
+    client_port: ClientPortArguments,
     /// A timeout of the protocol, such as `election_ms=600`; repeat for each. The command
     /// `timeouts` lists them
     #[arg(long = "timeout", value_name = "NAME=MS", value_parser = named_timeout)]
@@ -492,16 +563,16 @@ impl Call {
     /// Makes the call, and retries it only if it is known to have had no effect.
     pub fn run(self, registry: &Registry) -> ExitCode {
         let cluster = self.cluster.cluster(&registry.profiles());
-        let (password, mut members) = match cluster.and_then(|it| Ok((it.password()?, it.clients)))
+        let (credentials, cluster) = match cluster.and_then(|it| Ok((Credentials::read(&it)?, it)))
         {
             Ok(both) => both,
             Err(error) => return fail_with(INVALID, &error),
         };
-        members.retain(|node, _| self.at.is_none_or(|at| at == node.0));
+        let members = cluster.clients.keys();
+        let members = members.filter(|node| self.at.is_none_or(|at| at == node.0));
         let started = Instant::now();
-        for (node, address) in members.iter().cycle() {
-            let remote = Remote::connect(*address, self.timeout);
-            let remote = remote.and_then(|remote| remote.authenticated(password.as_ref()));
+        for node in members.cycle() {
+            let remote = Remote::open(&cluster, &credentials, *node, self.timeout);
             let why = match remote.map(|mut remote| remote.ask(&["CALL", &self.words.join(" ")])) {
                 Ok(Ok(Value::Error(why)))
                     if why.ends_with(ELSEWHERE) || why.starts_with("BUSY") =>
@@ -563,7 +634,7 @@ fn run_serve(arguments: Serve, registry: &Registry) -> ExitCode {
         admin: arguments.admin,
         timeouts: (!arguments.timeouts.is_empty())
             .then(|| arguments.timeouts.into_iter().collect()),
-        ..Settings::default()
+        ..arguments.client_port.settings()
     };
     let settings = move || Ok(flags.clone().or(arguments.member.clone().settings()?));
     if arguments.check_config {
@@ -607,6 +678,9 @@ fn serve_as_process(
     control: &Control,
 ) -> Result<(), ServeError> {
     reload_on_hangup(&control.reload).map_err(ServeError::System)?;
+    // The soft limit is usually 1,024, for the sake of programs that use `select`. If it cannot be
+    // raised, the member takes fewer clients, and says so.
+    let _ = rlimit::increase_nofile_limit(u64::MAX);
     registry.serve(settings, options, control, |ready: Ready| {
         // The handlers are installed only now, so that a signal during a long replay of the journal
         // ends the process at once.
@@ -623,17 +697,17 @@ fn run_status(arguments: StatusArguments, protocols: &[Profile]) -> ExitCode {
     };
     // The operators' password is preferred, because operators can connect even when the limit on
     // client connections is reached.
-    let operators = cluster.for_operators().password().ok().flatten();
-    let password = match operators.map_or_else(|| cluster.password(), |it| Ok(Some(it))) {
-        Ok(password) => password,
+    let operators = Credentials::read(&cluster.for_operators()).ok();
+    let operators = operators.filter(|it| it.password.is_some());
+    let credentials = match operators.map_or_else(|| Credentials::read(&cluster), Ok) {
+        Ok(credentials) => credentials,
         Err(error) => return fail_with(INVALID, &error),
     };
     let mut status = ExitCode::SUCCESS;
     for node in cluster.members.keys() {
         let reply = match cluster.clients.get(node) {
             None => Err("no address for clients is configured".to_owned()),
-            Some(address) => Remote::connect(*address, arguments.timeout)
-                .and_then(|remote| remote.authenticated(password.as_ref()))
+            Some(_) => Remote::open(&cluster, &credentials, *node, arguments.timeout)
                 .and_then(|mut remote| remote.ask(&["INFO"]))
                 .map_err(|error| error.to_string()),
         };

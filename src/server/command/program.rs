@@ -24,6 +24,7 @@ use crate::operations::init;
 use crate::operations::operator::{Operator, OperatorError};
 use crate::ports::maelstrom::{self, MaelstromError};
 use crate::settings::ConfigurationError;
+use crate::settings::credentials::Credentials;
 use crate::settings::profile::Profile;
 
 const CLIENT_EXAMPLE: &str = "\
@@ -165,9 +166,8 @@ impl OperatorArguments {
         procedure: impl FnOnce(&mut Operator<'_>) -> Result<String, OperatorError>,
     ) -> ExitCode {
         let cluster = self.cluster.cluster(protocols).and_then(|cluster| {
-            cluster
-                .for_operators()
-                .password()?
+            Credentials::read(&cluster.for_operators())?
+                .password
                 .ok_or(ConfigurationError::Missing {
                     setting: "operator_password",
                     give: "the file of the operators' password",

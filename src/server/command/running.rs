@@ -132,9 +132,9 @@ impl RunningMember {
         self.client.call_async(command).await
     }
 
-    /// Asks the member to take the addresses and keys of the other members from `settings`, as
-    /// SIGHUP does for `quorate serve`. Returns at once; the log reports the outcome as the event
-    /// `reloaded` or `reload_failed`.
+    /// Asks the member to take the addresses and keys of the other members from `settings`, and to
+    /// read its passwords and certificates again, as SIGHUP does for `quorate serve`. Returns at
+    /// once; the log reports the outcome as the event `reloaded` or `reload_failed`.
     pub fn reload(&self, settings: Settings) {
         *locked(&self.settings) = settings;
         self.control.reload.store(true, Ordering::Relaxed);

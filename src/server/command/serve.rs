@@ -28,9 +28,11 @@ use crate::member::requests::REQUESTS_MAX;
 use crate::member::{Member, Seeds};
 use crate::ports::admin::{self, Admin};
 use crate::ports::connections::{Connections, EXTRA_SLOTS};
-use crate::ports::redis::listener::{CONNECTIONS_MAX, ConnectionSettings, Listener, LocalClients};
+use crate::ports::redis::listener::{ConnectionSettings, Listener, LocalClients};
 use crate::random;
 use crate::served::{Factory, Served};
+use crate::settings::connections::ConnectionLimits;
+use crate::settings::credentials::Admission;
 use crate::settings::keys::SecretKey;
 use crate::settings::profile::Profile;
 use crate::settings::timeouts;
@@ -153,8 +155,7 @@ pub(super) fn check<M: Served>(
         Network::Trusted => Ok("insecure"),
     }?;
     factory.configured(cluster, &local)?;
-    cluster.password()?;
-    cluster.for_operators().password()?;
+    Admission::checked(cluster, local.node)?;
     Ok(format!(
         "{} of {} members of {}, {protected}, journal in {}",
         local.node,
@@ -205,6 +206,7 @@ impl Serving<'_> {
             source: Arc::clone(&self.source),
             settings: self.settings.clone(),
             cluster: Arc::clone(&ports.settings.cluster),
+            admission: Arc::clone(&ports.settings.admission),
             protocols: self.protocols.to_vec(),
             identity: Box::new(move |cluster| identifying.identity(cluster, node)),
         };
@@ -298,17 +300,21 @@ impl Ports {
         options: &ServeOptions,
     ) -> Result<Self, ServeError> {
         let bind = |at| TcpListener::bind(at).map_err(|error| ServeError::Listen(at, error));
-        let password = |cluster: &Cluster| cluster.password().map_err(ServeError::Configuration);
+        let node = local.node;
+        let admission = Admission::read(cluster, node).map_err(ServeError::Configuration)?;
+        if let Some(why) = &admission.rejection {
+            tracing::error!(node = %node, event = "certificate_invalid", "{why}");
+        }
         Ok(Self {
             settings: ConnectionSettings {
                 protocol: cluster.protocol.name,
                 cluster: Arc::new(Mutex::new(cluster.clone())),
                 faults_allowed: options.fault_injection == FaultInjection::Allowed,
-                password: password(cluster)?,
-                operator_password: password(&cluster.for_operators())?,
+                admission: Arc::new(Mutex::new(admission)),
                 command_timeout: timeouts::command_timeout(&cluster.timeouts),
             },
-            clients_max: clients_max().map_err(ServeError::System)?,
+            clients_max: clients_max(node, cluster.connection_limits)
+                .map_err(ServeError::System)?,
             clients: cluster
                 .clients
                 .get(&local.node)
@@ -320,20 +326,34 @@ impl Ports {
     }
 }
 
-/// The number of clients for which the process has file descriptors.
-fn clients_max() -> io::Result<usize> {
+/// The number of clients that the settings allow, and for which the process has file descriptors.
+fn clients_max(node: NodeId, limits: ConnectionLimits) -> io::Result<usize> {
     #[cfg(unix)]
     let limit = usize::try_from(rlimit::Resource::NOFILE.get()?.0).unwrap_or(usize::MAX);
     #[cfg(not(unix))]
     let limit = usize::MAX;
     let others = RESERVED_DESCRIPTORS + admin::REQUESTS_MAX + 2 * EXTRA_SLOTS;
-    match limit.saturating_sub(others) {
-        0 => Err(io::Error::other(format!(
-            "{limit} file descriptors are too few: raise `ulimit -n` to {}",
-            others + CONNECTIONS_MAX
-        ))),
-        left => Ok(left.min(CONNECTIONS_MAX)),
+    let wanted = limits.connections_max;
+    // Unless told otherwise, a member leaves half of the descriptors to a program that embeds it.
+    let (usable, needed) = if limits.is_chosen {
+        (limit, others + wanted)
+    } else {
+        (limit / 2, (others + wanted).max(2 * wanted))
+    };
+    let granted = wanted.min(usable).min(limit.saturating_sub(others));
+    let advice = format!("raise `ulimit -n`, or LimitNOFILE in systemd, to {needed}");
+    if granted == 0 {
+        let why = format!("{limit} file descriptors are too few: {advice}");
+        return Err(io::Error::other(why));
+    } else if granted < wanted {
+        tracing::warn!(
+            node = %node,
+            event = "connections_lowered",
+            "{limit} file descriptors allow {granted} clients, not {wanted}: {advice}, or set \
+             `connections_max` to {granted}"
+        );
     }
+    Ok(granted)
 }
 
 impl Serving<'_> {

@@ -406,6 +406,7 @@ impl<'a> Operator<'a> {
     ) -> Result<Value, OperatorError> {
         let failed = |error| match error {
             RemoteError::Refused(why) => Invalid(format!("{node}: {why}")),
+            RemoteError::Tls(..) => Invalid(format!("{node}: {error}")),
             RemoteError::Unreachable(..) | RemoteError::Lost(_) | RemoteError::Malformed(_) => {
                 Unavailable(format!("{node}: {error}"))
             }

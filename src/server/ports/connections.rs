@@ -45,10 +45,18 @@ pub(crate) struct Connections {
     node: NodeId,
     port: &'static str,
     clients_max: usize,
-    /// The open connections by their numbers, which are assigned in the order of arrival.
-    open: Mutex<BTreeMap<u64, (Role, Arc<TcpStream>)>>,
+    open: Mutex<Open>,
     closed: Notify,
     logged: Mutex<BTreeMap<&'static str, Instant>>,
+}
+
+/// The open connections. No operation on them takes longer because many clients are connected.
+#[derive(Debug, Default)]
+struct Open {
+    /// The anonymous connections by their numbers, which are assigned in the order of arrival.
+    anonymous: BTreeMap<u64, Arc<TcpStream>>,
+    /// The number of clients and operators.
+    admitted: usize,
 }
 
 /// An open connection, which counts towards the port's limit until this value is dropped.
@@ -74,7 +82,8 @@ impl Connections {
 
     /// The number of open connections, anonymous ones included.
     pub(crate) fn count(&self) -> usize {
-        locked(&self.open).len()
+        let open = locked(&self.open);
+        open.anonymous.len() + open.admitted
     }
 
     /// The maximum number of client connections.
@@ -112,7 +121,9 @@ impl Connections {
             self.closed.notified().await;
         }
         let stream = Arc::new(stream);
-        locked(&self.open).insert(number, (Role::Anonymous, Arc::clone(&stream)));
+        locked(&self.open)
+            .anonymous
+            .insert(number, Arc::clone(&stream));
         Slot {
             number,
             stream,
@@ -126,14 +137,14 @@ impl Connections {
             "connections_evicted",
             "is full, and closes its oldest silent connections",
         );
-        let open = locked(&self.open);
-        if let Some((_, oldest)) = open.values().find(|(role, _)| *role == Role::Anonymous) {
+        if let Some((_, oldest)) = locked(&self.open).anonymous.first_key_value() {
             // An error means that it is closed already.
             let _ = SockRef::from(&**oldest).shutdown(Shutdown::Both);
         }
     }
 
-    fn log(&self, event: &'static str, what: &str) {
+    /// Logs a warning about the port, at most once a minute for each `event`.
+    pub(crate) fn log(&self, event: &'static str, what: &str) {
         let mut logged = locked(&self.logged);
         if logged.get(event).is_none_or(|at| at.elapsed() > LOG_PAUSE) {
             logged.insert(event, Instant::now());
@@ -164,24 +175,27 @@ impl Slot {
             Role::Operator => connections.clients_max + EXTRA_SLOTS / 4,
         };
         let mut open = locked(&connections.open);
-        let others = open
-            .iter()
-            .filter(|(number, (role, _))| **number != self.number && *role != Role::Anonymous);
-        if others.count() >= most {
+        let is_counted = !open.anonymous.contains_key(&self.number);
+        let others = open.admitted - usize::from(is_counted);
+        if others >= most {
             connections.log(
                 "connections_refused",
                 &format!("has {most} connections, and refuses more"),
             );
             return false;
         }
-        open.insert(self.number, (role, Arc::clone(&self.stream)));
+        open.anonymous.remove(&self.number);
+        open.admitted = others + 1;
         true
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        locked(&self.connections.open).remove(&self.number);
+        let mut open = locked(&self.connections.open);
+        if open.anonymous.remove(&self.number).is_none() {
+            open.admitted -= 1;
+        }
         self.connections.closed.notify_one();
     }
 }

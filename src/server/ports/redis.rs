@@ -3,5 +3,3 @@
 pub(crate) mod listener;
 pub mod remote;
 pub mod resp;
-
-pub use listener::CONNECTIONS_MAX;

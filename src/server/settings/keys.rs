@@ -40,11 +40,19 @@ impl Password {
     /// If the file cannot be read, is accessible to users other than its owner, or begins with an
     /// empty line.
     pub fn read(path: &Path) -> Result<Self, KeyError> {
+        Ok(Self::read_all(path)?.swap_remove(0))
+    }
+
+    /// Like [`Password::read`], but returns a password for each line that is not blank. There is at
+    /// least one.
+    pub(super) fn read_all(path: &Path) -> Result<Vec<Self>, KeyError> {
         let text = read_secret(path)?;
-        match text.lines().next() {
-            None | Some("") => Err(KeyError::Empty(path.into())),
-            Some(line) => Ok(Self(Zeroizing::new(line.into()))),
+        let is_blank = |line: &str| line.trim().is_empty();
+        if text.lines().next().is_none_or(is_blank) {
+            return Err(KeyError::Empty(path.into()));
         }
+        let lines = text.lines().filter(|line| !is_blank(line));
+        Ok(lines.map(|it| Self(Zeroizing::new(it.into()))).collect())
     }
 
     /// True if `given` is the password. Digests are compared, so that the time of the comparison

@@ -1,4 +1,5 @@
-//! Reloads the addresses and keys of the other members while this member runs.
+//! Reloads the addresses and keys of the other members, and this member's passwords and
+//! certificates, while it runs.
 //!
 //! The settings are read again on request (SIGHUP for `quorate serve`), and host names are resolved
 //! again every few seconds. Both happen on a thread of their own, as a name service may be slow.
@@ -18,6 +19,7 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_runtime::Identity;
 
 use crate::locked;
+use crate::settings::credentials::Admission;
 use crate::settings::profile::Profile;
 use crate::settings::{Cluster, ConfigurationError, Settings, UNRESOLVED};
 
@@ -33,6 +35,7 @@ pub(crate) struct Reloader {
     pub(crate) source: Source,
     pub(crate) settings: Settings,
     pub(crate) cluster: Arc<Mutex<Cluster>>,
+    pub(crate) admission: Arc<Mutex<Admission>>,
     /// The protocols that the settings may name.
     pub(crate) protocols: Vec<Profile>,
     /// Computes the labels of this member, which new settings must not change.
@@ -150,15 +153,25 @@ impl Reloader {
 
     fn reload(&mut self) {
         let settings = (self.source)().map_err(|error| error.to_string());
-        match settings.and_then(|settings| self.resolve(&settings).map(|_| settings)) {
-            Ok(settings) => {
+        match settings.and_then(|settings| Ok((self.resolve(&settings)?, settings))) {
+            Ok((cluster, settings)) => {
                 self.settings = settings;
-                tracing::info!(
-                    node = %self.me,
-                    event = "reloaded",
-                    "the addresses and keys of the other members were read; other changes need a \
-                     restart, except for `quota_bytes`"
-                );
+                // A bad certificate must not hold up a change of the members.
+                match self.reload_admission(&cluster) {
+                    Ok(()) => tracing::info!(
+                        node = %self.me,
+                        event = "reloaded",
+                        "the addresses and keys of the other members, the passwords and the \
+                         certificates were read; other changes need a restart, except for \
+                         `quota_bytes`"
+                    ),
+                    Err(why) => tracing::warn!(
+                        node = %self.me,
+                        event = "reload_failed",
+                        "the old passwords and certificates stay in use, and only the addresses \
+                         and keys of the other members were read: {why}"
+                    ),
+                }
             }
             Err(why) => tracing::warn!(
                 node = %self.me,
@@ -166,6 +179,19 @@ impl Reloader {
                 "nothing was changed: {why}"
             ),
         }
+    }
+
+    /// Replaces all passwords and certificates for new connections, or none of them.
+    fn reload_admission(&self, cluster: &Cluster) -> Result<(), String> {
+        let new = Admission::checked(cluster, self.me).map_err(|error| error.to_string())?;
+        let mut current = locked(&self.admission);
+        // A settings file that is cut short must not open the port. And open connections would
+        // escape a new demand.
+        if !new.demands_the_same(&current) {
+            return Err("to add or remove `password`, [tls] or `client_ca`, restart".into());
+        }
+        *current = new;
+        Ok(())
     }
 
     fn resolve(&self, settings: &Settings) -> Result<Cluster, String> {

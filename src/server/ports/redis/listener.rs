@@ -39,7 +39,8 @@
 //! `command_ms` of its arrival: see [`crate::settings::timeouts`].
 //!
 //! Each connection is a task on the node's own thread, and runs between its batches. The number of
-//! connections, the length of requests, the unread answers and the waiting times are bounded.
+//! connections, the length of requests, the buffers and the waiting times are bounded. With the
+//! table [`[tls]`](crate::settings::tls) in the settings, the port speaks only TLS.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -49,19 +50,23 @@ use std::rc::Rc;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Notify, mpsc, oneshot};
+use socket2::SockRef;
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::task::spawn_local;
 
 use crate::member::Value;
 use crate::member::metrics::CommandMetrics;
 use crate::member::requests::{Reply, Request, RequestKind};
 use crate::ports::connections::{self, Connections, Role, Slot};
-use crate::ports::redis::resp::{LINE_BYTES_MAX, Version};
+use crate::ports::redis::resp::Version;
 use crate::served::imported::{self, ForeignRequest};
 use crate::served::{Answer, Command, MemberChange};
 use crate::settings::Cluster;
+use crate::settings::connections::OWN_BYTES;
+use crate::settings::credentials::Admission;
 use crate::settings::keys::Password;
 use crate::{locked, random};
+use buffers::Buffers;
 use commands::{Cursors, NAMES, NOT_A_NUMBER, Plan, done, error};
 use link::Link;
 use patience::Patience;
@@ -70,6 +75,8 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
 use quorate_runtime::net::Chaos;
 
+mod buffers;
+mod channel;
 mod chores;
 mod commands;
 mod link;
@@ -98,9 +105,9 @@ const TEXT_BYTES_MAX: usize = 4096;
 pub(crate) const FORGOTTEN: &str = "UNKNOWN forgotten";
 /// The maximum number of read and compare-and-swap rounds for a `SET` with options.
 const SWAP_ATTEMPTS_MAX: usize = 64;
-/// The maximum number of clients, if there are enough file descriptors. Further ones get an error
-/// and are closed.
-pub const CONNECTIONS_MAX: usize = 512;
+/// The number of connections that may wait to be accepted, as when all clients of a failed member
+/// come at once. The system may grant fewer.
+const BACKLOG: i32 = 4096;
 /// The delay of the answer to a wrong password, which slows down guessing.
 const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(200);
 /// The number of wrong passwords at which a connection is closed.
@@ -119,10 +126,8 @@ pub(crate) struct ConnectionSettings {
     pub cluster: Arc<Mutex<Cluster>>,
     /// True if clients may inject faults.
     pub faults_allowed: bool,
-    /// The password, if clients need one.
-    pub password: Option<Password>,
-    /// The operators' password. Without one, nobody is an operator.
-    pub operator_password: Option<Password>,
+    /// The passwords and certificates, which can be reloaded.
+    pub admission: Arc<Mutex<Admission>>,
     /// The longest time from a command's arrival to its answer.
     pub command_timeout: Duration,
 }
@@ -145,6 +150,9 @@ struct Shared {
     queue: RefCell<queue::Queue>,
     cursors: Cursors,
     metrics: CommandMetrics,
+    buffers: Rc<Buffers>,
+    /// The turns of the handshakes of TLS.
+    handshakes: Semaphore,
 }
 
 /// The event loop's side of the clients' tasks.
@@ -163,12 +171,15 @@ impl Listener {
         wake: &Arc<Notify>,
     ) -> Self {
         let queue = queue::Queue::new(Arc::clone(wake), settings.command_timeout);
+        let limits = locked(&settings.cluster).connection_limits;
         let shared = Rc::new(Shared {
             settings,
             has_keyspace: Cell::new(false),
             queue: RefCell::new(queue),
             cursors: Rc::default(),
             metrics,
+            buffers: Rc::new(Buffers::new(limits.shared_bytes)),
+            handshakes: Semaphore::new(channel::HANDSHAKES_MAX),
         });
         Self {
             shared,
@@ -180,15 +191,16 @@ impl Listener {
     /// Serves the connections of a port, as tasks of the current `LocalSet`.
     pub(crate) fn accept(&self, port: TcpListener, slots: Arc<Connections>) -> io::Result<()> {
         let shared = Rc::clone(&self.shared);
-        let all_output = Rc::default();
+        SockRef::from(&port).listen(BACKLOG)?;
         spawn_local(
             slots.accept(connections::register(port)?, move |slot: Slot| {
                 let Ok(id) = random() else { return };
                 let connection = Connection {
                     id,
-                    link: Link::new(slot, Rc::clone(&all_output)),
+                    link: Link::new(slot, &shared.buffers),
                     shared: Rc::clone(&shared),
                     pipeline: pipeline::Pipeline::default(),
+                    settled: 0,
                     version: Version::Two,
                     name: None,
                     role: Role::Anonymous,
@@ -280,6 +292,8 @@ struct Connection {
     link: Link,
     shared: Rc<Shared>,
     pipeline: pipeline::Pipeline,
+    /// The number of bytes that had been read when all commands were last answered.
+    settled: usize,
     version: Version,
     name: Option<String>,
     role: Role,
@@ -298,13 +312,15 @@ struct Connection {
 
 impl Connection {
     async fn serve(mut self) {
+        let tls = locked(&self.shared.settings.admission).tls.clone();
+        if let Some(config) = tls
+            && !self.link.accept_tls(config, &self.shared.handshakes).await
+        {
+            return;
+        }
         let deadline = self
-            .shared
-            .settings
-            .password
-            .as_ref()
-            .map(|_| Instant::now() + AUTHENTICATION_TIMEOUT);
-        let mut settled = 0;
+            .needs_password()
+            .then(|| Instant::now() + AUTHENTICATION_TIMEOUT);
         while !self.is_closing {
             let request = self.link.request();
             let since = self.link.arrived;
@@ -312,7 +328,10 @@ impl Connection {
                 Ok(Some(Some(words))) if words.is_empty() => continue,
                 Ok(Some(Some(words))) => {
                     let name = commands::upper(&words[0]);
-                    (label(&name), self.take(&name, &words[1..]).await)
+                    let plan = self.take(&name, &words[1..]).await;
+                    let bytes: usize = words.iter().map(|word| word.len() + 8).sum();
+                    self.pipeline.plan_bytes += bytes;
+                    (label(&name), plan)
                 }
                 Ok(Some(None)) => {
                     let skipped = &self.link.parser.skipped;
@@ -324,17 +343,8 @@ impl Connection {
                     (UNKNOWN_LABEL, self.close(refusal).into())
                 }
                 Ok(None) => {
-                    if self.link.is_drained
-                        || PLANS_MAX <= self.pipeline.plans.len()
-                        || queue::BATCH_BYTES_MAX <= self.link.received - settled
-                    {
-                        self.settle().await;
-                        settled = self.link.received;
-                    }
                     let deadline = deadline.filter(|_| self.role == Role::Anonymous);
-                    self.is_closing = self.is_closing
-                        || deadline.is_some() && LINE_BYTES_MAX < self.link.received
-                        || !self.link.read(deadline).await;
+                    self.read_more(deadline).await;
                     continue;
                 }
             };
@@ -343,10 +353,52 @@ impl Connection {
                 .push_back(Pending { plan, label, since });
         }
         self.settle().await;
-        self.link.flush(|_| false).await;
+        self.link.finish().await;
         if self.role != Role::Anonymous {
             self.end_session();
         }
+    }
+
+    /// Answers the commands so far unless more are about to follow, and then reads on. `deadline`
+    /// is that of a client which has yet to send its password.
+    async fn read_more(&mut self, deadline: Option<Instant>) {
+        if !self.link.hold_requests(self.pipeline.bytes())
+            || self.link.is_drained()
+            || PLANS_MAX <= self.pipeline.plans.len()
+            || queue::BATCH_BYTES_MAX <= self.link.received - self.settled
+        {
+            self.settle().await;
+            self.settled = self.link.received;
+        }
+        // A client without the password must not fill the shared buffers.
+        if self.is_closing || deadline.is_some() && OWN_BYTES < self.link.received {
+            self.is_closing = true;
+        } else if !self.link.hold_requests(self.pipeline.bytes())
+            && OWN_BYTES < self.link.incomplete_bytes()
+        {
+            self.refuse_incomplete_request().await;
+        } else {
+            self.is_closing = !self.link.read(deadline).await;
+            self.pipeline.lacks_room = !self.link.hold_requests(self.pipeline.bytes());
+        }
+    }
+
+    /// Drops a long request for which there is no room. Its refusal follows once the rest of it has
+    /// been skipped.
+    async fn refuse_incomplete_request(&mut self) {
+        let what = "has no room for long commands, and refuses some: raise `buffer_bytes`";
+        self.link.slot.connections.log("buffers_full", what);
+        if self.link.parser.skip_request() {
+            self.pipeline.skips_for_room = true;
+        } else {
+            self.settle().await;
+            let refusal = self.close(error(pipeline::NO_ROOM));
+            self.link.write(refusal, self.version).await;
+        }
+    }
+
+    fn needs_password(&self) -> bool {
+        !locked(&self.shared.settings.admission).passwords.is_empty()
     }
 
     fn end_session(&self) {
@@ -373,9 +425,8 @@ impl Connection {
     /// commands that can be pipelined have steps. Any other command is executed here, after all
     /// earlier ones, and its plan only holds the reply.
     async fn take(&mut self, name: &str, words: &[Bytes]) -> Plan {
-        let is_new_client = self.role == Role::Anonymous
-            && self.shared.settings.password.is_none()
-            && name != "AUTH";
+        let is_new_client =
+            self.role == Role::Anonymous && !self.needs_password() && name != "AUTH";
         if is_new_client && !self.admit(Role::Client) {
             return self.close(error(FULL)).into();
         }
@@ -633,9 +684,12 @@ impl Connection {
         if let Value::Bulk(text) = &mut info {
             let connections = &self.link.slot.connections;
             text.push_str(&format!(
-                "client_connections:{}\r\nclient_connections_max:{}\r\n",
+                "client_connections:{}\r\nclient_connections_max:{}\r\n\
+                 shared_request_bytes:{}\r\nshared_reply_bytes:{}\r\n",
                 connections.count(),
-                connections.clients_max()
+                connections.clients_max(),
+                self.shared.buffers.requests.used.get(),
+                self.shared.buffers.replies.used.get()
             ));
         }
         info
@@ -732,21 +786,28 @@ impl Connection {
         error("BUSY other clients keep changing this key; it was not written")
     }
 
-    async fn authenticate(&mut self, given: &str) -> Value {
-        let is = |password: &Option<Password>| password.as_ref().is_some_and(|it| it.is(given));
-        let role = if is(&self.shared.settings.operator_password) {
-            Role::Operator
-        } else if is(&self.shared.settings.password) {
-            Role::Client
+    /// The role to which a password admits, if any.
+    fn role_of(&self, given: &str) -> Option<Role> {
+        let admission = locked(&self.shared.settings.admission);
+        let is_among = |passwords: &[Password]| passwords.iter().any(|it| it.is(given));
+        if is_among(&admission.operator_passwords) {
+            Some(Role::Operator)
         } else {
+            is_among(&admission.passwords).then_some(Role::Client)
+        }
+    }
+
+    async fn authenticate(&mut self, given: &str) -> Value {
+        let Some(role) = self.role_of(given) else {
             self.link
                 .wait(tokio::time::sleep(WRONG_PASSWORD_DELAY))
                 .await;
             self.wrong_passwords += 1;
             self.is_closing = self.wrong_passwords >= WRONG_PASSWORDS_MAX;
-            return error(match self.shared.settings.password {
-                Some(_) => "WRONGPASS invalid username-password pair or user is disabled.",
-                None => "WRONGPASS clients need no password, and this is not that of the operators",
+            return error(if self.needs_password() {
+                "WRONGPASS invalid username-password pair or user is disabled."
+            } else {
+                "WRONGPASS clients need no password, and this is not that of the operators"
             });
         };
         if self.admit(role) {
@@ -957,12 +1018,8 @@ impl Connection {
             Answer::Number(number) => Value::Number(number),
             Answer::Swapped(swapped) => Value::Number(i64::from(swapped)),
             Answer::NotLeader(leader) => {
-                let address = leader.and_then(|leader| {
-                    locked(&self.shared.settings.cluster)
-                        .clients
-                        .get(&leader)
-                        .copied()
-                });
+                let cluster = locked(&self.shared.settings.cluster);
+                let address = leader.and_then(|leader| cluster.address_for_clients(leader));
                 error(&match (leader, address) {
                     (Some(leader), Some(address)) => format!("NOTLEADER {leader} {address}"),
                     (Some(leader), None) => format!("NOTLEADER {leader}"),

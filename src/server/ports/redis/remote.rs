@@ -1,11 +1,17 @@
-//! A client connection to one member, over TCP and RESP.
+//! A client connection to one member, in RESP over TCP or TLS.
 
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, ClientConfig, ClientConnection};
+
 use crate::member::Value;
+use crate::ports::redis::listener::FULL;
 use crate::ports::redis::resp::{Malformed, REPLY_BYTES_MAX, reply, write_request};
 use crate::settings::Cluster;
+use crate::settings::credentials::Credentials;
 use crate::settings::keys::Password;
 use quorate_machine::NodeId;
 use std::io::{self, Read, Write};
@@ -15,14 +21,15 @@ use std::io::{self, Read, Write};
 #[derive(Debug)]
 pub struct Remote {
     stream: TcpStream,
+    tls: Option<Box<ClientConnection>>,
     received: Vec<u8>,
     /// True if a command got no reply. The reply may still come, and would be mistaken for the
     /// reply to the next command.
     is_broken: bool,
 }
 
-/// The reason for a missing reply. Unless the member was unreachable or refused the connection, the
-/// command may have taken effect.
+/// The reason for a missing reply. After `Lost` and `Malformed`, the command may have taken
+/// effect.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
     /// The connection failed. Nothing was sent.
@@ -37,11 +44,33 @@ pub enum RemoteError {
     /// The member rejected the connection, for this reason. The command was not sent.
     #[error("the member refused the connection: {0}")]
     Refused(String),
+    /// The two sides did not agree on TLS, for this reason. The command was not sent.
+    #[error("no TLS with {0}: {1}")]
+    Tls(SocketAddr, String),
+}
+
+impl RemoteError {
+    /// The error for a connection that failed before its first command.
+    fn of_handshake(address: SocketAddr, error: io::Error) -> Self {
+        let Some(cause) = error.get_ref().and_then(|it| it.downcast_ref()) else {
+            return Self::Unreachable(address, error);
+        };
+        let advice = if let rustls::Error::InvalidMessage(_) = cause {
+            "the port does not use TLS; give the member the table [tls], or leave it out here"
+        } else if let rustls::Error::InvalidCertificate(_) = cause {
+            "check the member's `certificate`, and `ca` in the table [tls]"
+        } else if let rustls::Error::AlertReceived(AlertDescription::CertificateRequired) = cause {
+            "set `client_certificate` and `client_key` in the table [tls]"
+        } else {
+            "the member's log has the event `tls_failed`"
+        };
+        Self::Tls(address, format!("{cause}: {advice}"))
+    }
 }
 
 impl Remote {
-    /// Connects to the member that serves clients at `address`. `timeout` also applies to each
-    /// reply.
+    /// Connects to the member that serves clients at `address`, without TLS or a password.
+    /// `timeout` also applies to each reply.
     ///
     /// # Errors
     ///
@@ -57,37 +86,78 @@ impl Remote {
         let stream = connected.map_err(|error| RemoteError::Unreachable(address, error))?;
         Ok(Self {
             stream,
+            tls: None,
             received: Vec::new(),
             is_broken: false,
         })
     }
 
-    /// Connects to a member with the operators' password.
+    /// Connects to a member as the settings say: with TLS and a password, if they have them.
     ///
     /// # Errors
     ///
-    /// If the member has no address for clients, the password cannot be read or is wrong, or the
-    /// connection fails.
+    /// If the member has no address for clients, the connection fails, or either side rejects the
+    /// other's credentials.
+    pub fn open(
+        cluster: &Cluster,
+        credentials: &Credentials,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Result<Self, RemoteError> {
+        let address = Self::address(cluster, node)?;
+        let remote = Self::connect(address, timeout)?;
+        let password = credentials.password.as_ref();
+        let host = cluster.tls.as_ref().and_then(|tls| tls.host(node));
+        let Some((config, host)) = credentials.tls.as_ref().zip(host) else {
+            return remote.authenticated(password);
+        };
+        match remote.with_tls(config, host, password) {
+            Err(RemoteError::Lost(error)) => Err(RemoteError::of_handshake(address, error)),
+            outcome => outcome,
+        }
+    }
+
+    /// Like [`Remote::open`], with the credentials of an operator.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Remote::open`], or if the credentials cannot be read.
     pub fn operator(
         cluster: &Cluster,
         node: NodeId,
         timeout: Duration,
     ) -> Result<Self, RemoteError> {
-        let address = cluster.clients.get(&node);
-        let address =
-            address.ok_or_else(|| RemoteError::Refused("it has no address for clients".into()))?;
-        let password = cluster.for_operators().password();
-        let password = password
-            .map_err(|error| RemoteError::Unreachable(*address, io::Error::other(error)))?;
-        Self::connect(*address, timeout)?.authenticated(password.as_ref())
+        let address = Self::address(cluster, node)?;
+        let credentials = Credentials::read(&cluster.for_operators())
+            .map_err(|error| RemoteError::Unreachable(address, io::Error::other(error)))?;
+        Self::open(cluster, &credentials, node, timeout)
+    }
+
+    fn address(cluster: &Cluster, node: NodeId) -> Result<SocketAddr, RemoteError> {
+        let address = cluster.clients.get(&node).copied();
+        address.ok_or_else(|| RemoteError::Refused("it has no address for clients".into()))
+    }
+
+    /// Performs the handshake of TLS, and sends the password if there is one.
+    fn with_tls(
+        mut self,
+        config: &Arc<ClientConfig>,
+        host: &ServerName<'static>,
+        password: Option<&Password>,
+    ) -> Result<Self, RemoteError> {
+        let tls = ClientConnection::new(Arc::clone(config), host.clone());
+        let tls = tls.map_err(|error| RemoteError::Lost(io::Error::other(error)))?;
+        self.tls = Some(Box::new(tls));
+        // The first request drives the handshake. It must be a harmless one, because in TLS 1.3 a
+        // client learns only from the reply whether its certificate was accepted.
+        if password.is_none() && self.ask(&["PING"])? == Value::Error(FULL.into()) {
+            return Err(RemoteError::Refused(FULL.into()));
+        }
+        self.authenticated(password)
     }
 
     /// Sends the password, if there is one.
-    ///
-    /// # Errors
-    ///
-    /// If the password is wrong, or there is no reply.
-    pub fn authenticated(mut self, password: Option<&Password>) -> Result<Self, RemoteError> {
+    fn authenticated(mut self, password: Option<&Password>) -> Result<Self, RemoteError> {
         let Some(password) = password else {
             return Ok(self);
         };
@@ -140,8 +210,9 @@ impl Remote {
     /// False if a command got no reply, or if the member has closed the connection or has sent
     /// something unasked. Does not wait, and so cannot notice a host that has vanished.
     pub fn is_usable(&self) -> bool {
-        if self.is_broken || !self.received.is_empty() || self.stream.set_nonblocking(true).is_err()
-        {
+        let has_unread =
+            !self.received.is_empty() || self.tls.as_ref().is_some_and(|tls| !tls.wants_read());
+        if self.is_broken || has_unread || self.stream.set_nonblocking(true).is_err() {
             return false;
         }
         let peeked = self.stream.peek(&mut [0]);
@@ -156,7 +227,14 @@ impl Remote {
             return Err(RemoteError::Lost(io::Error::other(why)));
         }
         self.is_broken = true;
-        self.stream.write_all(requests).map_err(RemoteError::Lost)
+        let sent = match &mut self.tls {
+            None => self.stream.write_all(requests),
+            Some(tls) => {
+                let mut stream = rustls::Stream::new(&mut **tls, &mut self.stream);
+                stream.write_all(requests).and_then(|()| stream.flush())
+            }
+        };
+        sent.map_err(RemoteError::Lost)
     }
 
     fn receive(&mut self) -> Result<Value, RemoteError> {
@@ -169,7 +247,11 @@ impl Remote {
             if self.received.len() > REPLY_BYTES_MAX {
                 return Err(RemoteError::Malformed(Malformed::TooLong));
             }
-            match self.stream.read(&mut buffer).map_err(RemoteError::Lost)? {
+            let read = match &mut self.tls {
+                None => self.stream.read(&mut buffer),
+                Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).read(&mut buffer),
+            };
+            match read.map_err(RemoteError::Lost)? {
                 0 => return Err(RemoteError::Lost(io::ErrorKind::UnexpectedEof.into())),
                 count => self.received.extend(&buffer[..count]),
             }

@@ -22,6 +22,10 @@ const LENGTH_MAX: usize = 512 << 20;
 /// The maximum nesting of replies that a client reads.
 const NESTED_MAX: usize = 4;
 
+/// The first bytes that a client of TLS sends: the type of a handshake record, and its major
+/// version.
+pub(crate) const TLS_HANDSHAKE: [u8; 2] = [22, 3];
+
 /// The version of RESP that a connection uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Version {
@@ -59,6 +63,9 @@ pub enum Malformed {
     /// A line belongs to an HTTP request. Any web page can send one, with commands as its body.
     #[error("this port speaks the protocol of Redis, not HTTP")]
     Http,
+    /// A request begins like a handshake of TLS.
+    #[error("this port does not use TLS")]
+    Tls,
 }
 
 /// A parsed value and its length in bytes, or `None` if it is still incomplete.
@@ -80,6 +87,21 @@ pub struct Parser {
 }
 
 impl Parser {
+    /// The size of the words of the incomplete request that are parsed already, in bytes.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.words.as_ref().map_or(0, |_| self.bytes)
+    }
+
+    /// Drops the incomplete request, and skips its rest as if it were too long. Returns false if
+    /// the request is a line, which cannot be skipped.
+    pub(crate) fn skip_request(&mut self) -> bool {
+        let Some(words) = self.words.take() else {
+            return false;
+        };
+        self.skipped = words.into_iter().next().unwrap_or_default();
+        true
+    }
+
     /// Consumes `input` up to the end of the next request, or as far as it can.
     ///
     /// # Errors
@@ -111,11 +133,8 @@ impl Parser {
                 return Ok(None);
             };
             let count = length(count, LENGTH_MAX)?.ok_or(Malformed::Length)?;
-            if let Some(words) = self
-                .words
-                .take_if(|_| VALUE_BYTES_MAX < count || BYTES_MAX < self.bytes + count)
-            {
-                self.skipped = words.into_iter().next().unwrap_or_default();
+            if VALUE_BYTES_MAX < count || BYTES_MAX < self.bytes + count {
+                self.skip_request();
             }
             if let Some(words) = &mut self.words {
                 let Some((word, _)) = bulk(input, count)? else {
@@ -132,6 +151,10 @@ impl Parser {
 
 /// Parses an inline request, as a person would type it, such as `SET greeting "hello\n"`.
 fn inline(input: &mut &[u8]) -> Result<Option<Vec<Bytes>>, Malformed> {
+    // A handshake need not contain a line's end, and its client would wait for ever.
+    if input.starts_with(&TLS_HANDSHAKE) {
+        return Err(Malformed::Tls);
+    }
     let Some(end) = input.iter().position(|byte| *byte == b'\n') else {
         return if input.len() < LINE_BYTES_MAX {
             Ok(None)

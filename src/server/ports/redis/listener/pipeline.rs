@@ -16,9 +16,15 @@ use crate::clock;
 use crate::member::Value;
 use crate::member::requests::Reply;
 use crate::served::{Answer, Command};
+use crate::settings::connections::OWN_BYTES;
 
 const NO_TRANSACTIONS: &str = "ERR there are no transactions but with raft and pbft, and nothing \
     is executed until EXEC or DISCARD: send the commands without MULTI";
+
+pub(super) const NO_ROOM: &str = "BUSY the buffers of this member's clients are full; the command \
+    was not executed: try again, or raise `buffer_bytes` in the member's settings";
+/// The number of commands for which an idle connection keeps room.
+const IDLE_PLANS: usize = 16;
 
 /// A command that has not been answered yet.
 pub(super) struct Pending {
@@ -33,7 +39,13 @@ pub(super) struct Pending {
 pub(super) struct Pipeline {
     /// The commands that have not been answered yet, in the order of their arrival.
     pub(super) plans: VecDeque<Pending>,
+    /// The size of the words of those commands, in bytes.
+    pub(super) plan_bytes: usize,
     open: Open,
+    /// True if the shared buffers had no room for this connection at its last read.
+    pub(super) lacks_room: bool,
+    /// True if the incomplete request is being skipped for lack of room, and not for its length.
+    pub(super) skips_for_room: bool,
 }
 
 /// The watched keys and the open transaction of a connection. `EXEC` and `DISCARD` reset them.
@@ -56,21 +68,36 @@ impl Pipeline {
         error(why)
     }
 
-    /// Refuses a command that was too long to read.
-    pub(super) fn skip(&mut self, name: &[u8]) -> Plan {
-        self.open.is_doomed |= name.eq_ignore_ascii_case(b"WATCH");
-        self.refuse(TOO_LONG).into()
+    /// The size of the unanswered commands and of the open transaction, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.plan_bytes + self.open.bytes.min(BYTES_MAX)
     }
 
-    fn has_room(&mut self, words: &[Bytes]) -> bool {
+    /// Refuses a command that was too long to read, or for which there was no room.
+    pub(super) fn skip(&mut self, name: &[u8]) -> Plan {
+        self.open.is_doomed |= name.eq_ignore_ascii_case(b"WATCH");
+        let lacked_room = take(&mut self.skips_for_room);
+        let why = if lacked_room { NO_ROOM } else { TOO_LONG };
+        self.refuse(why).into()
+    }
+
+    /// Counts `words` towards the open transaction, or returns the reason why it cannot grow.
+    fn reserve(&mut self, words: &[Bytes]) -> Result<(), &'static str> {
+        if self.lacks_room && OWN_BYTES < self.open.bytes {
+            return Err(NO_ROOM);
+        }
         let bytes: usize = words.iter().map(|word| word.len() + 8).sum();
         self.open.bytes = self.open.bytes.saturating_add(bytes + 16);
-        self.open.bytes <= BYTES_MAX
+        (self.open.bytes <= BYTES_MAX).then_some(()).ok_or(TOO_LONG)
     }
 
     fn queue(&mut self, plan: Plan, words: &[Bytes]) -> Plan {
-        if !fits(&plan.steps) || self.open.queued.is_some() && !self.has_room(words) {
+        if !fits(&plan.steps) {
             return self.refuse(TOO_LONG).into();
+        } else if self.open.queued.is_some()
+            && let Err(why) = self.reserve(words)
+        {
+            return self.refuse(why).into();
         }
         let Some(queued) = &mut self.open.queued else {
             return plan;
@@ -81,6 +108,7 @@ impl Pipeline {
 
     fn exec(&mut self) -> Plan {
         let open = take(&mut self.open);
+        self.plan_bytes += open.bytes.min(BYTES_MAX);
         if open.is_doomed {
             return error("EXECABORT Transaction discarded because of previous errors.").into();
         }
@@ -161,8 +189,13 @@ impl Connection {
             .iter()
             .map(|key| (key.clone(), Action::Watch))
             .collect();
-        let mut refusal = error(TOO_LONG);
-        if fits(&steps) && self.pipeline.has_room(keys) {
+        let room = if fits(&steps) {
+            self.pipeline.reserve(keys)
+        } else {
+            Err(TOO_LONG)
+        };
+        let mut refusal = error(room.err().unwrap_or(TOO_LONG));
+        if room.is_ok() {
             match self.share(vec![steps]).await.as_deref() {
                 Ok([Ok(stamps)]) => {
                     for (key, stamp) in keys.iter().zip(stamps.iter().filter_map(integer)) {
@@ -234,6 +267,8 @@ impl Connection {
             self.shared.metrics.observe(label, code, since.elapsed());
             self.link.write(reply, self.version).await;
         }
+        self.pipeline.plan_bytes = 0;
+        self.pipeline.plans.shrink_to(IDLE_PLANS);
         // The caller may still execute the command that was parsed last.
         self.waits_since = self.link.start_of_wait(self.link.arrived);
     }

@@ -87,6 +87,9 @@ pub(super) struct Queue {
     wake: Arc<Notify>,
     time: Timekeeper,
     singles: VecDeque<Single>,
+    /// The number of notices among `singles`. They do not count towards its limit, so that clients
+    /// are not refused because thousands of others have just left.
+    notices: usize,
     taken: Vec<Taken>,
     /// The waiting jobs: at index 0 those that only read, and at index 1 those that go through the
     /// log.
@@ -103,6 +106,7 @@ impl Queue {
             wake,
             time: Timekeeper::new(timeout),
             singles: VecDeque::new(),
+            notices: 0,
             taken: Vec::new(),
             jobs: Default::default(),
             sent: Vec::new(),
@@ -121,7 +125,7 @@ impl Queue {
         let (task, replied) = oneshot::channel();
         let task = Some(task);
         let mut waiter = Waiter { patience, task };
-        if self.singles.len() < REQUESTS_MAX {
+        if self.singles.len() - self.notices < REQUESTS_MAX {
             self.push(session, kind, Some(waiter));
         } else {
             waiter.finish(Reply::Answer(Answer::Busy));
@@ -135,6 +139,7 @@ impl Queue {
     }
 
     fn push(&mut self, session: u64, kind: RequestKind, waiter: Option<Waiter<Reply>>) {
+        self.notices += usize::from(waiter.is_none());
         self.singles.push_back(Single {
             session,
             kind,
@@ -204,6 +209,7 @@ impl Queue {
 
     fn next_single(&mut self) -> Option<Request> {
         let single = self.singles.pop_front()?;
+        self.notices -= usize::from(single.waiter.is_none());
         let (reply_to, reply) = sync_channel(1);
         if let Some(waiter) = single.waiter {
             self.taken.push(Taken {
