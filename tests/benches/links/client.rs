@@ -1,4 +1,4 @@
-//! The two requests that the benchmark makes of either system: a write, and a member's status.
+//! The requests that the benchmark makes of either system: writes, and questions about a member.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -34,6 +34,15 @@ impl Status {
     }
 }
 
+/// Whether an HTTP server answers a GET with the status 200.
+pub(crate) fn is_http_ok(mut socket: TcpStream, path: &str) -> io::Result<bool> {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: member\r\nConnection: close\r\n\r\n");
+    socket.write_all(request.as_bytes())?;
+    let mut line = String::new();
+    BufReader::new(socket).read_line(&mut line)?;
+    Ok(line.split(' ').nth(1) == Some("200"))
+}
+
 /// A connection for writes.
 pub(crate) enum Writer {
     Etcd(Grpc),
@@ -60,16 +69,29 @@ impl Writer {
     }
 }
 
+/// A TCP connection, with or without TLS.
+trait Stream: Read + Write {}
+
+impl<T: Read + Write> Stream for T {}
+
 /// A minimal client of the Redis protocol, for commands whose replies are strings.
-pub(crate) struct Redis(BufReader<TcpStream>);
+pub(crate) struct Redis(BufReader<Box<dyn Stream>>);
 
 impl Redis {
-    pub(crate) fn new(socket: TcpStream, password: Option<&str>) -> io::Result<Self> {
-        let mut redis = Self(BufReader::new(socket));
+    pub(crate) fn new(
+        stream: impl Read + Write + 'static,
+        password: Option<&str>,
+    ) -> io::Result<Self> {
+        let mut redis = Self(BufReader::new(Box::new(stream)));
         if let Some(password) = password {
             redis.ask(&[b"AUTH", password.as_bytes()])?;
         }
         Ok(redis)
+    }
+
+    pub(crate) fn may_stop(mut self) -> io::Result<bool> {
+        let info = self.ask(&[b"INFO"])?;
+        Ok(info.lines().any(|line| line == "may_stop:yes"))
     }
 
     fn ask(&mut self, words: &[&[u8]]) -> io::Result<String> {

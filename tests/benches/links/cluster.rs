@@ -2,82 +2,56 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_server::command::local_cluster::Process;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::client::{Redis, Status, Writer};
-use crate::grpc::Grpc;
-use crate::namespace::{Namespace, run};
-use crate::network::{ADDRESSES, MEMBERS, Network};
-
-/// A column of the table.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Etcd,
-    Quorate,
-}
-
-impl Kind {
-    pub(crate) const ALL: [Self; 2] = [Self::Etcd, Self::Quorate];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Etcd => "etcd",
-            Self::Quorate => "quorate",
-        }
-    }
-}
+use crate::client::{Status, Writer};
+use crate::names::{Resolvers, host_name};
+use crate::namespace::run;
+use crate::network::MEMBERS;
+use crate::ports::{Hosts, Kind, Ports, admin_address, own_port};
+use crate::tls::Tls;
 
 pub(crate) struct System {
     pub(crate) kind: Kind,
     pub(crate) program: String,
 }
 
-/// The place where the members run.
+/// The ways in which the clusters of the rows differ.
 #[derive(Clone, Copy)]
-pub(crate) enum Hosts<'a> {
-    /// Each member runs in a network namespace of its own.
-    Sites(&'a Network),
-    Loopback(&'a Namespace),
+pub(crate) struct Setup {
+    /// The longest wait for anything.
+    pub(crate) limit: Duration,
+    /// The time that is added to each flush.
+    pub(crate) flush_delay: Duration,
+    /// Whether the members know each other by host names, which [`Cluster::resolvers`] resolve.
+    pub(crate) has_names: bool,
+    /// Whether the clients of quorate use TLS. Those of etcd never do.
+    pub(crate) has_tls: bool,
 }
 
-impl<'a> Hosts<'a> {
-    fn namespace(self, id: usize) -> &'a Namespace {
-        match self {
-            Self::Sites(network) => &network.namespaces[id],
-            Self::Loopback(namespace) => namespace,
+impl Setup {
+    pub(crate) fn new(limit: Duration) -> Self {
+        Self {
+            limit,
+            flush_delay: Duration::ZERO,
+            has_names: false,
+            has_tls: false,
         }
-    }
-
-    /// An address of a member of etcd. Its port differs from those of the other members.
-    fn etcd_address(self, id: usize, first_port: u16) -> SocketAddr {
-        let host = match self {
-            Self::Sites(_) => ADDRESSES[id],
-            Self::Loopback(_) => Ipv4Addr::LOCALHOST,
-        };
-        (
-            host,
-            first_port + u16::try_from(10 * id).expect("three members"),
-        )
-            .into()
     }
 }
 
 pub(crate) struct Cluster<'a> {
     system: &'a System,
-    hosts: Hosts<'a>,
-    /// The time that is added to each flush.
-    flush_delay: Duration,
-    /// The longest wait for anything.
-    limit: Duration,
-    client_addresses: Vec<SocketAddr>,
-    password: Option<String>,
+    setup: Setup,
+    pub(crate) ports: Ports<'a>,
+    pub(crate) resolvers: Resolvers,
     // Fields are dropped in order, so the processes end before their directory is removed.
     processes: [Option<Process>; MEMBERS],
     directory: TempDir,
@@ -85,23 +59,21 @@ pub(crate) struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     /// Creates a cluster and starts all its members.
-    pub(crate) fn start(
-        system: &'a System,
-        hosts: Hosts<'a>,
-        flush_delay: Duration,
-        limit: Duration,
-    ) -> io::Result<Self> {
+    pub(crate) fn start(system: &'a System, hosts: Hosts<'a>, setup: Setup) -> io::Result<Self> {
+        let directory = TempDir::with_prefix("quorate-links-")?;
         let mut cluster = Self {
             system,
-            hosts,
-            flush_delay,
-            limit,
-            client_addresses: (0..MEMBERS)
-                .map(|id| hosts.etcd_address(id, 2379))
-                .collect(),
-            password: None,
+            setup,
+            ports: Ports {
+                kind: system.kind,
+                hosts,
+                numbers: std::array::from_fn(|id| own_port(id, 2379)),
+                password: None,
+                tls: None,
+            },
+            resolvers: Resolvers::new(directory.path())?,
             processes: Default::default(),
-            directory: TempDir::with_prefix("quorate-links-")?,
+            directory,
         };
         if system.kind == Kind::Quorate {
             cluster.init()?;
@@ -118,25 +90,44 @@ impl<'a> Cluster<'a> {
         command
             .args(["init", "--protocol", "raft"])
             .arg(self.path("cluster"));
-        if let Hosts::Sites(_) = self.hosts {
-            command.args(ADDRESSES.map(|address| format!("--host={address}")));
+        let has_sites = matches!(self.ports.hosts, Hosts::Sites(_));
+        if has_sites {
+            command.args((0..MEMBERS).map(|id| format!("--host={}", self.host(id))));
         }
         run(&mut command)?;
-        let settings = fs::read_to_string(self.path("cluster/n0.toml"))?;
-        let addresses = settings
-            .lines()
-            .filter_map(|line| line.strip_prefix("clients = "));
-        let addresses = addresses.filter_map(|quoted| quoted.trim_matches('"').parse().ok());
-        self.client_addresses = addresses.collect();
-        if self.client_addresses.len() != MEMBERS {
-            return Err(io::Error::other(
-                "the settings lack the addresses for clients",
-            ));
+        // `init` permits the first start only of members on its own machine.
+        if has_sites {
+            for id in 0..MEMBERS {
+                run(Command::new(&self.system.program)
+                    .args(["bootstrap", "--config"])
+                    .arg(self.path(&format!("cluster/n{id}.toml"))))?;
+            }
         }
+        if self.setup.has_tls {
+            self.ports.tls = Some(Tls::set_up(&self.path("cluster"))?);
+        }
+        let settings = fs::read_to_string(self.path("cluster/n0.toml"))?;
+        let port = |line: &str| {
+            let address = line.strip_prefix("clients = ")?.trim_matches('"');
+            address.rsplit_once(':')?.1.parse().ok()
+        };
+        let numbers: Vec<u16> = settings.lines().filter_map(port).collect();
+        self.ports.numbers = numbers
+            .try_into()
+            .map_err(|_| io::Error::other("the settings lack the addresses for clients"))?;
         // A cluster on loopback has no password.
         let password = fs::read_to_string(self.path("cluster/clients.password"));
-        self.password = password.ok().map(|text| text.trim().to_owned());
+        self.ports.password = password.ok().map(|text| text.trim().to_owned());
         Ok(())
+    }
+
+    /// The name or address by which the settings know a member.
+    fn host(&self, id: usize) -> String {
+        if self.setup.has_names {
+            host_name(id)
+        } else {
+            self.ports.hosts.address(id).to_string()
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -148,38 +139,47 @@ impl<'a> Cluster<'a> {
     pub(crate) fn start_member(&mut self, id: usize) -> io::Result<()> {
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL"]);
-        if !self.flush_delay.is_zero() {
+        if self.setup.has_names {
+            self.resolvers.add_wrapper(id, &mut command);
+        }
+        if !self.setup.flush_delay.is_zero() {
             // Go makes its system calls without libc, so a preloaded library would not slow etcd.
             // With -D the member stays our child, and with --seccomp-bpf only flushes stop it.
-            let delay = self.flush_delay.as_micros();
+            let delay = self.setup.flush_delay.as_micros();
             command.args(["strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null"]);
             command.arg("--trace=fsync,fdatasync");
             command.arg(format!("--inject=fsync,fdatasync:delay_exit={delay}"));
         }
         command.arg(&self.system.program);
-        let log = self.path(&format!("n{id}.log"));
         if self.system.kind == Kind::Etcd {
             self.add_etcd_arguments(id, &mut command);
         } else {
             command
                 .args(["serve", "--config"])
                 .arg(self.path(&format!("cluster/n{id}.toml")));
-            let is_first_start = !log.exists();
-            command.args(is_first_start.then_some("--bootstrap"));
+            command.arg(format!("--admin={}", admin_address(id)));
         }
+        let log = self.path(&format!("n{id}.log"));
         let log = File::options().create(true).append(true).open(log)?;
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        let child = self.hosts.namespace(id).enter(|| command.spawn())?;
+        let child = self.ports.hosts.namespace(id).enter(|| command.spawn())?;
         self.processes[id] = Some(Process(child));
         Ok(())
     }
 
     fn add_etcd_arguments(&self, id: usize, command: &mut Command) {
-        let peer_url = |id| format!("http://{}", self.hosts.etcd_address(id, 2380));
-        let client_url = format!("http://{}", self.client_addresses[id]);
+        let url = |host: &str, port: u16| format!("http://{host}:{port}");
+        let peer_url = |id| url(&self.host(id), own_port(id, 2380));
+        let client_port = self.ports.numbers[id];
+        // etcd refuses to listen on a name.
+        let listen = if self.setup.has_names {
+            "0.0.0.0".to_owned()
+        } else {
+            self.host(id)
+        };
         let members: Vec<_> = (0..MEMBERS)
             .map(|id| format!("n{id}={}", peer_url(id)))
             .collect();
@@ -187,9 +187,9 @@ impl<'a> Cluster<'a> {
             .args(["--name", &format!("n{id}")])
             .arg("--data-dir")
             .arg(self.path(&format!("n{id}")))
-            .args(["--listen-client-urls", &client_url])
-            .args(["--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url(id)])
+            .args(["--listen-client-urls", &url(&listen, client_port)])
+            .args(["--advertise-client-urls", &url(&self.host(id), client_port)])
+            .args(["--listen-peer-urls", &url(&listen, own_port(id, 2380))])
             .args(["--initial-advertise-peer-urls", &peer_url(id)])
             .args(["--initial-cluster", &members.join(",")]);
     }
@@ -199,21 +199,39 @@ impl<'a> Cluster<'a> {
         self.processes[id] = None;
     }
 
+    /// Sends a member SIGTERM, and waits for the end of its process.
+    pub(crate) fn stop(&mut self, id: usize) -> io::Result<()> {
+        self.check_processes()?;
+        let mut process = self.processes[id].take().expect("the member runs");
+        kill_process(Pid::from_child(&process.0), Signal::TERM)?;
+        let status = self.wait_for(|| process.0.try_wait().transpose());
+        status
+            .ok_or_else(|| self.error(&format!("n{id} does not stop on SIGTERM")))?
+            .map(drop)
+    }
+
+    /// Returns the first member that has ended by itself.
+    pub(crate) fn ended_member(&mut self) -> io::Result<Option<(usize, ExitStatus)>> {
+        for (id, process) in self.processes.iter_mut().enumerate() {
+            if let Some(process) = process
+                && let Some(status) = process.0.try_wait()?
+            {
+                return Ok(Some((id, status)));
+            }
+        }
+        Ok(None)
+    }
+
     /// Fails if a member has ended by itself, with the end of its log. Without this check, a crash
     /// would look like a slow system.
     pub(crate) fn check_processes(&mut self) -> io::Result<()> {
-        for id in 0..MEMBERS {
-            let Some(process) = &mut self.processes[id] else {
-                continue;
-            };
-            if let Some(status) = process.0.try_wait()? {
-                let log = fs::read_to_string(self.path(&format!("n{id}.log")))?;
-                let lines: Vec<&str> = log.lines().collect();
-                let end = lines[lines.len().saturating_sub(5)..].join("\n");
-                return Err(self.error(&format!("n{id} ended with {status}:\n{end}")));
-            }
-        }
-        Ok(())
+        let Some((id, status)) = self.ended_member()? else {
+            return Ok(());
+        };
+        let log = fs::read_to_string(self.path(&format!("n{id}.log")))?;
+        let lines: Vec<&str> = log.lines().collect();
+        let end = lines[lines.len().saturating_sub(5)..].join("\n");
+        Err(self.error(&format!("n{id} ended with {status}:\n{end}")))
     }
 
     /// Makes an error that names the system.
@@ -221,43 +239,36 @@ impl<'a> Cluster<'a> {
         io::Error::other(format!("{}: {text}", self.system.kind.name()))
     }
 
-    fn connect(&self, id: usize, timeout: Duration) -> io::Result<TcpStream> {
-        let connect = || TcpStream::connect_timeout(&self.client_addresses[id], timeout);
-        let socket = self.hosts.namespace(id).enter(connect)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(timeout))?;
-        socket.set_write_timeout(Some(timeout))?;
-        Ok(socket)
-    }
-
     pub(crate) fn writer(&self, id: usize) -> io::Result<Writer> {
-        let socket = self.connect(id, self.limit)?;
-        Ok(if self.system.kind == Kind::Etcd {
-            Writer::Etcd(Grpc::new(socket, "KV/Put"))
-        } else {
-            Writer::Quorate(Redis::new(socket, self.password.as_deref())?)
-        })
+        let socket = self.ports.connect(id, self.setup.limit)?;
+        self.ports.writer_on(socket)
     }
 
     pub(crate) fn status(&self, id: usize) -> io::Result<Status> {
-        let socket = self.connect(id, Duration::from_secs(2))?;
-        if self.system.kind == Kind::Etcd {
-            Status::of_etcd(socket)
-        } else {
-            Status::of_quorate(Redis::new(socket, self.password.as_deref())?)
-        }
+        self.ports.status(id)
     }
 
     /// Repeats an attempt until it returns something, or the limit has passed.
     pub(crate) fn wait_for<T>(&self, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
         let started = Instant::now();
-        while started.elapsed() < self.limit {
+        while started.elapsed() < self.setup.limit {
             if let Some(result) = attempt() {
                 return Some(result);
             }
             thread::sleep(Duration::from_millis(20));
         }
         None
+    }
+
+    /// Waits until a condition holds. Fails with the text `failure` if the limit passes first.
+    pub(crate) fn require(
+        &mut self,
+        failure: &str,
+        condition: impl Fn(&Ports<'_>) -> bool,
+    ) -> io::Result<()> {
+        let held = self.wait_for(|| condition(&self.ports).then_some(()));
+        self.check_processes()?;
+        held.ok_or_else(|| self.error(failure))
     }
 
     /// Waits for a member that calls itself the leader and then acknowledges a write. A leader
@@ -293,6 +304,11 @@ impl<'a> Cluster<'a> {
             return Err(self.error("a member of an idle cluster does not catch up"));
         }
         Ok(Some(leader))
+    }
+
+    /// Like [`Self::settle`], for the rows in which a cluster without a leader is a broken run.
+    pub(crate) fn settled_leader(&mut self) -> io::Result<usize> {
+        self.settle()?.ok_or_else(|| self.error("no leader"))
     }
 }
 

@@ -1,14 +1,15 @@
 //! Three members of `raft` beside three of etcd, on links like those between real sites.
 //!
 //! ```sh
-//! cargo bench --bench links                          # all rows; a few minutes
+//! cargo bench --bench links                          # all rows; about ten minutes
+//! cargo bench --bench links -- deploying             # restarts, host names and TLS
 //! cargo bench --bench links -- catch-up quorate      # one row of one system
 //! cargo bench --bench links -- --help
 //! ```
 //!
-//! The benchmark needs Linux, root, `ip`, `setpriv`, `strace` and `etcd` (Debian's etcd-server).
-//! It prints a Markdown table and then the judged figures, and fails if quorate misses a wanted
-//! value or a run breaks.
+//! The benchmark needs Linux, root, `ip`, `setpriv`, `unshare`, `mount`, `strace`, `openssl` and
+//! `etcd` (Debian's etcd-server). It prints a Markdown table and then the judged figures, and fails
+//! if quorate misses a wanted value or a run breaks.
 //!
 //! Each member has a network namespace, and a relay in this process carries the packets between
 //! the namespaces. "20 ms away" means a round trip of 20 ms. Each client runs in the namespace of
@@ -23,20 +24,26 @@
 mod client;
 mod cluster;
 mod grpc;
+mod names;
 #[path = "../common/namespace.rs"]
 mod namespace;
 mod network;
 mod options;
+mod ports;
 #[path = "../common/program.rs"]
 mod program;
+mod restarts;
 mod scenarios;
+mod steady;
 mod table;
+mod tls;
 
 use std::io;
 use std::process::{Command, ExitCode, Stdio};
 
-use cluster::{Kind, System};
+use cluster::System;
 use options::Options;
+use ports::Kind;
 
 fn main() -> ExitCode {
     let options = match Options::parse(std::env::args().skip(1)) {
@@ -51,7 +58,11 @@ fn main() -> ExitCode {
         eprintln!("This benchmark needs {}.", missing.join(", and "));
         return ExitCode::from(2);
     }
-    let systems: io::Result<Vec<_>> = options.kinds.iter().copied().map(system).collect();
+    let systems: io::Result<Vec<_>> = options
+        .kinds
+        .iter()
+        .map(|kind| system(*kind, &options))
+        .collect();
     let systems = match systems {
         Ok(systems) => systems,
         Err(error) => {
@@ -66,10 +77,11 @@ fn main() -> ExitCode {
     }
 }
 
-fn system(kind: Kind) -> io::Result<System> {
-    let program = match kind {
-        Kind::Etcd => "etcd".to_owned(),
-        Kind::Quorate => program::measured(env!("CARGO_BIN_EXE_quorate"))?,
+fn system(kind: Kind, options: &Options) -> io::Result<System> {
+    let program = match (kind, &options.quorate) {
+        (Kind::Etcd, _) => options.etcd.clone(),
+        (Kind::Quorate, Some(path)) => path.clone(),
+        (Kind::Quorate, None) => program::measured(env!("CARGO_BIN_EXE_quorate"))?,
     };
     Ok(System { kind, program })
 }
@@ -92,11 +104,19 @@ fn missing(options: &Options) -> Vec<String> {
     };
     need("ip", "Debian's iproute2");
     need("setpriv", "Debian's util-linux");
+    need("unshare", "Debian's util-linux");
+    need("mount", "Debian's mount");
+    if let Some(path) = &options.quorate {
+        need(path, "named by --quorate");
+    }
     if options.rows.iter().any(|row| row.name == table::SLOW_FLUSH) {
         need("strace", "Debian's strace");
     }
+    if options.rows.iter().any(|row| row.name == table::TLS) {
+        need("openssl", "version 3 or later");
+    }
     if options.kinds.contains(&Kind::Etcd) {
-        need("etcd", "Debian's etcd-server");
+        need(&options.etcd, "Debian's etcd-server");
     }
     missing
 }

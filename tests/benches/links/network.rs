@@ -21,6 +21,12 @@ pub(crate) const ADDRESSES: [Ipv4Addr; MEMBERS] = [
     Ipv4Addr::new(10, 0, 0, 2),
     Ipv4Addr::new(10, 0, 0, 3),
 ];
+/// The addresses that the members have after [`Network::move_member`].
+pub(crate) const NEW_ADDRESSES: [Ipv4Addr; MEMBERS] = [
+    Ipv4Addr::new(10, 0, 0, 11),
+    Ipv4Addr::new(10, 0, 0, 12),
+    Ipv4Addr::new(10, 0, 0, 13),
+];
 
 /// The port to which a TCP connection must go to be counted apart from the members' traffic.
 pub(crate) const COMPETITOR_PORT: u16 = 5201;
@@ -64,6 +70,7 @@ pub(crate) struct Traffic {
 struct Shared {
     links: Links,
     traffic: [Traffic; MEMBERS],
+    has_moved: [bool; MEMBERS],
     is_stopped: bool,
 }
 
@@ -105,6 +112,25 @@ impl Network {
     pub(crate) fn set_congestion_control(&self, name: &str) -> io::Result<()> {
         let route = format!("route replace 10.0.0.0/24 dev site congctl {name}");
         self.namespaces.iter().try_for_each(|it| it.ip(&route))
+    }
+
+    pub(crate) fn address(&self, id: usize) -> Ipv4Addr {
+        if lock(&self.shared).has_moved[id] {
+            NEW_ADDRESSES[id]
+        } else {
+            ADDRESSES[id]
+        }
+    }
+
+    /// Gives a member its new address. Packets to the old one then vanish without an answer.
+    pub(crate) fn move_member(&self, id: usize) -> io::Result<()> {
+        let namespace = &self.namespaces[id];
+        namespace.ip(&format!("address delete {}/24 dev site", ADDRESSES[id]))?;
+        namespace.ip(&format!("address add {}/24 dev site", NEW_ADDRESSES[id]))?;
+        // Some machines let new namespaces forward packets, which would send these back.
+        namespace.ip(&format!("route add blackhole {}", ADDRESSES[id]))?;
+        lock(&self.shared).has_moved[id] = true;
+        Ok(())
     }
 
     pub(crate) fn set(&self, links: Links) {
@@ -259,7 +285,8 @@ impl Relay {
 /// The member to which an IPv4 packet (RFC 791) goes. The kernel also sends some IPv6 by itself.
 fn destination(packet: &[u8]) -> Option<usize> {
     let address = packet.get(16..20).filter(|_| packet[0] >> 4 == 4)?;
-    ADDRESSES.iter().position(|it| it.octets() == address)
+    (0..MEMBERS)
+        .find(|id| ADDRESSES[*id].octets() == address || NEW_ADDRESSES[*id].octets() == address)
 }
 
 fn is_competitor(packet: &[u8]) -> bool {

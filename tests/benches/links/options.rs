@@ -3,18 +3,21 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::cluster::Kind;
+use crate::ports::Kind;
 use crate::scenarios::Settings;
-use crate::table::{ROWS, Row};
+use crate::table::{DEPLOYING, Row, TRANSPORT, all_rows};
 
 const USAGE: &str = "\
 Usage: cargo bench --bench links -- [ROW...] [SYSTEM...] [OPTION...]
 
-Rows, all by default:
-  lag  catch-up  slow-flush  long-trip  fairness  loopback-64  loopback-1
+Rows, all by default. The word before a colon selects the rows after it:
+  transport:  lag  catch-up  slow-flush  long-trip  fairness  loopback-64  loopback-1
+  deploying:  behind  no-name  old-name  moved  moved-stale  sigterm  rolling  tls-64
 Systems, both by default:
   etcd  quorate
 Options:
+  --quorate PATH    the program to measure [default: the one that cargo has built]
+  --etcd PATH       the program to compare it with [default: etcd]
   --limit SECONDS   the longest wait for a leader, a write or a member [default: 25]
   --queue MS        the queue before the link of 10 Mbit/s [default: 40, two round trips]
   --tcp NAME        the congestion control of all TCP on that link [default: cubic]";
@@ -22,6 +25,9 @@ Options:
 pub(crate) struct Options {
     pub(crate) rows: Vec<&'static Row>,
     pub(crate) kinds: Vec<Kind>,
+    /// The program of quorate, if it is not the one that cargo has built.
+    pub(crate) quorate: Option<String>,
+    pub(crate) etcd: String,
     pub(crate) settings: Settings,
 }
 
@@ -47,6 +53,8 @@ impl Options {
     pub(crate) fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Self, UsageError> {
         let mut rows = Vec::new();
         let mut kinds = Vec::new();
+        let mut quorate = None;
+        let mut etcd = "etcd".to_owned();
         let mut settings = Settings {
             limit: Duration::from_secs(25),
             // Linux's default algorithm. Using the machine's own setting would make runs on
@@ -63,6 +71,10 @@ impl Options {
                 // Cargo adds this argument.
                 "--bench" => {}
                 "--help" => return Err(UsageError::Help),
+                "transport" => rows.extend(&TRANSPORT),
+                "deploying" => rows.extend(&DEPLOYING),
+                "--quorate" => quorate = Some(value()?),
+                "--etcd" => etcd = value()?,
                 "--tcp" => settings.congestion_control = value()?,
                 "--queue" => {
                     let milliseconds = value()?.parse().map_err(|_| bad_value())?;
@@ -73,7 +85,7 @@ impl Options {
                     settings.limit = Duration::from_secs(seconds.ok_or_else(bad_value)?);
                 }
                 name => {
-                    if let Some(row) = ROWS.iter().find(|row| row.name == name) {
+                    if let Some(row) = all_rows().find(|row| row.name == name) {
                         rows.push(row);
                     } else if let Some(kind) = Kind::ALL.into_iter().find(|it| it.name() == name) {
                         kinds.push(kind);
@@ -84,7 +96,7 @@ impl Options {
             }
         }
         if rows.is_empty() {
-            rows.extend(&ROWS);
+            rows.extend(all_rows());
         }
         if kinds.is_empty() {
             kinds.extend(Kind::ALL);
@@ -92,6 +104,8 @@ impl Options {
         Ok(Self {
             rows,
             kinds,
+            quorate,
+            etcd,
             settings,
         })
     }

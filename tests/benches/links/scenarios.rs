@@ -1,4 +1,5 @@
-//! The measurements, one function for each row of the table.
+//! The measurements, one function for each row of the table. The rows about restarts are in
+//! [`crate::restarts`].
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -6,9 +7,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::client::Writer;
-use crate::cluster::{Cluster, Hosts, System};
+use crate::cluster::{Cluster, Setup, System};
 use crate::namespace::Namespace;
 use crate::network::{ADDRESSES, Bottleneck, Bytes, COMPETITOR_PORT, Links, MEMBERS, Network};
+use crate::ports::Hosts;
 
 /// The round trip to the far member.
 const FAR: Duration = Duration::from_millis(20);
@@ -29,14 +31,20 @@ pub(crate) struct Outcome {
     pub(crate) figure: f64,
     /// The share of the members' bytes that the link dropped, in the row that has a queue.
     pub(crate) dropped_percent: Option<f64>,
+    /// The longest gap in service in seconds, in the row whose figure is the median gap.
+    pub(crate) longest_gap: Option<f64>,
+    /// The number of failed commands, in the rows that have a steady load.
+    pub(crate) failed: Option<u32>,
 }
 
 impl Outcome {
-    fn new(figure: f64, text: String) -> Self {
+    pub(crate) fn new(figure: f64, text: String) -> Self {
         Self {
             text,
             figure,
             dropped_percent: None,
+            longest_gap: None,
+            failed: None,
         }
     }
 }
@@ -47,25 +55,22 @@ fn float(count: u64) -> f64 {
 }
 
 /// A working cluster in which one follower is 20 ms away from the other two members.
-struct Sites<'a> {
-    cluster: Cluster<'a>,
-    leader: usize,
-    near: usize,
-    far: usize,
+pub(crate) struct Sites<'a> {
+    pub(crate) cluster: Cluster<'a>,
+    pub(crate) leader: usize,
+    pub(crate) near: usize,
+    pub(crate) far: usize,
 }
 
 impl<'a> Sites<'a> {
-    fn start(
+    pub(crate) fn start(
         system: &'a System,
         network: &'a Network,
         bottleneck: Option<Bottleneck>,
-        settings: &Settings,
+        setup: Setup,
     ) -> io::Result<Self> {
-        let hosts = Hosts::Sites(network);
-        let mut cluster = Cluster::start(system, hosts, Duration::ZERO, settings.limit)?;
-        let leader = cluster
-            .settle()?
-            .ok_or_else(|| cluster.error("no leader"))?;
+        let mut cluster = Cluster::start(system, Hosts::Sites(network), setup)?;
+        let leader = cluster.settled_leader()?;
         // Any member may win the election, so the far one is chosen afterwards.
         let near = (leader + 1) % MEMBERS;
         let far = (leader + 2) % MEMBERS;
@@ -145,7 +150,7 @@ pub(crate) fn lag(system: &System, settings: &Settings) -> io::Result<Outcome> {
         leader,
         near,
         far,
-    } = Sites::start(system, &network, None, settings)?;
+    } = Sites::start(system, &network, None, Setup::new(settings.limit))?;
     let mut load = Load::new(leader, 10_000);
     let before = load.pace(&cluster, 100, Duration::from_secs(15));
     cluster.check_processes()?;
@@ -169,27 +174,32 @@ pub(crate) fn lag(system: &System, settings: &Settings) -> io::Result<Outcome> {
     )
 }
 
+/// Writes some megabytes in values of 10 kB, while one member is down.
+pub(crate) fn fill(cluster: &mut Cluster<'_>, leader: usize, megabytes: usize) -> io::Result<()> {
+    const CLIENTS: usize = 20;
+    let filled = in_parallel(CLIENTS, |_| {
+        let mut load = Load::new(leader, 10_000);
+        (0..100 * megabytes / CLIENTS).all(|_| load.write(cluster).is_some())
+    });
+    cluster.check_processes()?;
+    if filled.contains(&false) {
+        return Err(cluster.error("writes stopped while one member was down"));
+    }
+    Ok(())
+}
+
 /// Writes 100 MB while the far member is down. The figure is the time from the start of that
 /// member's process until it has applied all of the writes, in seconds.
 pub(crate) fn catch_up(system: &System, settings: &Settings) -> io::Result<Outcome> {
-    const CLIENTS: usize = 20;
-    const WRITES: usize = 10_000;
     let network = Network::new()?;
     let Sites {
         mut cluster,
         leader,
         far,
         ..
-    } = Sites::start(system, &network, None, settings)?;
+    } = Sites::start(system, &network, None, Setup::new(settings.limit))?;
     cluster.kill(far);
-    let filled = in_parallel(CLIENTS, |_| {
-        let mut load = Load::new(leader, 10_000);
-        (0..WRITES / CLIENTS).all(|_| load.write(&cluster).is_some())
-    });
-    cluster.check_processes()?;
-    if filled.contains(&false) {
-        return Err(cluster.error("writes stopped while one member was down"));
-    }
+    fill(&mut cluster, leader, 100)?;
     // Work that the writes left behind, such as a snapshot, is not part of catching up.
     thread::sleep(Duration::from_secs(2));
     let leader = cluster
@@ -235,7 +245,11 @@ fn failover(
         round_trip,
         ..Links::default()
     });
-    let mut cluster = Cluster::start(system, Hosts::Sites(&network), flush_delay, settings.limit)?;
+    let setup = Setup {
+        flush_delay,
+        ..Setup::new(settings.limit)
+    };
+    let mut cluster = Cluster::start(system, Hosts::Sites(&network), setup)?;
     let no_leader = |when: String| {
         let text = format!("no leader in {} s {when}", settings.limit.as_secs());
         Ok(Outcome::new(f64::INFINITY, text))
@@ -288,7 +302,12 @@ pub(crate) fn fairness(system: &System, settings: &Settings) -> io::Result<Outco
         leader,
         far,
         ..
-    } = Sites::start(system, &network, Some(bottleneck), settings)?;
+    } = Sites::start(
+        system,
+        &network,
+        Some(bottleneck),
+        Setup::new(settings.limit),
+    )?;
     let address = (ADDRESSES[far], COMPETITOR_PORT);
     let listener = network.namespaces[far].enter(|| TcpListener::bind(address))?;
     let sender = network.namespaces[leader].enter(|| TcpStream::connect(address))?;
@@ -324,9 +343,8 @@ pub(crate) fn fairness(system: &System, settings: &Settings) -> io::Result<Outco
         percent(traffic.members),
     );
     Ok(Outcome {
-        text,
-        figure: rate,
         dropped_percent: Some(percent(traffic.members)),
+        ..Outcome::new(rate, text)
     })
 }
 
@@ -346,13 +364,25 @@ fn receive(mut socket: &TcpStream, time: Duration) -> io::Result<u64> {
     Ok(total)
 }
 
-/// The figure is the number of writes a second.
 pub(crate) fn loopback_throughput(
     systems: &[System],
     settings: &Settings,
 ) -> io::Result<Vec<Outcome>> {
+    throughput(systems, Setup::new(settings.limit))
+}
+
+pub(crate) fn tls_throughput(systems: &[System], settings: &Settings) -> io::Result<Vec<Outcome>> {
+    let setup = Setup {
+        has_tls: true,
+        ..Setup::new(settings.limit)
+    };
+    throughput(systems, setup)
+}
+
+/// The figure is the number of writes a second that 64 clients make on loopback.
+fn throughput(systems: &[System], setup: Setup) -> io::Result<Vec<Outcome>> {
     let per_second = |latencies: Vec<f64>| float(latencies.len() as u64) / ROUND.as_secs_f64();
-    let rates = loopback(systems, 64, per_second, settings)?;
+    let rates = loopback(systems, 64, per_second, setup)?;
     let outcome = |rate| Outcome::new(rate, format!("{rate:.0} a second"));
     Ok(rates.into_iter().map(outcome).collect())
 }
@@ -362,7 +392,7 @@ pub(crate) fn loopback_latency(
     systems: &[System],
     settings: &Settings,
 ) -> io::Result<Vec<Outcome>> {
-    let latencies = loopback(systems, 1, median, settings)?;
+    let latencies = loopback(systems, 1, median, Setup::new(settings.limit))?;
     let outcome = |seconds: f64| {
         let milliseconds = seconds * 1e3;
         Outcome::new(milliseconds, format!("{milliseconds:.3} ms"))
@@ -379,19 +409,14 @@ fn loopback(
     systems: &[System],
     clients: usize,
     figure: fn(Vec<f64>) -> f64,
-    settings: &Settings,
+    setup: Setup,
 ) -> io::Result<Vec<f64>> {
     let namespaces: io::Result<Vec<_>> = systems.iter().map(|_| Namespace::new()).collect();
     let namespaces = namespaces?;
     let mut clusters = Vec::new();
     for (system, namespace) in systems.iter().zip(&namespaces) {
         let hosts = Hosts::Loopback(namespace);
-        clusters.push(Cluster::start(
-            system,
-            hosts,
-            Duration::ZERO,
-            settings.limit,
-        )?);
+        clusters.push(Cluster::start(system, hosts, setup)?);
     }
     let mut figures = vec![Vec::new(); systems.len()];
     for _ in 0..5 {
@@ -405,9 +430,7 @@ fn loopback(
 /// Lets each client write 16 bytes to a key of its own at the leader, again and again. Returns
 /// the latencies, in seconds.
 fn turn(cluster: &mut Cluster<'_>, clients: usize) -> io::Result<Vec<f64>> {
-    let leader = cluster
-        .settle()?
-        .ok_or_else(|| cluster.error("no leader"))?;
+    let leader = cluster.settled_leader()?;
     let results = in_parallel(clients, |client| {
         let mut writer = cluster.writer(leader)?;
         let key = format!("key{client:03}");
@@ -430,7 +453,7 @@ fn turn(cluster: &mut Cluster<'_>, clients: usize) -> io::Result<Vec<f64>> {
         .concat())
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
+pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
 }

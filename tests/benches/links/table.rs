@@ -2,11 +2,15 @@
 
 use std::io;
 
-use crate::cluster::{Kind, System};
+use crate::cluster::System;
+use crate::ports::Kind;
+use crate::restarts;
 use crate::scenarios::{self, Outcome, Settings};
 
 /// The name of the only row that needs `strace`.
 pub(crate) const SLOW_FLUSH: &str = "slow-flush";
+/// The name of the only row that needs `openssl`.
+pub(crate) const TLS: &str = "tls-64";
 
 pub(crate) struct Row {
     /// The argument that selects the row.
@@ -31,9 +35,12 @@ enum Goal {
     Absolute(fn(&Outcome) -> bool),
     /// A condition on the ratio of quorate's figure to etcd's.
     Relative(fn(f64) -> bool),
+    /// A condition of each of the two kinds.
+    Both(fn(&Outcome) -> bool, fn(f64) -> bool),
 }
 
-pub(crate) static ROWS: [Row; 7] = [
+/// The rows about links, disks and speed.
+pub(crate) static TRANSPORT: [Row; 7] = [
     Row {
         name: "lag",
         description: "one member 20 ms away; 10 kB SETs, 100 a second, for 15 s; \
@@ -95,6 +102,83 @@ pub(crate) static ROWS: [Row; 7] = [
     },
 ];
 
+/// The rows about what a deployment adds: restarts, host names and TLS.
+pub(crate) static DEPLOYING: [Row; 8] = [
+    Row {
+        name: "behind",
+        description: "a follower returns 20 MB behind on 10 Mbit/s; \
+                      the other is stopped as soon as the guide allows",
+        unit: "s",
+        wanted: "a gap under 1 s; no failed command",
+        method: Method::Alone(restarts::behind),
+        goal: Goal::Absolute(|it| it.figure < 1.0 && it.failed == Some(0)),
+    },
+    Row {
+        name: "no-name",
+        description: "all members boot before their own names resolve",
+        unit: "s",
+        wanted: "a gap under 1 s",
+        method: Method::Alone(restarts::no_name),
+        goal: Goal::Absolute(|it| it.figure < 1.0),
+    },
+    Row {
+        name: "old-name",
+        description: "all members boot while their own names give their old addresses",
+        unit: "s",
+        wanted: "a gap under 1 s",
+        method: Method::Alone(restarts::old_name),
+        goal: Goal::Absolute(|it| it.figure < 1.0),
+    },
+    Row {
+        name: "moved",
+        description: "a follower restarts at a new address",
+        unit: "s",
+        wanted: "a gap under 1 s",
+        method: Method::Alone(restarts::moved),
+        goal: Goal::Absolute(|it| it.figure < 1.0),
+    },
+    Row {
+        name: "moved-stale",
+        description: "a follower restarts at a new address; \
+                      the others' resolvers keep the old one for 30 s",
+        unit: "s",
+        wanted: "a gap under 1 s",
+        method: Method::Alone(restarts::moved_stale),
+        goal: Goal::Absolute(|it| it.figure < 1.0),
+    },
+    Row {
+        name: "sigterm",
+        description: "the leader gets SIGTERM, seven times",
+        unit: "s",
+        wanted: "each gap under 1 s; the median at most twice etcd's",
+        method: Method::Alone(restarts::sigterm),
+        goal: Goal::Both(
+            |it| it.longest_gap.is_some_and(|gap| gap < 1.0),
+            |ratio| ratio <= 2.0,
+        ),
+    },
+    Row {
+        name: "rolling",
+        description: "a rolling restart by the guide; 2 Mbit/s of writes; one member on 10 Mbit/s",
+        unit: "s",
+        wanted: "a gap under 1 s; no failed command",
+        method: Method::Alone(restarts::rolling),
+        goal: Goal::Absolute(|it| it.figure < 1.0 && it.failed == Some(0)),
+    },
+    Row {
+        name: TLS,
+        description: "loopback, 64 clients that SET; quorate's use TLS, and etcd's do not",
+        unit: "SETs a second",
+        wanted: "at least twice etcd",
+        method: Method::SideBySide(scenarios::tls_throughput),
+        goal: Goal::Relative(|ratio| ratio >= 2.0),
+    },
+];
+
+pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
+    TRANSPORT.iter().chain(&DEPLOYING)
+}
+
 struct Verdict {
     text: String,
     is_missed: bool,
@@ -132,10 +216,13 @@ impl Row {
         match self.goal {
             Goal::Absolute(is_met) => verdict(is_met(ours), ""),
             Goal::Relative(_) if ours.figure.is_infinite() => verdict(false, ""),
-            Goal::Relative(is_met) => outcome(Kind::Etcd).map_or(lacking(Kind::Etcd), |theirs| {
-                let ratio = ours.figure / theirs.figure;
-                verdict(is_met(ratio), &format!(" (ratio {ratio:.2})"))
-            }),
+            Goal::Both(is_met, _) if !is_met(ours) => verdict(false, ""),
+            Goal::Relative(is_met) | Goal::Both(_, is_met) => {
+                outcome(Kind::Etcd).map_or(lacking(Kind::Etcd), |theirs| {
+                    let ratio = ours.figure / theirs.figure;
+                    verdict(is_met(ratio), &format!(" (ratio {ratio:.2})"))
+                })
+            }
         }
     }
 }
