@@ -432,10 +432,11 @@ impl<'a> Members<'a> {
 
     /// Starts a member, and waits until it is ready.
     fn start(&mut self, id: usize, is_new: bool) -> Result<(), String> {
-        let options = ["--chaos"]
-            .into_iter()
-            .chain(is_new.then_some("--bootstrap"));
-        let mut launch = self.local.launch(id, options);
+        if is_new {
+            let permitted = self.local.bootstrap(id);
+            permitted.map_err(|error| error.to_string())?;
+        }
+        let mut launch = self.local.launch(id, ["--chaos"]);
         launch.ulimit = Some(format!("-n {}", hosts::DESCRIPTORS));
         match &self.network {
             Network::Proxies(proxies) => {

@@ -186,8 +186,7 @@ fn main(checks: &[check::Suite], served: &Registry, tested: &Protocols) -> ExitC
         let name = command.get_name().to_owned();
         let example = match name.as_str() {
             "init" => "try",
-            "serve" => "--config try/n0.toml --bootstrap",
-            "status" | "timeouts" => "--config try/n0.toml",
+            "serve" | "bootstrap" | "status" | "timeouts" => "--config try/n0.toml",
             "call" => &call,
             "rekey" => "try 1",
             "keygen" => "n0.key",

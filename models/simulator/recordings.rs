@@ -258,6 +258,7 @@ impl Replay<'_> {
         let local = LocalMember {
             node,
             listen: *address.ok_or_else(|| format!("{node} is not a member of its cluster"))?,
+            clients: None,
             admin: None,
             data: PathBuf::new(),
             key: self.settings.key,

@@ -17,6 +17,7 @@ mod registry;
 mod running;
 mod serve;
 mod signals;
+mod waiting;
 
 pub use cli::{Call, INVALID, MemberCommand, begin, fail, protocol_parser};
 #[cfg(feature = "built-in")]
@@ -24,4 +25,4 @@ pub use program::main;
 pub use quorate_runtime::Start;
 pub use registry::Registry;
 pub use running::{CallError, Client, RunningMember, start};
-pub use serve::{FaultInjection, ServeError, ServeOptions};
+pub use serve::{Cause, FaultInjection, ServeError, ServeOptions};

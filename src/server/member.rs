@@ -12,7 +12,9 @@ use std::time::Duration;
 use crate::served::{Answer, Command, MemberChange, Members, Served, Stored};
 use changes::{ChangeLog, Readiness};
 use clock_guard::ClockGuard;
+use departure::Departure;
 use metrics::Scrape;
+use notes::Note;
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::values::transaction::Batch;
 use quorate_protocols::values::wall_clock::{Doubt, Proposal, Witnesses};
@@ -23,15 +25,20 @@ use quorate_runtime::net::Roster;
 use quorate_runtime::net::{Chaos, MEMBERS_MAX, Membership, Socket};
 use quorate_runtime::{EventLoop, Io, Stop};
 use requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
+use standing::{Facts, Standing};
 use std::sync::mpsc::SyncSender;
 
 mod changes;
 mod clock_guard;
+mod departure;
 pub mod inline_disk;
 pub(crate) mod metrics;
+mod notes;
+pub mod pace;
 mod projection;
 pub mod recording;
 pub mod requests;
+mod standing;
 mod value;
 
 pub use metrics::CommandMetrics;
@@ -40,6 +47,9 @@ pub use value::Value;
 /// The size of one page, in bytes, when `FETCH` or `EXPORT` sends state to an operator. A page of
 /// `FETCH` fits in one reply even in hexadecimal.
 const PAGE_BYTES: usize = 30_000;
+
+/// The connection in whose name a member gives itself commands. Those of clients are random.
+const OWN_CONNECTION: u64 = 0;
 
 /// A member of a cluster.
 pub struct Member<M: Served, F, S> {
@@ -56,6 +66,11 @@ pub struct Member<M: Served, F, S> {
     barrier: Option<Request>,
     clock_guard: Option<ClockGuard>,
     held: Vec<Held>,
+    /// The members that the settings list, if the caller has [said so](Member::set_listed).
+    listed: NodeSet,
+    standing: Standing,
+    /// `Some` once the member was asked to stop.
+    departure: Option<Departure>,
 }
 
 /// A batch of transactions that waits for readings of the other members' clocks.
@@ -141,6 +156,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             node,
             describe_members(event_loop.machine(), event_loop.state()),
         );
+        let has_progress = event_loop.machine().progress(event_loop.state()).is_some();
         Ok(Self {
             event_loop,
             requests: RequestTable::new(seeds.client_ids),
@@ -151,6 +167,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             barrier: None,
             clock_guard: None,
             held: Vec::new(),
+            listed: NodeSet::EMPTY,
+            standing: Standing::new(node, has_progress),
+            departure: None,
         })
     }
 
@@ -172,7 +191,50 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             let probe = guard.next_probe(self.awaited_round());
             held.map(|held| held.due(guard)).chain([probe])
         });
-        for_clocks.chain(self.event_loop.wakes_at()).min()
+        let for_standing = self.facts().map(|_| self.standing.due());
+        let own = for_clocks.chain(for_standing);
+        own.chain(self.event_loop.wakes_at()).min()
+    }
+
+    /// Sets the members that the settings list. They are told of this member's standing.
+    pub(crate) fn set_listed(&mut self, listed: NodeSet) {
+        self.listed = listed;
+    }
+
+    /// Begins to stop, unless that has begun: see [`departure`]. Keep running batches until
+    /// [`Member::has_left`] is true.
+    pub(crate) fn leave(&mut self, now: Duration) {
+        let node = self.event_loop.node_id();
+        self.departure.get_or_insert_with(|| {
+            tracing::info!(%node, event = "stopping", "{node} was asked to stop");
+            Departure::new(node, now)
+        });
+    }
+
+    /// True if the member was asked to stop, and has nothing left to wait for except its disk.
+    pub(crate) fn has_left(&self, now: Duration) -> bool {
+        let is_idle = self.requests.waiting() == 0 && self.held.is_empty();
+        let departure = self.departure.as_ref();
+        departure.is_some_and(|it| it.is_over(now, is_idle, self.requests.timeout))
+    }
+
+    /// Takes the next step of stopping. Returns the call that transfers the leadership, if one is
+    /// due.
+    fn depart(&mut self, now: Duration) -> Result<Option<M::Call>, Stop> {
+        let roster = self.event_loop.io().transport.roster();
+        let Some(departure) = &mut self.departure else {
+            return Ok(None);
+        };
+        let machine = self.event_loop.machine();
+        let state = self.event_loop.state();
+        let leader = machine.leadership(state).and_then(|it| it.leader);
+        let candidates = roster.map_or(NodeSet::EMPTY, |it| self.standing.counted(it));
+        let successor = |among| machine.successor(state, among);
+        let Some((to, reply_to)) = departure.advance(now, leader, candidates, successor) else {
+            return Ok(None);
+        };
+        let transfer = Command::TransferLeadership(to);
+        self.call(now, OWN_CONNECTION, transfer, reply_to)
     }
 
     /// Runs one batch of the event loop without blocking. Takes no requests while too many batches
@@ -199,7 +261,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             roster.set_membership(membership);
         }
         self.requests.watch_clock(now);
-        self.compare_clocks(&clock);
+        self.exchange_notes(&clock);
+        self.report_standing(now, exclusion.is_none());
         let is_stranded = self.awaits_the_future();
         if (self.barrier.is_some() || is_stranded) && !self.drain(&clock)? {
             return Ok(None);
@@ -219,6 +282,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let mut calls = Vec::new();
         let mut chaos = None;
         if self.event_loop.has_room() {
+            calls.extend(self.depart(now)?);
             for held in std::mem::take(&mut self.held) {
                 calls.extend(self.stamp_and_call(now, held)?);
             }
@@ -249,7 +313,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         // Clock probes from other members are answered at once, because any delay makes the
         // comparison of clocks less precise. The probes for a new batch leave at once too.
         let is_urgent = self.event_loop.io().transport.has_notes() || !self.held.is_empty();
-        if is_urgent && self.compare_clocks(&clock) {
+        if is_urgent && self.exchange_notes(&clock) {
             self.event_loop.io_mut().transport.flush();
         }
         self.answer(clock, events)?;
@@ -273,17 +337,48 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.restart(now)
     }
 
-    /// Exchanges clock probes with the other members, and judges whether this member's clock can be
-    /// trusted. Returns false if the member has no clock guard.
-    fn compare_clocks(&mut self, uptime: impl Fn() -> Duration) -> bool {
+    /// Takes the notes of the other members, exchanges clock probes with them, and judges whether
+    /// this member's clock can be trusted. Returns false if the member has no clock guard.
+    fn exchange_notes(&mut self, uptime: impl Fn() -> Duration) -> bool {
         let witnesses = self.clock_witnesses();
         let awaited = self.awaited_round();
+        let transport = &mut self.event_loop.io_mut().transport;
+        let mut on_clocks = Vec::new();
+        for (from, note) in transport.take_notes() {
+            match note {
+                Note::Clock(message) => on_clocks.push((from, message)),
+                Note::Standing(report) => self.standing.on_report(uptime(), from, report),
+            }
+        }
         let (Some(guard), Some(witnesses)) = (&mut self.clock_guard, witnesses) else {
             return false;
         };
-        let transport = &mut self.event_loop.io_mut().transport;
-        guard.advance(transport, witnesses, awaited, uptime);
+        guard.advance(transport, on_clocks, witnesses, awaited, uptime);
         true
+    }
+
+    /// Tells the other members whether they can count on this one, if that is due.
+    fn report_standing(&mut self, now: Duration, takes_part: bool) {
+        let is_available = takes_part && self.departure.is_none();
+        let facts = facts_of(&self.event_loop);
+        let Some(report) = facts.and_then(|it| self.standing.advance(now, &it, is_available))
+        else {
+            return;
+        };
+        let others = self.listed.difference(self.event_loop.node_id().into());
+        let transport = &mut self.event_loop.io_mut().transport;
+        for other in others {
+            transport.send_note(other, &Note::Standing(report));
+        }
+    }
+
+    /// True if another member will not catch up unless something is written.
+    pub(crate) fn needs_a_write(&self, now: Duration) -> bool {
+        M::NEEDS_WRITES_TO_CATCH_UP && self.standing.has_idle_laggard(now)
+    }
+
+    fn facts(&self) -> Option<Facts<'_, M>> {
+        facts_of(&self.event_loop)
     }
 
     /// The latest round of probes for which a batch waits, if any does.
@@ -341,7 +436,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             }
             // A protocol without a quorum would not refuse the batch in the time that is left, and
             // the client would be told that the outcome is unknown.
-            if held.until <= now && self.unreadiness().is_some() {
+            if held.until <= now && (self.exclusion().is_some() || !self.can_serve()) {
                 let _ = held.reply_to.try_send(Reply::Answer(Answer::Busy));
                 return Ok(None);
             }
@@ -483,19 +578,55 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         (!reported?.nodes.contains(me)).then_some(Exclusion::Removed(me))
     }
 
-    /// The reason why a command would not be served now, if there is one. If the transport has no
-    /// roster, which tracks who is reachable, all members count as reachable.
-    fn unreadiness(&self) -> Option<String> {
-        let all = || (0..MEMBERS_MAX).map(NodeId).collect::<NodeSet>();
-        let reachable = self.roster().map_or_else(all, Roster::reachable);
+    /// True if the member reaches enough others to serve a command. If the transport has no roster,
+    /// which tracks who is reachable, all members count as reachable.
+    fn can_serve(&self) -> bool {
+        let all = (0..MEMBERS_MAX).map(NodeId).collect();
         let machine = self.event_loop.machine();
         let state = self.state();
-        let is_ready = machine.is_ready(state, reachable)
-            || self
-                .roster()
-                .is_some_and(|it| machine.is_ready_through(state, &it.reachable_from_others()));
-        let excluded = self.exclusion().map(|exclusion| exclusion.to_string());
-        excluded.or_else(|| (!is_ready).then(|| "too few members answer or none leads".into()))
+        match self.roster() {
+            Some(roster) => Facts {
+                machine,
+                state,
+                roster,
+            }
+            .serves_with(all),
+            None => machine.is_ready(state, all),
+        }
+    }
+
+    /// The reason why clients should use another member now, if there is one.
+    pub(crate) fn unreadiness(&self) -> Option<String> {
+        if let Some(exclusion) = self.exclusion() {
+            Some(exclusion.to_string())
+        } else if self.departure.is_some() {
+            Some(format!("{} is stopping", self.event_loop.node_id()))
+        } else if self.can_serve() {
+            self.standing.lag(&self.facts()?)
+        } else {
+            let links = self.missing_links().unwrap_or_default();
+            Some(format!("too few members answer or none leads{links}"))
+        }
+    }
+
+    /// Clauses that name the members that this one does not reach.
+    fn missing_links(&self) -> Option<String> {
+        let me = self.event_loop.node_id();
+        let roster = self.facts()?.roster;
+        let missing = self.listed.difference(roster.reachable());
+        let strangers = missing.difference(roster.known().collect());
+        let lost = missing.difference(strangers);
+        let mut clauses = String::new();
+        if !lost.is_empty() {
+            clauses += &format!("; {me} does not reach {lost}");
+        }
+        if !strangers.is_empty() {
+            clauses += &format!(
+                "; {me} has never reached {strangers} (check that they run, that all have the same \
+                 settings, and that UDP gets through)"
+            );
+        }
+        Some(clauses)
     }
 
     /// True if the reachable members are a quorum without `absent`. In a cluster of more than 64, a
@@ -530,7 +661,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         (!silenced.is_empty()).then(|| {
             Answer::Refused(format!(
                 "{node} knew earlier journals of {silenced}, and would silence them: stop it, \
-                 delete its data directory, start it with --bootstrap, and run \
+                 delete its data directory, run `quorate bootstrap --replacing`, start it, and run \
                  `quorate replace {}`",
                 node.0
             ))
@@ -654,17 +785,6 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         Value::Array(keys.into_iter().flat_map(pair).collect())
     }
 
-    /// True if the other members would still have a quorum without this one.
-    fn may_stop(&self, roster: &Roster) -> bool {
-        let me = NodeSet::from_iter([self.event_loop.node_id()]);
-        // This member may reach the others although they do not reach each other, so their own
-        // views are checked too.
-        let views = roster.reachable_from_others();
-        let machine = self.event_loop.machine();
-        let stays_active = |view: &NodeSet| machine.is_quorum(self.state(), view.difference(me));
-        self.has_quorum_without(me) && (views.is_empty() || views.values().any(stays_active))
-    }
-
     /// True if the links to and from `node` have lately worked.
     pub(crate) fn reaches(&self, node: NodeId) -> bool {
         self.roster()
@@ -696,11 +816,12 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             states.push(("membership", stage.into()));
         }
         if let Some(roster) = self.roster() {
-            if !self.event_loop.io().transport.is_on_demand() {
+            if let Some(facts) = self.facts() {
                 states.push(("reachable", roster.reachable().to_string()));
                 states.push(("known", roster.known().collect::<Group>().to_string()));
-                let may_stop = if self.may_stop(roster) { "yes" } else { "no" };
-                states.push(("may_stop", may_stop.into()));
+                states.push(("caught_up", self.standing.counted(roster).to_string()));
+                let may_stop = self.standing.may_stop(&facts);
+                states.push(("may_stop", if may_stop { "yes" } else { "no" }.into()));
             }
             states.push(("rejected", roster.rejected().collect::<Group>().to_string()));
         }
@@ -723,7 +844,12 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             let _ = reply_to.try_send(Reply::Value(refusal));
             return Ok(None);
         }
+        let is_draining = self.departure.as_ref().is_some_and(Departure::is_draining);
         let value = match kind {
+            RequestKind::Command(_) if is_draining => Value::Error(format!(
+                "BUSY {} is stopping, and the command was not executed: use another member",
+                self.event_loop.node_id()
+            )),
             RequestKind::Command(Command::Batch(batch)) => {
                 return self.take_batch(now, connection, batch, reply_to);
             }
@@ -851,6 +977,19 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn stored(&self) -> Vec<Stored> {
         self.event_loop.machine().stored(self.state())
     }
+}
+
+/// The facts by which a member's standing is judged. Returns `None` if the member does not know who
+/// is reachable: without a roster, and in a cluster of more than 64.
+fn facts_of<M: Served, F: Flush<M>, S: Socket>(
+    event_loop: &EventLoop<M, F, S>,
+) -> Option<Facts<'_, M>> {
+    let transport = &event_loop.io().transport;
+    Some(Facts {
+        machine: event_loop.machine(),
+        state: event_loop.state(),
+        roster: transport.roster().filter(|_| !transport.is_on_demand())?,
+    })
 }
 
 fn describe_members<M: Served>(machine: &M, state: &State<M>) -> Option<String> {

@@ -1,6 +1,7 @@
 //! The procedures of an operator: creating a cluster, changing its members, and copying its data.
 
 pub(crate) mod backup;
+pub(crate) mod bootstrap;
 #[cfg(feature = "built-in")]
 pub(crate) mod export;
 pub mod init;

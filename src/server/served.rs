@@ -45,7 +45,7 @@ pub use calls::{Audit, Calls};
 pub use commands::{Answer, Command, MemberChange};
 pub use export::{Export, Salvaged, Transactions};
 pub use factory::{Factory, FromSettings};
-pub use health::{Health, Leadership, Limit, Stored};
+pub use health::{Health, Leadership, Limit, Progress, Stored};
 pub(crate) use members::Mark;
 pub use members::{Members, RebuildRefusal, Rebuilder};
 pub use request_ids::{RememberedRequest, RequestIds};

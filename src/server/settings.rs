@@ -6,6 +6,7 @@
 //! id = 0                     # this node, one of the members
 //! data = "/var/lib/quorate"  # this node's journal, a directory of its own
 //! listen = "0.0.0.0:7000"    # if not the address in `members`
+//! listen_clients = "0.0.0.0:6379"  # if not `clients` in `members`
 //! admin = "127.0.0.1:9100"   # metrics and health over HTTP (optional)
 //! read_quorum = 2            # default: a majority
 //! write_quorum = 2
@@ -71,6 +72,8 @@ pub mod connections;
 pub mod credentials;
 pub mod keys;
 pub mod placement;
+#[cfg(unix)]
+pub mod privacy;
 pub mod profile;
 pub mod timeouts;
 pub mod tls;
@@ -124,6 +127,8 @@ pub struct Settings {
     pub id: Option<u64>,
     /// The address to bind for datagrams, if it is not this node's address in `members`.
     pub listen: Option<String>,
+    /// The address to bind for Redis clients, if it is not this node's `clients` in `members`.
+    pub listen_clients: Option<String>,
     /// The address for metrics and health over HTTP.
     pub admin: Option<String>,
     /// The directory of the journal.
@@ -272,6 +277,8 @@ pub struct LocalMember {
     pub node: NodeId,
     /// The address to receive datagrams on.
     pub listen: SocketAddr,
+    /// The address to accept Redis clients on, if there is one.
+    pub clients: Option<SocketAddr>,
     /// The address for metrics and health, if there is one.
     pub admin: Option<SocketAddr>,
     /// The directory of the journal.
@@ -339,7 +346,7 @@ impl LocalMember {
             setting: "key",
             give: "the file of this node's secret key, made by `quorate keygen`",
         })?;
-        let secret = SecretKey::read(path).map_err(ConfigurationError::Key)?;
+        let secret = keys::read_key(path).map_err(ConfigurationError::Key)?;
         let public = secret.public();
         if cluster.public_keys.get(&self.node) != Some(&public) {
             return Err(ConfigurationError::WrongKey {
@@ -446,6 +453,9 @@ pub enum ConfigurationError {
     /// A host name that this node is to listen on does not resolve.
     #[error("a host name of {0} has no address: correct it, or the name service")]
     Unresolved(NodeId),
+    /// The addresses that the name service gives now do not fit together. It may be out of date.
+    #[error("with the addresses that the host names have now, {0}")]
+    AsResolved(Box<Self>),
     /// The replication factor or the racks are not valid.
     #[error(transparent)]
     Placement(#[from] PlacementError),
@@ -616,6 +626,7 @@ impl Settings {
             protocol: self.protocol.or(others.protocol),
             id: self.id.or(others.id),
             listen: self.listen.or(others.listen),
+            listen_clients: self.listen_clients.or(others.listen_clients),
             admin: self.admin.or(others.admin),
             data: self.data.or(others.data),
             members: self.members.or(others.members),
@@ -654,7 +665,7 @@ impl Settings {
         })?;
         let protocol = Profile::select(protocols, self.protocol.as_deref())
             .map_err(ConfigurationError::UnknownProtocol)?;
-        let members = self.members(protocol)?;
+        let members = with_names(|names| self.members(protocol, names))?;
         let count = members.len();
         if !protocol.members().contains(&count) {
             return Err(ConfigurationError::MemberCount {
@@ -663,7 +674,7 @@ impl Settings {
                 count,
             });
         }
-        let clients = self.clients()?;
+        let clients = with_names(|names| self.clients(names))?;
         let spares = self.spares(protocol, &members)?;
         let names: NodeSet = members.keys().copied().collect();
         let names = names.difference(spares.union(self.added(protocol, &members)?));
@@ -785,41 +796,69 @@ impl Settings {
     ///
     /// The first setting that is missing or not valid.
     pub fn local_member(&self, cluster: &Cluster) -> Result<LocalMember, ConfigurationError> {
-        let id = self.id.ok_or(ConfigurationError::Missing {
-            setting: "id",
-            give: "which of the members this node is",
+        let node = self.node(cluster)?;
+        let own = cluster.members[&node];
+        let [listen, clients, admin] = with_names(|names| {
+            let given = |whose, text: &Option<String>| {
+                let text = text.as_deref();
+                text.map(|text| address(whose, text, names)).transpose()
+            };
+            let listen = given("`listen`", &self.listen)?;
+            let is_known = |at: SocketAddr| at != UNRESOLVED;
+            // A name counts only once it is resolved, so that its family is blamed on the name.
+            let own_counts = names == Names::Resolved || !self.has_name(node);
+            let is_mixed = |at: SocketAddr| is_known(at) && at.is_ipv4() != own.is_ipv4();
+            if own_counts && is_known(own) && listen.is_some_and(is_mixed) {
+                return Err(ConfigurationError::MixedFamilies);
+            }
+            let clients = given("`listen_clients`", &self.listen_clients)?;
+            Ok([listen, clients, given("`admin`", &self.admin)?])
         })?;
-        let node = NodeId(id);
-        let own = *cluster
-            .members
-            .get(&node)
-            .ok_or(ConfigurationError::NotAMember(id))?;
-        let listen = match &self.listen {
-            None => own,
-            Some(listen) => address("`listen`", listen)?,
-        };
-        if listen.is_ipv4() != own.is_ipv4() {
-            return Err(ConfigurationError::MixedFamilies);
-        }
-        let data = self.data.clone().ok_or(ConfigurationError::Missing {
-            setting: "data",
-            give: "a directory for this node's journal",
-        })?;
-        let admin = match &self.admin {
-            None => None,
-            Some(admin) => Some(address("`admin`", admin)?),
-        };
-        if [Some(listen), admin, cluster.clients.get(&node).copied()].contains(&Some(UNRESOLVED)) {
+        let listen = listen.unwrap_or(own);
+        let clients = clients.or(cluster.clients.get(&node).copied());
+        let (_, data) = self.id_and_data(cluster)?;
+        if [Some(listen), clients, admin].contains(&Some(UNRESOLVED)) {
             return Err(ConfigurationError::Unresolved(node));
         }
         let key = self.key.clone();
         Ok(LocalMember {
             node,
             listen,
+            clients,
             admin,
             data,
             key,
         })
+    }
+
+    fn node(&self, cluster: &Cluster) -> Result<NodeId, ConfigurationError> {
+        let id = self.id.ok_or(ConfigurationError::Missing {
+            setting: "id",
+            give: "which of the members this node is",
+        })?;
+        let is_listed = cluster.members.contains_key(&NodeId(id));
+        is_listed
+            .then_some(NodeId(id))
+            .ok_or(ConfigurationError::NotAMember(id))
+    }
+
+    /// This node's id and the directory of its journal, which need no name service.
+    pub(crate) fn id_and_data(
+        &self,
+        cluster: &Cluster,
+    ) -> Result<(NodeId, PathBuf), ConfigurationError> {
+        let node = self.node(cluster)?;
+        let data = self.data.clone().ok_or(ConfigurationError::Missing {
+            setting: "data",
+            give: "a directory for this node's journal",
+        })?;
+        Ok((node, data))
+    }
+
+    /// True if the address of `node` for datagrams is a host name.
+    fn has_name(&self, node: NodeId) -> bool {
+        let mut members = self.members.iter().flatten();
+        members.any(|it| it.id == node.0 && is_named(&it.address))
     }
 
     fn public_keys(
@@ -844,14 +883,14 @@ impl Settings {
     }
 
     /// The members' addresses for clients, once the members themselves are validated.
-    fn clients(&self) -> Result<BTreeMap<NodeId, SocketAddr>, ConfigurationError> {
+    fn clients(&self, names: Names) -> Result<BTreeMap<NodeId, SocketAddr>, ConfigurationError> {
         let mut addresses: BTreeMap<NodeId, SocketAddr> = BTreeMap::new();
         for member in self.members.as_deref().unwrap_or_default() {
             let Some(clients) = &member.clients else {
                 continue;
             };
             let node = NodeId(member.id);
-            let at = address(&std::format!("the clients of {node}"), clients)?;
+            let at = address(&std::format!("the clients of {node}"), clients, names)?;
             distinct(&addresses, node, at)?;
             addresses.insert(node, at);
         }
@@ -861,6 +900,7 @@ impl Settings {
     fn members(
         &self,
         protocol: Profile,
+        names: Names,
     ) -> Result<BTreeMap<NodeId, SocketAddr>, ConfigurationError> {
         let members = self.members.as_deref().unwrap_or_default();
         if members.is_empty() {
@@ -882,7 +922,7 @@ impl Settings {
             }
             let node = NodeId(member.id);
             let whose = node.to_string();
-            let address = address(&whose, &member.address)?;
+            let address = address(&whose, &member.address, names)?;
             if address.ip().is_unspecified() && address != UNRESOLVED {
                 return Err(ConfigurationError::BadAddress {
                     whose,
@@ -928,17 +968,40 @@ fn distinct(
     }
 }
 
-/// Parses an address, or resolves a host name. Of several addresses the lowest is chosen, so that
-/// all members choose the same one.
-fn address(whose: &str, address: &str) -> Result<SocketAddr, ConfigurationError> {
-    let is_named = address.split_once(':').is_some_and(|(host, port)| {
+/// The treatment of host names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    /// Each has the address [`UNRESOLVED`].
+    Ignored,
+    Resolved,
+}
+
+/// Validates addresses twice, to tell a wrong setting from a wrong answer of the name service.
+fn with_names<T>(
+    validate: impl Fn(Names) -> Result<T, ConfigurationError>,
+) -> Result<T, ConfigurationError> {
+    validate(Names::Ignored)?;
+    validate(Names::Resolved).map_err(|error| ConfigurationError::AsResolved(Box::new(error)))
+}
+
+/// True if `address` is a host name with a port.
+fn is_named(address: &str) -> bool {
+    address.split_once(':').is_some_and(|(host, port)| {
         host.chars()
             .all(|it| it.is_ascii_alphanumeric() || "-._".contains(it))
             && host.contains(char::is_alphabetic)
             && port.parse::<std::num::NonZeroU16>().is_ok()
-    });
-    if is_named {
-        let found = address.to_socket_addrs().ok();
+    })
+}
+
+/// Parses an address, or resolves a host name. Of several addresses the lowest is chosen, so that
+/// all members choose the same one.
+fn address(whose: &str, address: &str, names: Names) -> Result<SocketAddr, ConfigurationError> {
+    if is_named(address) {
+        let found = match names {
+            Names::Ignored => None,
+            Names::Resolved => address.to_socket_addrs().ok(),
+        };
         return Ok(found.and_then(Iterator::min).unwrap_or(UNRESOLVED));
     }
     match address.parse::<SocketAddr>() {

@@ -108,7 +108,7 @@ fn measure(protocol: &str, count: u32) -> Result<(), Box<dyn Error>> {
     let mut members = Vec::new();
     for id in 0..count {
         let mut serve = Command::new(program);
-        serve.args(["serve", "--bootstrap", "--config"]);
+        serve.args(["serve", "--config"]);
         serve
             .arg(cluster.join(format!("n{id}.toml")))
             .stdin(Stdio::null());

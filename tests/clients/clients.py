@@ -90,7 +90,7 @@ class Cluster(unittest.TestCase):
         hosts = [f"{network}.{id + 1}" for id in range(self.size)]
         subprocess.check_output([QUORATE, "init", self.folder / name, "--protocol", self.protocol, *(f"--host={it}" for it in hosts)])
         options = self.secure(self.folder / name, hosts)
-        self.members = [self.serve(name, id, "--bootstrap", "--chaos") for id in range(self.size)]
+        self.members = [self.serve(name, id, "--chaos") for id in range(self.size)]
         self.all = [self.enterContext(redis.Redis(host, PORT, **options)) for host in hosts]
         self.leader = until(lambda: [id for id, it in enumerate(self.all) if it.info().get("role", "leader") == "leader"])[0]
         self.hosts, self.host, self.client = hosts, hosts[self.leader - 1], self.all[self.leader - 1]

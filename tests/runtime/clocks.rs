@@ -156,7 +156,7 @@ mod frozen {
                 format!("LD_PRELOAD={}", library.display()),
                 format!("FROZEN_NS={}", lag.display()),
             ];
-            members.serve(id, "--bootstrap");
+            members.serve(id, "");
         }
         (0..count).for_each(|id| await_ready(&members, id));
         members
@@ -283,10 +283,10 @@ fn pbft_drops_a_request_from_before_the_clocks_were_set_back() {
 #[test]
 fn a_leader_with_a_wrong_clock_sets_its_quota() {
     let mut members = Members::prepare("pbft", 4, "--chaos --quota-bytes=2000000");
-    members.serve(0, "--bootstrap");
+    members.serve(0, "");
     set_clock(&members, 0, THIRTY_DAYS_MS);
     for id in 1..4 {
-        members.serve(id, "--bootstrap");
+        members.serve(id, "");
     }
     eventually("the quota", || members.info(1, "maxmemory") == "2000000");
 }

@@ -2,29 +2,31 @@
 //! life.
 
 use std::fs;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_machine::NodeId;
-use quorate_protocols::storage::register::{Durable, Register};
-use quorate_runtime::journal::Journal;
 use quorate_server::command::loopback::free_addresses;
-use quorate_server::served::{BuiltIn, FromSettings as _};
+use quorate_server::served::BuiltIn;
 use quorate_server::settings::Settings;
 use tempfile::TempDir;
 
 use crate::members::{Finished, Members, quorate, run};
 
-/// Asserts that a command fails with one line that contains `expected`.
+/// Asserts that a command fails with status 2, and one line that contains `expected`.
 fn assert_refused(command: &mut Command, expected: &str) {
+    assert_fails(command, 2, expected);
+}
+
+fn assert_fails(command: &mut Command, expected_status: i32, expected: &str) {
     let Finished {
         status,
         output,
         errors,
     } = run(command);
-    assert_eq!((status, output.as_str()), (2, ""), "{errors}");
+    assert_eq!((status, output.as_str()), (expected_status, ""), "{errors}");
     assert_eq!(errors.lines().count(), 1, "{errors}");
     assert!(errors.starts_with("quorate: "), "{errors}");
     assert!(errors.contains(expected), "{expected}: {errors}");
@@ -194,8 +196,8 @@ fn invalid_settings_are_refused_with_one_line() {
 const INVALID_ARGUMENTS: &str = "
 sreve
 => unrecognized subcommand 'sreve'
-serve --bootsrap
-=> unexpected argument '--bootsrap' found tip: a similar argument exists: '--bootstrap'
+serve --confg
+=> unexpected argument '--confg' found tip: a similar argument exists: '--config'
 serve --id x
 => invalid value 'x' for '--id <NUMBER>'
 serve --member 0
@@ -272,10 +274,6 @@ impl Single {
         assert_eq!(status, 0, "{errors}");
         output
     }
-
-    fn assert_refused(&self, options: &str, expected: &str) {
-        assert_refused(&mut self.serve(options), expected);
-    }
 }
 
 fn free_address() -> SocketAddr {
@@ -283,79 +281,51 @@ fn free_address() -> SocketAddr {
 }
 
 #[test]
-fn an_unavailable_address_is_refused_before_a_journal_is_created() {
+fn one_command_line_creates_a_journal_and_then_continues_it() {
     let single = Single::new();
-    let address = single.members.cluster.members[&NodeId(0)];
-    let _socket = UdpSocket::bind(address).unwrap();
-    let expected = format!("{address} is in use: stop the process that uses it");
-    single.assert_refused("--bootstrap", &expected);
-    // An address that is reserved for documentation.
-    let expected = "cannot listen on 192.0.2.1:7000";
-    single.assert_refused("--bootstrap --listen=192.0.2.1:7000", expected);
-    assert!(!single.journal.exists());
-}
-
-#[test]
-fn a_journal_is_created_once_and_only_on_request() {
-    let single = Single::new();
-    single.assert_refused("", "start it once with --bootstrap");
-    assert!(!single.journal.exists());
-    let ready = single.run("--bootstrap");
-    assert!(
-        ready.contains("(boot 1, journal commits 1, keys 0)"),
-        "{ready}"
-    );
-    let ready = single.run("");
-    assert!(
-        ready.contains("(boot 2, journal commits 2, keys 0)"),
-        "{ready}"
-    );
-    single.assert_refused("--bootstrap", "already: start without --bootstrap");
-    let ready = single.run("");
-    assert!(
-        ready.contains("(boot 3, journal commits 3, keys 0)"),
-        "{ready}"
-    );
+    for boot in 1..=3 {
+        let ready = single.run("");
+        let expected = format!("(boot {boot}, journal commits {boot}, keys 0)");
+        assert!(ready.contains(&expected), "{ready}");
+    }
 }
 
 #[test]
 fn an_unusable_journal_is_refused_and_unchanged() {
     let single = Single::new();
-    single.run("--bootstrap");
+    single.run("");
     let file = single.journal.join("journal.1");
     let whole = fs::read(&file).unwrap();
     let mut damaged = whole.clone();
     damaged[60] ^= 1;
     let [one, two] = [0, 1].map(|id| format!("--member={id}={}", free_address()));
-    for (bytes, options, expected) in [
+    for (bytes, options, status, expected) in [
         (
             &whole[..],
             "--cluster=8",
+            2,
             "whose `cluster` is 7: set that, or set `data`",
         ),
         (
             &whole,
             &format!("--insecure {one} {two}"),
+            2,
             "written when the members or the quorum sizes were others",
         ),
-        (&damaged, "", "is damaged at byte"),
-        (b"something else", "", "is no journal of quorate"),
+        (&damaged, "", 1, "is damaged at byte"),
+        (b"something else", "", 2, "is no journal of quorate"),
     ] {
         fs::write(&file, bytes).unwrap();
-        single.assert_refused(options, expected);
+        assert_fails(&mut single.serve(options), status, expected);
         assert_eq!(fs::read(&file).unwrap(), bytes);
     }
-    fs::write(&file, &whole).unwrap();
-    let identity = Register::identity(&single.members.cluster, NodeId(0));
-    let _open = Journal::open::<Durable>(&single.journal, &identity).unwrap();
-    single.assert_refused("", "is in use by another process");
 }
 
 #[test]
 fn a_new_cluster_is_closed_to_other_hosts_and_users() {
     let single = Single::new();
     single.run(&format!(
-        "--bootstrap --record={}/recording",
+        "--record={}/recording",
         single.journal.parent().unwrap().display()
     ));
     for name in [
@@ -390,7 +360,7 @@ fn a_new_cluster_is_closed_to_other_hosts_and_users() {
 fn flags_override_the_settings_file() {
     let single = Single::new();
     let address = single.members.cluster.members[&NodeId(0)];
-    let ready = single.run("--bootstrap");
+    let ready = single.run("");
     assert!(ready.contains(&address.to_string()), "{ready}");
     let other = free_address();
     let expected = format!("n0 serves register at {other}, ");
@@ -406,7 +376,7 @@ fn missing_and_wrong_keys_are_refused() {
     let file = |name: &str| directory.path().join(name);
     let keygen = |id| run(quorate("keygen").arg(file(&format!("{id}.key"))));
     let data = file("data");
-    let serve = "serve --protocol=pbft --cluster=7 --id=0 --bootstrap --data=";
+    let serve = "serve --protocol=pbft --cluster=7 --id=0 --data=";
     let mut serve = format!("{serve}{}", data.display());
     let mut public = Vec::new();
     for (id, (address, _)) in free_addresses(4).unwrap().iter().enumerate() {
@@ -467,7 +437,7 @@ fn a_new_cluster_runs_and_is_restored_from_backups() {
     let Finished { output, .. } = run(quorate("serve --check-config --config").arg(&files[2]));
     let expected = "n2 of 3 members of raft, protected by keys";
     assert!(output.starts_with(expected), "{output}");
-    assert!(!place.join("n2").exists(), "nothing was started");
+    assert!(!place.join("n2/journal.1").exists(), "nothing was started");
     // Another process may use the default ports.
     let addresses = free_addresses(3).unwrap();
     for file in &files {
@@ -488,7 +458,7 @@ fn a_new_cluster_runs_and_is_restored_from_backups() {
     };
 
     let mut members = Members::configured(directory, files.to_vec(), "");
-    members.serve_all("--bootstrap");
+    members.serve_all("");
     assert_eq!(members.client("incr visits 41").output, "41\n");
     let Finished { status, output, .. } = run(quorate("status --config").arg(&files[1]));
     assert_eq!(status, 0, "{output}");

@@ -96,7 +96,7 @@ fn an_increment_that_spans_a_collection_does_not_revive_a_deleted_value() {
 
 /// Stages that increment. `collect_ms` is the timeout of the replica that misses the delete.
 fn increment_across_a_collection(collect_ms: u32) {
-    let options = format!("--chaos {LONG_DEADLINE} {PATIENT} --bootstrap");
+    let options = format!("--chaos {LONG_DEADLINE} {PATIENT}");
     let mut members = Members::prepare("database", 5, &options);
     let ([stale, second, third], [calling, idle]) = placement(&members, "k");
     for id in 0..5 {

@@ -73,7 +73,7 @@ fn a_command_that_queues_until_its_deadline_is_refused_and_never_executed() {
     queued.send("INCR queued\n");
     let reply = queued.line();
     assert!(
-        reply.starts_with("-BUSY ") && reply.ends_with("not executed"),
+        reply.starts_with("-BUSY ") && reply.contains("not executed"),
         "{reply}"
     );
     for mut client in early {

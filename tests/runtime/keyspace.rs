@@ -85,7 +85,7 @@ fn members_with_different_settings_agree_on_the_quota_and_refuse_only_growth() {
     for (protocol, count) in [("raft", 3), ("pbft", 4)] {
         let mut members = Members::prepare(protocol, count, "");
         for id in 0..count {
-            members.serve(id, &format!("--bootstrap --quota-bytes={}", (1 << 20) + id));
+            members.serve(id, &format!("--quota-bytes={}", (1 << 20) + id));
         }
         eventually("one quota", || {
             let quota = members.info(0, "maxmemory");

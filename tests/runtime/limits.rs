@@ -30,7 +30,7 @@ fn silent_connections_take_neither_places_nor_the_descriptors_of_the_journal() {
     let mut members = Members::prepare("register", 1, "");
     let admin = free_addresses(1).unwrap()[0].1;
     members.limit = Some("-n 140");
-    members.serve(0, &format!("--bootstrap --admin={admin}"));
+    members.serve(0, &format!("--admin={admin}"));
     let connect = |address| TcpStream::connect(address).unwrap();
     let ports = [admin, members.addresses()[0]];
     let _silent: Vec<_> = (0..100).map(|_| ports.map(connect)).collect();
@@ -92,7 +92,7 @@ fn a_member_keeps_running_after_a_failed_snapshot() {
 fn a_member_at_the_limit_of_a_file_says_so() {
     let mut members = Members::prepare("register", 1, "");
     members.limit = Some("-f 160");
-    members.serve(0, "--bootstrap");
+    members.serve(0, "");
     let mut client = members.connect(0);
     let value = "v".repeat(768);
     eventually("a stop", || client.ask(&["SET", "key", &value]).is_err());

@@ -1,8 +1,14 @@
 //! The default log of real processes: elections, lost quorums and changes of the members.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
+use std::thread;
+
+use quorate_server::command::local_cluster::Process;
+use quorate_server::command::loopback::free_addresses;
 use serde_json::Value;
 
-use crate::members::{Members, eventually};
+use crate::members::{Members, ask, eventually, http, quorate};
 
 /// The text of a member's log up to its last complete line.
 fn complete_lines(members: &Members, id: usize) -> String {
@@ -91,4 +97,39 @@ fn a_higher_level_leaves_out_elections() {
     let members = Members::start("raft", 1, "--log=warn");
     members.leader();
     assert!(!members.log(0).contains("level=info"), "{}", members.log(0));
+}
+
+/// A member whose log goes to a pipe that nobody has read, and which has dropped lines.
+fn flooded(members: &Members) -> Process {
+    let admin = free_addresses(1).unwrap()[0].1;
+    let mut command = quorate(&format!("serve --log=events --admin={admin} --config"));
+    command.arg(&members.settings[0]).arg("--until-input-ends");
+    let mut process = Process::spawn(command.stderr(Stdio::piped())).unwrap();
+    let mut output = BufReader::new(process.0.stdout.as_mut().unwrap());
+    output.read_line(&mut String::new()).unwrap();
+    let mut client = members.connect(0);
+    eventually("dropped lines", || {
+        (0..500).for_each(|_| assert_eq!(ask(&mut client, "GET colour"), "(nothing)"));
+        let page = http(admin, "GET /metrics");
+        let mut lines = page.lines();
+        let count = lines.find_map(|it| it.strip_prefix("quorate_log_lines_dropped_total "));
+        count.unwrap() != "0"
+    });
+    process
+}
+
+#[test]
+fn a_full_pipe_costs_lines_of_the_log_and_nothing_else() {
+    let members = Members::prepare("register", 1, "");
+    let mut process = flooded(&members);
+    process.signal("TERM").unwrap();
+    eventually("its end", || process.0.try_wait().unwrap().is_some());
+    assert!(process.0.wait().unwrap().success());
+
+    let mut process = flooded(&members);
+    let log = BufReader::new(process.0.stderr.take().unwrap());
+    let mut lines = log.lines().map(Result::unwrap);
+    let reader = thread::spawn(move || lines.any(|it| it.contains("event=log_dropped lines=")));
+    eventually("the line about the loss", || reader.is_finished());
+    assert!(reader.join().unwrap());
 }

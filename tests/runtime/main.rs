@@ -34,6 +34,7 @@ mod observed;
 mod operations;
 mod pbft;
 mod placement;
+mod privacy;
 mod raft;
 mod readiness;
 mod recording;
@@ -45,6 +46,8 @@ mod requests;
 mod resp;
 mod salvage;
 mod served;
+mod starting;
+mod stopping;
 mod timeouts;
 mod tls;
 

@@ -151,7 +151,7 @@ impl Members {
 
     /// Starts all members for the first time.
     pub(crate) fn bootstrapped(mut self) -> Self {
-        self.serve_all("--bootstrap");
+        self.serve_all("");
         self
     }
 
@@ -169,6 +169,12 @@ impl Members {
         let ready = self.local.start(&launch).unwrap();
         assert!(ready.contains(" serves "), "n{id}: {}", self.log(id));
         ready
+    }
+
+    /// Starts a member that has lost its disk, with a new journal.
+    pub(crate) fn serve_anew(&mut self, id: usize) {
+        self.bootstrap(id).unwrap();
+        self.serve(id, "");
     }
 
     /// The command line of a member, with the cluster's options and limit, and these further

@@ -65,7 +65,7 @@ fn page_of_live_member(protocol: &str) -> String {
     let count = Profile::select(&BuiltIn::profiles(), Some(protocol))
         .unwrap()
         .usual_size;
-    let mut members = Members::prepare(protocol, count, "--bootstrap");
+    let mut members = Members::prepare(protocol, count, "");
     let admin = free_addresses(1).unwrap()[0].1;
     members.serve(0, &format!("--admin={admin}"));
     for id in 1..count {
@@ -104,9 +104,9 @@ fn the_metrics_pass_the_linter_of_prometheus() {
 fn a_cluster_reports_metrics_and_its_recordings_are_replayed() {
     let mut members = Members::prepare("raft", 3, "").recorded();
     let admin = free_addresses(1).unwrap()[0].1;
-    members.serve(0, &format!("--bootstrap --admin={admin}"));
-    members.serve(1, "--bootstrap");
-    members.serve(2, "--bootstrap");
+    members.serve(0, &format!("--admin={admin}"));
+    members.serve(1, "");
+    members.serve(2, "");
     members.leader();
     let mut acknowledged = 0;
     for number in 0..60 {

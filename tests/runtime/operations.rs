@@ -127,7 +127,10 @@ pub(crate) fn await_rejection(members: &Members, id: usize) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    assert_eq!(run(Command::new("cp").arg("-r").args([from, to])).status, 0);
+    assert_eq!(
+        run(Command::new("cp").arg("-rT").args([from, to])).status,
+        0
+    );
 }
 
 /// Only n0 and n1 have a write. n1 loses it, and meets n2 while n0 is down.
@@ -145,8 +148,10 @@ fn a_member_with_a_new_or_restored_journal_counts_only_once_it_is_replaced() {
         fs::remove_file(journal(&members, 1).join("journal.1")).unwrap();
         if is_restored {
             succeeds(&members, "restore copy");
+        } else {
+            members.bootstrap(1).unwrap();
         }
-        members.serve(1, if is_restored { "" } else { "--bootstrap" });
+        members.serve(1, "");
         members.serve(2, "");
         assert_eq!(
             members.client("--timeout=1 get colour").status,
@@ -212,7 +217,7 @@ fn with_spares(protocol: &str) -> Members {
 #[test]
 fn no_disk_is_fenced_while_the_ring_changes() {
     let mut members = with_spares("database");
-    (0..3).for_each(|id| drop(members.serve(id, "--bootstrap")));
+    (0..3).for_each(|id| drop(members.serve(id, "")));
     let meet = |members: &Members| {
         eventually("all reports", || {
             (0..3).all(|id| members.info(id, "reachable") == "{n0, n1, n2}")
@@ -244,14 +249,14 @@ fn no_disk_is_fenced_while_the_ring_changes() {
 #[test]
 fn a_spare_that_missed_a_replacement_does_not_join() {
     let mut members = with_spares("raft");
-    members.serve_all("--bootstrap");
+    members.serve_all("");
     eventually("all reports", || {
         members.info(1, "reachable").matches('n').count() == 5
     });
     let replace = |members: &mut Members, id| {
         members.kill(id);
         fs::remove_dir_all(journal(members, id)).unwrap();
-        members.serve(id, "--bootstrap");
+        members.serve_anew(id);
         succeeds(members, &format!("replace {id}"));
     };
     members.kill(4);
@@ -301,7 +306,7 @@ fn a_replica_of_pbft_is_replaced() {
     put(&members, "colour green");
     members.kill(3);
     fs::remove_dir_all(journal(&members, 3)).unwrap();
-    members.serve(3, "--bootstrap");
+    members.serve_anew(3);
     await_rejection(&members, 3);
     succeeds(&members, "replace 3");
     eventually("its state", || {
@@ -383,7 +388,7 @@ fn large(protocol: &str) -> LargeCluster {
     let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let count = std::env::var("MEMBERS").map_or(72, |it| it.parse().unwrap());
     let mut members = Members::prepare(protocol, count, "");
-    (0..count).for_each(|id| drop(members.serve(id, "--bootstrap")));
+    (0..count).for_each(|id| drop(members.serve(id, "")));
     LargeCluster {
         turn,
         members,
@@ -431,7 +436,7 @@ fn a_large_gossip_cluster_replaces_a_disk_and_survives_the_death_of_half() {
         members.kill(last);
         fs::remove_dir_all(journal(&members, last)).unwrap();
         if is_rejected {
-            members.serve(last, "--bootstrap");
+            members.serve_anew(last);
             await_rejection(&members, last);
         }
     }
@@ -479,7 +484,7 @@ fn a_large_membership_cluster_detects_deaths_and_replaces_a_worker() {
     assert_eq!(members.info(count - 1, "written"), "colour=blue");
     fs::remove_dir_all(journal(&members, last)).unwrap();
     members.serve(0, "");
-    members.serve(last, "--bootstrap");
+    members.serve_anew(last);
     await_rejection(&members, last);
     succeeds(&members, &format!("replace {last}"));
     everywhere(&members, &workers, "two returns", |id| {
@@ -494,7 +499,7 @@ fn only_members_without_the_one_copy_of_the_data_are_replaced() {
         members.ask(1, write);
         members.kill(1);
         fs::remove_dir_all(journal(&members, 1)).unwrap();
-        members.serve(1, "--bootstrap");
+        members.serve_anew(1);
         succeeds(&members, "replace 1");
         eventually("a write", || members.ask(1, write).len() <= "OK".len());
         assert_eq!(operate(&members, "replace 0").0, 2);
@@ -583,7 +588,7 @@ fn keys_move_through_every_store_though_a_disk_is_lost() {
         succeeds(&members, "import all");
         members.kill(0);
         fs::remove_dir_all(journal(&members, 0)).unwrap();
-        members.serve(0, "--bootstrap");
+        members.serve_anew(0);
         await_rejection(&members, 0);
         succeeds(&members, "export again");
         // The import's own request ids come on top.
@@ -610,7 +615,7 @@ fn keys_move_through_every_store_though_a_disk_is_lost() {
 #[test]
 fn a_member_is_ready_only_with_a_quorum() {
     let check = |protocol, count, quorum| {
-        let mut members = Members::prepare(protocol, count, "--bootstrap");
+        let mut members = Members::prepare(protocol, count, "");
         let admin = free_addresses(1).unwrap()[0].1;
         let answers = |status| http(admin, "GET /readyz").contains(status);
         members.serve(0, &format!("--admin={admin}"));
@@ -645,7 +650,7 @@ fn a_removed_member_says_so_and_stops_asking() {
 
 #[test]
 fn members_have_host_names_and_reload_only_what_may_change() {
-    let mut members = Members::prepare("register", 3, "--bootstrap");
+    let mut members = Members::prepare("register", 3, "");
     let hosts = ["localhost", "localhost", "nowhere.invalid"];
     for file in &members.settings {
         let mut text = fs::read_to_string(file).unwrap();

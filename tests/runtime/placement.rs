@@ -207,8 +207,8 @@ fn a_reload_or_a_restart_with_another_placement_is_refused_and_loses_nothing() {
 fn members_that_disagree_on_the_placement_do_not_cooperate_and_say_why() {
     for flags in ["--replication-factor=1", "--rack=a=0 --rack=b=1"] {
         let mut members = prepare(2, "");
-        members.serve(0, "--bootstrap");
-        members.serve(1, &format!("--bootstrap {flags}"));
+        members.serve(0, "");
+        members.serve(1, flags);
         eventually("a complaint", || {
             (members.log(0) + &members.log(1)).contains("replication factor or racks")
         });

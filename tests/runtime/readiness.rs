@@ -3,6 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
+use quorate_server::member::pace::Pace;
+
 use crate::members::{Members, eventually};
 use crate::operations::acquainted;
 
@@ -131,4 +133,95 @@ fn a_replica_of_pbft_that_reaches_enough_others_for_their_replies_is_ready() {
     eventually("a write", || is_ready(&members, 6) && serves(&members, 6));
     members.check_replies("n6: CHAOS CUT 0 2 3 4 5 -> OK");
     eventually("its unreadiness", || !is_ready(&members, 6));
+}
+
+/// Every reply is compared with the data, so no assertion depends on how long catching up takes.
+#[test]
+fn a_returning_member_counts_only_once_it_has_caught_up() {
+    for (protocol, count) in [("raft", 3), ("pbft", 4), ("gossip", 3), ("causal", 3)] {
+        let mut members = acquainted(&format!("{protocol} --chaos"), count);
+        // The last member is not the primary of PBFT.
+        let late = match protocol {
+            "raft" => follower(&members),
+            _ => count - 1,
+        };
+        members.kill(late);
+        let others = members.running();
+        for key in 0..40 {
+            let write = format!("SET {key} green");
+            eventually("a write", || members.ask(others[0], &write) == "OK");
+        }
+        for other in &others {
+            members.ask(*other, "CHAOS DELAY 40");
+        }
+        members.serve(late, "");
+        let needs_all = !matches!(protocol, "gossip" | "causal");
+        eventually(protocol, || {
+            let mut claims = vec![is_ready(&members, late)];
+            for other in others.iter().filter(|_| needs_all) {
+                claims.push(members.info(*other, "may_stop") == "yes");
+            }
+            if claims.contains(&true) {
+                // A replica that has left its view alone needs only the checkpoint after 32 writes.
+                let is_alone = protocol == "pbft" && members.info(late, "stance") == "changing";
+                let keys: usize = members.info(late, "keys").parse().unwrap();
+                let least = if is_alone { 32 } else { 40 };
+                assert!(keys >= least, "{protocol}: {keys} keys, {claims:?}");
+            }
+            !claims.contains(&false)
+        });
+    }
+}
+
+/// Observes a pace ten times a second, with the positions reached and the goals that `at` gives for
+/// each tick. Returns the ticks at which the verdict changes.
+fn changes_of_pace(at: impl Fn(u64) -> (u64, Option<u64>)) -> Vec<u64> {
+    let mut pace = Pace::default();
+    let changes = |tick: &u64| {
+        let before = pace.is_current();
+        let (reached, goal) = at(*tick);
+        pace.observe(Duration::from_millis(100 * tick), reached, goal);
+        pace.is_current() != before
+    };
+    (0..200).filter(changes).collect()
+}
+
+#[test]
+fn the_verdict_on_a_pace_follows_the_lag_in_time_and_does_not_flap() {
+    // In all cases, the cluster advances by a thousand entries in each tick.
+    let lagging = |ticks: fn(u64) -> u64| {
+        changes_of_pace(|tick| (1000 * (100 + tick - ticks(tick)), Some(1000 * (100 + tick))))
+    };
+    assert_eq!(lagging(|_| 2), [2], "always 2,000 entries behind");
+    assert_eq!(lagging(|tick| tick % 14), [0], "pauses of 1.4 seconds");
+    assert_eq!(lagging(|_| 5), [0; 0], "never caught up");
+    assert_eq!(
+        lagging(|tick| 50_u64.saturating_sub(tick)),
+        [47],
+        "catching up"
+    );
+    assert_eq!(lagging(|tick| tick / 2), [0, 32], "at half the speed");
+    let cut_off = |tick| (0, (tick < 10).then_some(0));
+    assert_eq!(changes_of_pace(cut_off), [0, 25]);
+}
+
+#[test]
+fn a_member_that_has_never_reached_the_others_tells_its_clients() {
+    let check = |protocol: &str, count, command| {
+        let mut members = Members::prepare(protocol, count, "--timeout=command_ms=1000");
+        members.serve(1, "");
+        let reply = members.ask(1, command);
+        assert!(
+            reply.contains("n1 has never reached {n0, n2"),
+            "{protocol}: {reply}"
+        );
+    };
+    thread::scope(|scope| {
+        for protocol in "register raft store cap-cp database cache".split(' ') {
+            scope.spawn(move || check(protocol, 3, "SET colour green"));
+        }
+        scope.spawn(move || check("log", 3, "RPUSH log item"));
+        scope.spawn(move || check("raft", 3, "SET lock held EX 10"));
+        check("pbft", 4, "GET colour");
+    });
 }

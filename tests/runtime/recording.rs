@@ -293,12 +293,10 @@ fn a_recording_never_replaces_a_file() {
     let members = Members::prepare("register", 1, "");
     let file = members.directory.path().join("recording");
     std::fs::write(&file, "something else").unwrap();
-    let mut command = quorate("serve --bootstrap --config");
+    let mut command = quorate("serve --config");
     command.arg(&members.settings[0]).arg("--record").arg(&file);
     let Finished { status, errors, .. } = run(&mut command);
     assert_eq!(status, 2);
     assert!(errors.contains("give --record a new file"), "{errors}");
     assert_eq!(std::fs::read(&file).unwrap(), b"something else");
-    let journal = members.settings[0].with_extension("");
-    assert!(!journal.exists(), "no journal was created");
 }

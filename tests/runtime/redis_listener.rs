@@ -68,7 +68,7 @@ fn a_client_without_the_password_is_refused() {
     fs::write(&file, "open-sesame\n").unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     let password = format!("--password={}", file.display());
-    members.serve(0, &format!("--bootstrap {password}"));
+    members.serve(0, &password);
     let mut client = members.connect_anonymously(0);
     for (command, expected) in [
         ("GET colour", "NOAUTH Authentication required."),

@@ -97,7 +97,7 @@ fn no_voter_is_replaced_that_the_majority_needs() {
     let mut members = acquainted("raft", 3);
     members.kill(2);
     fs::remove_dir_all(journal(&members, 2)).unwrap();
-    members.serve(2, "--bootstrap");
+    members.serve_anew(2);
     await_rejection(&members, 2);
     eventually("a refusal", || {
         let (status, why) = operate(&members, "replace 1 --timeout=0.5");
@@ -118,7 +118,7 @@ fn pbft_takes_back_no_more_empty_disks_than_it_tolerates() {
     for id in [2, 3] {
         members.kill(id);
         fs::remove_dir_all(journal(&members, id)).unwrap();
-        members.serve(id, "--bootstrap");
+        members.serve_anew(id);
         await_rejection(&members, id);
     }
     let (status, why) = operate(&members, "replace 3");

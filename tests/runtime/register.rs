@@ -150,7 +150,7 @@ fn the_register_is_not_linearizable_if_a_majority_loses_its_journals() {
     members.kill(1);
     for member in [1, 2] {
         std::fs::remove_dir_all(members.settings[member].with_extension("")).unwrap();
-        members.serve(member, "--bootstrap");
+        members.serve_anew(member);
     }
     let read = call("key", CasCall::Get);
     history.called(OperationId(1), read).unwrap();

@@ -91,7 +91,7 @@ fn survives(protocol: &str, count: usize) {
     assert_refused(&old, "salvage rescued", "name a new file");
 
     let mut new = successor(&old);
-    (1..count).for_each(|id| drop(new.serve(id, "--bootstrap")));
+    (1..count).for_each(|id| drop(new.serve(id, "")));
     // A lost member returns, at an address that the new cluster lists.
     old.serve(0, "");
     let rescued = old.directory.path().join("rescued");
@@ -110,7 +110,7 @@ fn survives(protocol: &str, count: usize) {
         ..
     } = run(&mut with_old_disk);
     assert!(status == 2 && why.contains("whose `cluster` is 7"), "{why}");
-    new.serve(0, "--bootstrap");
+    new.serve(0, "");
 
     succeeds(&new, &format!("import {}", rescued.display()));
     assert_eq!(get(&new, "5"), "green");

@@ -94,7 +94,7 @@ fn a_flag_overrides_one_timeout_of_the_file() {
     );
     assert_eq!(with_file("serve --check-config").status, 0);
     // This value conflicts only with the file's `heartbeat_ms`.
-    for command in ["serve --check-config", "serve --bootstrap"] {
+    for command in ["serve --check-config", "serve"] {
         let Finished {
             status,
             errors: why,

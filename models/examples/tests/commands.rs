@@ -68,7 +68,7 @@ impl Shell {
 
     /// Makes the settings of the program's `count` members, with free ports.
     fn init(&self, count: usize) {
-        self.expect("init try", 0, "serve --config try/n2.toml --bootstrap");
+        self.expect("init try", 0, "serve --config try/n2.toml");
         let addresses = free_addresses(count).unwrap();
         for id in 0..count {
             let path = self.1.path().join(format!("try/n{id}.toml"));
@@ -232,7 +232,7 @@ fn ben_or_breaks_a_tie_when_served_and_its_recordings_replay() {
     ben_or.init(3);
     // n0 and n1 each take a bit while the other is down. As n2 never starts, only coins can decide.
     for (id, offer) in [(0, "false --at 0"), (1, "true --at 1")] {
-        let _member = ben_or.serve(id, "--bootstrap");
+        let _member = ben_or.serve(id, "");
         ben_or.expect(&format!("{} --timeout 2", call(offer)), 3, "");
     }
     let members = [0, 1].map(|id| ben_or.serve(id, &format!("--record a{id}")));
@@ -303,7 +303,7 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
         chain.expect(&format!("call {call} --config try/n0.toml"), status, reply)
     };
     chain.init(3);
-    let members = [0, 1, 2].map(|id| chain.serve(id, &format!("--bootstrap --record a{id}")));
+    let members = [0, 1, 2].map(|id| chain.serve(id, &format!("--record a{id}")));
     call("Get", 0, r#"{"Value":null}"#);
     call(r#"{"Put":"a"}"#, 0, "Done");
     call("Put 5", 0, "Done");
@@ -343,7 +343,7 @@ fn zyzzyva_loses_agreement_after_two_view_changes_until_it_is_mended() {
 fn zyzzyva_decides_without_its_first_leader_and_needs_its_keys() {
     let zyzzyva = Shell::new(ZYZZYVA);
     zyzzyva.init(4);
-    let members = [1, 2, 3].map(|id| zyzzyva.serve(id, &format!("--bootstrap --record a{id}")));
+    let members = [1, 2, 3].map(|id| zyzzyva.serve(id, &format!("--record a{id}")));
     zyzzyva.call_patiently("a", "\"a\"");
     zyzzyva.call_patiently("b", "\"a\"");
     drop(members);
@@ -426,7 +426,7 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
     let attacker = quorate::runtime::start(name, &parameters, attacker, options).unwrap();
     let messages = vec![votes('x', [0, 1, 2, 0]), votes('y', [0, 1, 2, 3])];
     attacker.call(messages).unwrap();
-    let _victim = zyzzyva.serve(1, "--bootstrap");
+    let _victim = zyzzyva.serve(1, "");
     zyzzyva.call_patiently("a", "\"y\"");
 }
 
@@ -435,7 +435,7 @@ fn the_epidemics_of_the_paper_carry_an_update_to_another_member() {
     let epidemics = Shell::new(EPIDEMICS);
     epidemics.expect("check", 0, "EXHAUSTED");
     epidemics.init(3);
-    let _members = [0, 1, 2].map(|id| epidemics.serve(id, "--bootstrap"));
+    let _members = [0, 1, 2].map(|id| epidemics.serve(id, ""));
     let update = r#"call {"Update":["x","a"]} --at 0 --timeout 30 --config try/n0.toml"#;
     epidemics.expect(update, 0, r#""a""#);
     let mut read = epidemics.command("call Read x --at 2 --config try/n0.toml");
@@ -472,7 +472,7 @@ fn the_bank_keeps_its_accounts_without_any_one_member() {
         )
     };
     bank.init(3);
-    let members = [0, 1, 2].map(|id| bank.serve(id, "--bootstrap"));
+    let members = [0, 1, 2].map(|id| bank.serve(id, ""));
     call("Deposit 1 7", r#"{"Ok":7}"#);
     drop(members);
     for (pair, reply) in [([0, 1], ":4}"), ([1, 2], ":1}"), ([0, 2], "insufficient")] {

@@ -133,15 +133,15 @@ impl SecretKey {
     /// If the file cannot be read, does not contain a key, or is accessible to users other than its
     /// owner.
     pub fn read(path: &Path) -> Result<Self, KeyError> {
-        let text = read_secret(path)?;
-        let malformed = || KeyError::Malformed(path.into());
-        let quoted = text.trim().strip_prefix("secret = \"");
-        let digits = quoted
-            .and_then(|it| it.strip_suffix('"'))
-            .ok_or_else(malformed)?;
+        Self::decode(&read_secret(path)?).ok_or_else(|| KeyError::Malformed(path.into()))
+    }
+
+    /// The key in the text of a key's file, or `None` if the text is no key.
+    pub fn decode(text: &str) -> Option<Self> {
+        let digits = text.trim().strip_prefix("secret = \"")?.strip_suffix('"')?;
         let mut seed = Zeroizing::new([0; 32]);
-        hex::decode_to_slice(digits, seed.as_mut_slice()).map_err(|_| malformed())?;
-        Ok(Self(SigningKey::from_bytes(&seed)))
+        hex::decode_to_slice(digits, seed.as_mut_slice()).ok()?;
+        Some(Self::from_seed(&seed))
     }
 }
 

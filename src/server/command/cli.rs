@@ -8,6 +8,7 @@ use std::error::Error;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -15,13 +16,15 @@ use clap::builder::ValueParser;
 use clap::{Arg, ArgMatches, Args, FromArgMatches, Subcommand};
 use quorate_runtime::Start;
 
-use super::log::LogOptions;
+use super::log::{Log, LogOptions, unless_blocked};
 use super::registry::Registry;
-use super::serve::{Control, FaultInjection, Ready, ServeError, ServeOptions};
-use super::signals::{reload_on_hangup, stop_on_end_of_input, stop_on_signals};
+use super::serve::{Cause, Control, FaultInjection, Ready, ServeError, ServeOptions};
+use super::signals::{reload_on_hangup, stop_member_on_signals, stop_on_end_of_input};
+use super::waiting::serve_patiently;
 use crate::ParseError;
 use crate::member::Value;
 use crate::operations::backup::Direction;
+use crate::operations::bootstrap::{Occasion, bootstrap};
 use crate::operations::init::{self, Plan, init};
 use crate::ports::redis::remote::{Remote, display};
 use crate::served::own::ELSEWHERE;
@@ -34,19 +37,22 @@ use crate::settings::{Cluster, ConfigurationError, Member, PublicKeyOf, Settings
 
 /// Exit status: a member had to stop, or a command did not succeed.
 pub(super) const FAILURE: u8 = 1;
-/// Exit status: the arguments, settings or journal are not valid, and nothing was started.
+/// Exit status: the arguments or settings are not valid, and nothing was started.
 pub const INVALID: u8 = 2;
 /// Exit status: no quorum or member answered in time.
 pub(super) const UNAVAILABLE: u8 = 3;
 
 const SERVE_EXAMPLE: &str = "\
-Example: three members on this machine (--bootstrap for the first start only):
+Example: three members on this machine:
   quorate init try --protocol raft
-  quorate serve --config try/n0.toml --bootstrap      # likewise n1 and n2
+  quorate serve --config try/n0.toml      # likewise n1 and n2
 
-Without a file, and without keys on a trusted network:
+The command line is the same at every start. A member without a journal waits until \
+`quorate bootstrap` permits its first start; `init` does that for members on this machine.
+
+Without a file, and without keys on a trusted network (give `bootstrap` the same flags):
   quorate serve --cluster 1 --member 0=127.0.0.1:7000 --member 1=127.0.0.1:7001 \\
-      --member 2=127.0.0.1:7002 --id 0 --data n0 --insecure --bootstrap
+      --member 2=127.0.0.1:7002 --id 0 --data n0 --insecure
 
 Keys authenticate the members and encrypt their messages:
   quorate keygen n0.key      # once for each member; prints the public key for all members
@@ -176,6 +182,18 @@ enum Command {
         #[command(flatten)]
         placement: PlacementArguments,
     },
+    /// Permit the first start of a member; run this once, on its host and as its user
+    ///
+    /// Never put this command into a unit or a script that runs at each start: a lost disk would
+    /// then pass for a first start.
+    #[command(after_help = "Example:\n  quorate bootstrap --config n0.toml")]
+    Bootstrap {
+        #[command(flatten)]
+        member: MemberArguments,
+        /// The member has lost its disk, and `replace` will follow
+        #[arg(long)]
+        replacing: bool,
+    },
     /// Give a member a new key, and optionally a new host, in the settings that `init` created
     #[command(after_help = "Example:\n  quorate rekey prod 1 --host 10.0.0.9")]
     Rekey {
@@ -252,6 +270,7 @@ impl Command {
                 ),
                 Err(error) => fail_with(INVALID, &error),
             },
+            Self::Bootstrap { member, replacing } => run_bootstrap(member, replacing, protocols),
             Self::Rekey {
                 directory,
                 id,
@@ -494,13 +513,15 @@ impl MemberArguments {
 
 /// The arguments of `serve`.
 #[derive(Debug, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Serve {
     #[command(flatten)]
     member: MemberArguments,
     /// Address to listen on [default: the member's address]
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<String>,
+    /// Address to listen on for Redis clients [default: the member's address for clients]
+    #[arg(long, value_name = "ADDRESS")]
+    listen_clients: Option<String>,
     /// File of the member's secret key, made by keygen
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
@@ -516,10 +537,6 @@ struct Serve {
     /// Check the settings and keys, and start nothing
     #[arg(long)]
     check_config: bool,
-    /// Create the journal of a new member. If the member ran before, the others reject it until you
-    /// run `quorate replace`
-    #[arg(long)]
-    bootstrap: bool,
     /// Let clients inject faults, for demonstrations and tests
     #[arg(long)]
     chaos: bool,
@@ -610,6 +627,18 @@ fn run_copy(member: MemberArguments, direction: Direction<'_>, registry: &Regist
     report(registry.copy(&settings, direction))
 }
 
+fn run_bootstrap(member: MemberArguments, is_replacing: bool, protocols: &[Profile]) -> ExitCode {
+    let occasion = if is_replacing {
+        Occasion::Replacing
+    } else {
+        Occasion::New
+    };
+    match member.settings() {
+        Ok(settings) => report(bootstrap(&settings, protocols, occasion)),
+        Err(error) => fail_with(INVALID, &error),
+    }
+}
+
 fn run_init(directory: &Path, plan: &Plan) -> ExitCode {
     report(init(directory, plan).map(|settings| init::next_steps(plan, &settings)))
 }
@@ -623,13 +652,9 @@ pub(super) fn report(outcome: Result<String, impl Error>) -> ExitCode {
 }
 
 fn run_serve(arguments: Serve, registry: &Registry) -> ExitCode {
-    let start = if arguments.bootstrap {
-        Start::Bootstrap
-    } else {
-        Start::Recover
-    };
     let flags = Settings {
         listen: arguments.listen,
+        listen_clients: arguments.listen_clients,
         key: arguments.key,
         admin: arguments.admin,
         timeouts: (!arguments.timeouts.is_empty())
@@ -638,9 +663,17 @@ fn run_serve(arguments: Serve, registry: &Registry) -> ExitCode {
     };
     let settings = move || Ok(flags.clone().or(arguments.member.clone().settings()?));
     if arguments.check_config {
-        return report(settings().and_then(|settings| registry.check(&settings)));
+        let checked = settings().and_then(|settings| registry.check(&settings));
+        return match checked.map_err(ServeError::Configuration) {
+            Ok(summary) => print(&summary),
+            Err(error) => fail_with(exit_status(&error), &error),
+        };
     }
-    let control = Control::default();
+    let log = arguments.log.install();
+    let control = Control {
+        dropped_lines: log.dropped_lines.clone(),
+        ..Control::default()
+    };
     if arguments.until_input_ends {
         stop_on_end_of_input(&control.stop);
     }
@@ -650,30 +683,38 @@ fn run_serve(arguments: Serve, registry: &Registry) -> ExitCode {
         FaultInjection::Refused
     };
     let options = ServeOptions {
-        start,
+        start: Start::Recover,
         fault_injection,
         record: arguments.record,
     };
-    arguments.log.install();
     match serve_as_process(registry, settings, &options, &control) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error @ ServeError::Stopped(..)) => fail_in_log(arguments.log, FAILURE, &error),
-        Err(ServeError::Journal(error)) => {
-            fail_in_log(arguments.log, INVALID, &ForOperators(&error))
-        }
-        Err(
-            error @ (ServeError::Configuration(_)
-            | ServeError::Listen(..)
-            | ServeError::Recording(..)
-            | ServeError::System(_)),
-        ) => fail_in_log(arguments.log, INVALID, &error),
+        Err(error) => fail_in_log(arguments.log, log, exit_status(&error), explain(&error)),
     }
 }
 
-/// Runs a member that obeys signals, and prints a line when it is ready.
+/// The exit status of a member that does not run. A supervisor should restart it unless the status
+/// is [`INVALID`].
+fn exit_status(error: &ServeError) -> u8 {
+    match error.cause() {
+        Cause::Setting => INVALID,
+        Cause::Passing | Cause::Failure => FAILURE,
+    }
+}
+
+/// The text of an error, with advice for operators.
+fn explain(error: &ServeError) -> String {
+    if let ServeError::Journal(error) = error {
+        with_program(&ForOperators(error).to_string())
+    } else {
+        with_program(&error.to_string())
+    }
+}
+
+/// Runs a member that obeys signals and waits for what it lacks. Prints a line once it serves.
 fn serve_as_process(
     registry: &Registry,
-    settings: impl Fn() -> Result<Settings, ConfigurationError> + Send + Sync + 'static,
+    settings: impl Fn() -> Result<Settings, ConfigurationError> + Clone + Send + Sync + 'static,
     options: &ServeOptions,
     control: &Control,
 ) -> Result<(), ServeError> {
@@ -681,12 +722,16 @@ fn serve_as_process(
     // The soft limit is usually 1,024, for the sake of programs that use `select`. If it cannot be
     // raised, the member takes fewer clients, and says so.
     let _ = rlimit::increase_nofile_limit(u64::MAX);
-    registry.serve(settings, options, control, |ready: Ready| {
-        // The handlers are installed only now, so that a signal during a long replay of the journal
-        // ends the process at once.
-        stop_on_signals(&control.stop)?;
-        print(&ready.summary);
-        Ok(())
+    let is_starting = stop_member_on_signals(&control.stop).map_err(ServeError::System)?;
+    serve_patiently(&control.stop, explain, || {
+        registry.serve(settings.clone(), options, control, |ready: Ready| {
+            is_starting.store(false, Ordering::Relaxed);
+            let summary = ready.summary;
+            unless_blocked(move || {
+                print(&summary);
+            });
+            Ok(())
+        })
     })
 }
 
@@ -802,13 +847,15 @@ pub(super) fn fail_with(status: u8, error: &dyn Error) -> ExitCode {
     fail(status, &error.to_string())
 }
 
-/// Like [`fail_with`], but if the log is in JSON, the error is written as a log event, so that
-/// every line on standard error is JSON.
-pub(super) fn fail_in_log(log: LogOptions, status: u8, error: &dyn Error) -> ExitCode {
-    if !log.is_json() {
-        return fail_with(status, error);
+/// Like [`fail`], but ends the log first. If the log is in JSON, the error is written as a log
+/// event, so that every line on standard error is JSON.
+pub(super) fn fail_in_log(options: LogOptions, log: Log, status: u8, what: String) -> ExitCode {
+    if options.is_json() {
+        tracing::error!(event = "failed", "{what}");
+    } else {
+        drop(log);
+        unless_blocked(move || print_error(&what));
     }
-    tracing::error!(event = "failed", "{}", with_program(&error.to_string()));
     ExitCode::from(status)
 }
 

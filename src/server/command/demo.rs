@@ -159,16 +159,13 @@ impl DemoCluster {
 
     fn start_all(&mut self) -> Result {
         let nodes = self.nodes();
-        nodes
-            .into_iter()
-            .try_for_each(|node| self.start(node, Some("--bootstrap")))
+        nodes.into_iter().try_for_each(|node| self.start(node))
     }
 
-    fn start(&mut self, node: NodeId, bootstrap: Option<&str>) -> Result {
+    fn start(&mut self, node: NodeId) -> Result {
         self.check()?;
         let started = Instant::now();
-        let options = ["--chaos"].into_iter().chain(bootstrap);
-        let launch = self.members.launch(index(node), options);
+        let launch = self.members.launch(index(node), ["--chaos"]);
         let ready = self
             .members
             .start(&launch)

@@ -17,6 +17,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::operations::bootstrap;
 use crate::operations::init::{self, InitError};
 use crate::settings::profile::Profile;
 use crate::settings::{Cluster, ConfigurationError, Member, Settings};
@@ -125,7 +126,7 @@ pub struct Launch {
     pub program: PathBuf,
     /// The member's settings file.
     pub settings: PathBuf,
-    /// Further options of `serve`, such as `--bootstrap`.
+    /// Further options of `serve`, such as `--chaos`.
     pub options: Vec<String>,
     /// The arguments of the shell's `ulimit`, such as `-n 140`, if the member is to have a limit.
     pub ulimit: Option<String>,
@@ -170,7 +171,9 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// Writes the settings and keys of a new cluster into `directory`, and starts nothing.
+    /// Writes the settings and keys of a new cluster into `directory`, and permits the first start
+    /// of each member. Starts nothing.
+    ///
     /// `addresses` has, for each member, its UDP address and its TCP address for clients, as
     /// [`free_addresses`](crate::command::loopback::free_addresses) returns them.
     ///
@@ -196,7 +199,20 @@ impl LocalCluster {
             ..Settings::default()
         };
         let settings = init::write(&directory.join("cluster"), settings, &[protocol])?;
-        Self::open(program, directory, settings, &[protocol])
+        let local = Self::open(program, directory, settings, &[protocol])?;
+        (0..addresses.len()).try_for_each(|id| local.bootstrap(id))?;
+        Ok(local)
+    }
+
+    /// Lets a member without a journal create one at its next start, as `quorate bootstrap
+    /// --replacing` does.
+    ///
+    /// # Errors
+    ///
+    /// If the member's settings cannot be read, or its directory cannot be written.
+    pub fn bootstrap(&self, id: usize) -> Result<(), LocalClusterError> {
+        let (_, data) = Settings::read(&self.settings[id])?.id_and_data(&self.cluster)?;
+        bootstrap::permit(&data).map_err(|error| InitError::File(data, error).into())
     }
 
     /// Opens a cluster from existing settings files, of which there must be at least one. Logs and

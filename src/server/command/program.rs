@@ -22,7 +22,7 @@ use super::registry::Registry;
 use crate::operations::export::{Needed, export, import};
 use crate::operations::init;
 use crate::operations::operator::{Operator, OperatorError};
-use crate::ports::maelstrom::{self, MaelstromError};
+use crate::ports::maelstrom;
 use crate::settings::ConfigurationError;
 use crate::settings::credentials::Credentials;
 use crate::settings::profile::Profile;
@@ -78,11 +78,10 @@ enum Commands {
         operator: OperatorArguments,
     },
     /// Readmit a member that lost its disk; all other members must be running
-    #[command(
-        after_help = "Example, for raft and pbft:\n  quorate serve --config n1.toml --bootstrap\n  \
-            quorate replace 1 --config n1.toml\nFor the other stores, on the member's host:\n  \
-            quorate replace 1 --config n1.toml\n  quorate serve --config n1.toml"
-    )]
+    #[command(after_help = "Example, for raft and pbft, on the member's host:\n  \
+            quorate bootstrap --replacing --config n1.toml\n  quorate serve --config n1.toml\n  \
+            quorate replace 1 --config n1.toml\nFor the other stores, also on its host:\n  \
+            quorate replace 1 --config n1.toml\n  quorate serve --config n1.toml")]
     Replace {
         /// The member's id
         id: u64,
@@ -188,8 +187,8 @@ impl OperatorArguments {
 /// | status | meaning |
 /// |---|---|
 /// | 0 | success |
-/// | 1 | a key without a value, a member that had to stop, or a failed demonstration |
-/// | 2 | invalid arguments or settings, or an unusable journal, and nothing was started |
+/// | 1 | a key without a value, a member that has failed, or a failed demonstration |
+/// | 2 | invalid arguments or settings, and nothing was started |
 /// | 3 | no quorum or member answered in time |
 pub fn main(registry: &Registry) -> ExitCode {
     cli::begin("quorate");
@@ -253,13 +252,10 @@ fn print_completions(shell: Shell, registry: &Registry) -> ExitCode {
 }
 
 fn run_maelstrom(options: maelstrom::Options, log: LogOptions) -> ExitCode {
-    log.install();
+    let installed = log.install();
     match maelstrom::run(options, io::stdin(), io::stdout().lock()) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error @ MaelstromError::System(_)) => cli::fail_in_log(log, INVALID, &error),
-        Err(error @ (MaelstromError::Output(_) | MaelstromError::Stopped(_))) => {
-            cli::fail_in_log(log, FAILURE, &error)
-        }
+        Err(error) => cli::fail_in_log(log, installed, FAILURE, error.to_string()),
     }
 }
 

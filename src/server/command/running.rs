@@ -58,7 +58,8 @@ const STACK_BYTES: usize = 8 << 20;
 ///
 /// # Errors
 ///
-/// If the member cannot start. Its ports and its journal are then released.
+/// If the member cannot start. Its ports and its journal are then released. Unlike
+/// `quorate serve`, this does not wait for a [passing](super::Cause::Passing) cause to pass.
 pub fn start(
     registry: Registry,
     settings: Settings,
@@ -140,9 +141,9 @@ impl RunningMember {
         self.control.reload.store(true, Ordering::Relaxed);
     }
 
-    /// Stops the member once its pending writes are durable. Blocks until its ports and its journal
-    /// are released and its threads have ended. That includes waiting for any DNS lookup in
-    /// progress.
+    /// Stops the member as SIGTERM stops `quorate serve`: a leader hands over, and the commands in
+    /// progress are answered. Blocks until the ports and the journal are released and the member's
+    /// threads have ended. That includes waiting for any DNS lookup in progress.
     ///
     /// # Errors
     ///

@@ -16,16 +16,18 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use quorate_machine::NodeId;
-use quorate_runtime::journal::{Flush as _, JournalError, Writer};
+use quorate_runtime::journal::{Flush as _, JournalError, Problem, Writer};
 use quorate_runtime::net::Transport;
 use quorate_runtime::{Identity, Io, OpenedJournal, Start, Stop};
 use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local};
+use tracing_appender::non_blocking::ErrorCounter;
 
 use crate::member::metrics::CommandMetrics;
 use crate::member::recording;
 use crate::member::requests::REQUESTS_MAX;
 use crate::member::{Member, Seeds};
+use crate::operations::bootstrap;
 use crate::ports::admin::{self, Admin};
 use crate::ports::connections::{Connections, EXTRA_SLOTS};
 use crate::ports::redis::listener::{ConnectionSettings, Listener, LocalClients};
@@ -33,7 +35,7 @@ use crate::random;
 use crate::served::{Factory, Served};
 use crate::settings::connections::ConnectionLimits;
 use crate::settings::credentials::Admission;
-use crate::settings::keys::SecretKey;
+use crate::settings::keys::{KeyError, SecretKey};
 use crate::settings::profile::Profile;
 use crate::settings::timeouts;
 use crate::settings::{Cluster, ConfigurationError, LocalMember, Network, Settings};
@@ -64,7 +66,7 @@ pub enum ServeError {
     Listen(SocketAddr, io::Error),
     /// The journal cannot be used. It was not changed.
     Journal(JournalError),
-    /// The recording cannot be created. Nothing was started.
+    /// The recording cannot be created. The member took no part.
     Recording(PathBuf, io::Error),
     /// The operating system refused a resource. Nothing was started.
     System(io::Error),
@@ -82,7 +84,7 @@ impl Display for ServeError {
             ),
             Self::Listen(address, error) => write!(
                 f,
-                "cannot listen on {address} ({error}): give an address of this machine"
+                "cannot listen on {address} ({error}): it must be an address of this machine"
             ),
             Self::Journal(error) => error.fmt(f),
             Self::Recording(path, error) if error.kind() == ErrorKind::AlreadyExists => write!(
@@ -104,10 +106,88 @@ impl Display for ServeError {
 
 impl std::error::Error for ServeError {}
 
+/// The kind of a [`ServeError`], which says whether another start can succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A setting is wrong, or names the wrong file. No start succeeds until it is corrected.
+    Setting,
+    /// A name, an address or a journal is not available yet. `quorate serve` waits for it.
+    Passing,
+    /// The machine, its disk or the program has failed.
+    Failure,
+}
+
+impl Cause {
+    /// The cause of an error with a file or an address that a setting names.
+    fn of_io(error: &io::Error) -> Self {
+        let is_setting = matches!(
+            error.kind(),
+            ErrorKind::NotFound
+                | ErrorKind::PermissionDenied
+                | ErrorKind::AlreadyExists
+                | ErrorKind::IsADirectory
+                | ErrorKind::NotADirectory
+                | ErrorKind::InvalidInput
+                | ErrorKind::InvalidData
+        );
+        if is_setting {
+            Self::Setting
+        } else {
+            Self::Failure
+        }
+    }
+
+    fn of_journal(problem: &Problem) -> Self {
+        match problem {
+            // The disk may not be mounted yet, the operator may be about to supply a journal, and
+            // the previous process may still be stopping.
+            Problem::Missing | Problem::Locked => Self::Passing,
+            Problem::Exists
+            | Problem::NotAJournal
+            | Problem::OlderFormat
+            | Problem::NewerFormat(_)
+            | Problem::OtherCluster(_)
+            | Problem::OtherNode(_)
+            | Problem::OtherProtocol(_)
+            | Problem::OtherParameters => Self::Setting,
+            Problem::MissingFile
+            | Problem::Damaged { .. }
+            | Problem::Unusable(_)
+            | Problem::Unwritable(_)
+            | Problem::Failed => Self::Failure,
+        }
+    }
+}
+
+impl ServeError {
+    /// The kind of this error.
+    pub fn cause(&self) -> Cause {
+        use ConfigurationError::{AsResolved, Key, Unreadable, Unresolved};
+        match self {
+            Self::Configuration(Unresolved(_) | AsResolved(_)) => Cause::Passing,
+            Self::Listen(_, error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::AddrInUse | ErrorKind::AddrNotAvailable
+                ) =>
+            {
+                Cause::Passing
+            }
+            Self::Configuration(Unreadable(_, error) | Key(KeyError::Unreadable(_, error)))
+            | Self::Listen(_, error)
+            | Self::Recording(_, error) => Cause::of_io(error),
+            Self::Configuration(_) => Cause::Setting,
+            Self::Journal(error) => Cause::of_journal(&error.problem),
+            Self::System(_) | Self::Stopped(..) => Cause::Failure,
+        }
+    }
+}
+
 /// The options of a member that are not settings of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServeOptions {
-    /// Whether the member recovers its journal or creates a new one.
+    /// Whether the member recovers its journal or creates a new one. [`Start::Recover`] creates one
+    /// too, if `quorate init` or `quorate bootstrap` has permitted that.
     pub start: Start,
     /// Permission for clients to inject faults.
     pub fault_injection: FaultInjection,
@@ -118,13 +198,15 @@ pub struct ServeOptions {
 /// The flags by which other threads or signal handlers steer a member. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Control {
-    /// Set this to stop the member once its pending writes are durable. An idle member reads it
-    /// every 100 ms.
+    /// Set this to stop the member once it has handed over and answered its commands. An idle
+    /// member reads it every 100 ms.
     pub stop: Arc<AtomicBool>,
     /// Set this to make the member read its settings again. It is read and cleared every 100 ms.
     pub reload: Arc<AtomicBool>,
     /// Ends a wait of the event loop.
     pub wake: Arc<Notify>,
+    /// The count of the log's dropped lines, if the log can drop any.
+    pub dropped_lines: Option<ErrorCounter>,
 }
 
 /// The report that a member has read its journal, and is about to serve clients.
@@ -210,17 +292,17 @@ impl Serving<'_> {
             protocols: self.protocols.to_vec(),
             identity: Box::new(move |cluster| identifying.identity(cluster, node)),
         };
-        let (reloads, reloader) = reloader
-            .start(Arc::clone(&control.reload))
-            .map_err(ServeError::System)?;
         let runtime = crate::single_threaded_runtime().map_err(ServeError::System)?;
         let _context = runtime.enter();
         let started = Instant::now();
         let identity = factory.identity(cluster, node);
         let mut member: Deployed<M> =
             self.boot(machine, &identity, socket, secret.as_ref(), started)?;
+        let (reloads, reloader) = reloader
+            .start(Arc::clone(&control.reload))
+            .map_err(ServeError::System)?;
         member.set_call_timeout(ports.settings.command_timeout);
-        let connections = Connections::new(node, "client", ports.clients_max);
+        let connections = ports.connections(node, cluster)?;
         let (requests, admin_requests) = sync_channel(REQUESTS_MAX);
         let admin = Admin {
             requests,
@@ -228,6 +310,7 @@ impl Serving<'_> {
             iterated: Arc::default(),
             clients: Arc::clone(&connections),
             commands: CommandMetrics::default(),
+            dropped_lines: control.dropped_lines.clone(),
         };
         let listener = Listener::new(ports.settings, admin.commands.clone(), &control.wake);
         let driver = Driver {
@@ -289,7 +372,6 @@ const RESERVED_DESCRIPTORS: usize = 48;
 struct Ports {
     clients: Option<TcpListener>,
     admin: Option<TcpListener>,
-    clients_max: usize,
     settings: ConnectionSettings,
 }
 
@@ -302,9 +384,6 @@ impl Ports {
         let bind = |at| TcpListener::bind(at).map_err(|error| ServeError::Listen(at, error));
         let node = local.node;
         let admission = Admission::read(cluster, node).map_err(ServeError::Configuration)?;
-        if let Some(why) = &admission.rejection {
-            tracing::error!(node = %node, event = "certificate_invalid", "{why}");
-        }
         Ok(Self {
             settings: ConnectionSettings {
                 protocol: cluster.protocol.name,
@@ -313,16 +392,19 @@ impl Ports {
                 admission: Arc::new(Mutex::new(admission)),
                 command_timeout: timeouts::command_timeout(&cluster.timeouts),
             },
-            clients_max: clients_max(node, cluster.connection_limits)
-                .map_err(ServeError::System)?,
-            clients: cluster
-                .clients
-                .get(&local.node)
-                .copied()
-                .map(bind)
-                .transpose()?,
+            clients: local.clients.map(bind).transpose()?,
             admin: local.admin.map(bind).transpose()?,
         })
+    }
+
+    /// The table of the clients' connections. This logs what will keep clients out, so it is called
+    /// only after all that a member may wait for.
+    fn connections(&self, node: NodeId, cluster: &Cluster) -> Result<Arc<Connections>, ServeError> {
+        if let Some(why) = &crate::locked(&self.settings.admission).rejection {
+            tracing::error!(node = %node, event = "certificate_invalid", "{why}");
+        }
+        let most = clients_max(node, cluster.connection_limits).map_err(ServeError::System)?;
+        Ok(Connections::new(node, "client", most))
     }
 }
 
@@ -370,13 +452,6 @@ impl Serving<'_> {
         let socket = MemberSocket::new(socket).map_err(ServeError::System)?;
         let seed = random().map_err(ServeError::System)?;
         let transport = Transport::with_socket(socket, identity, cluster.members.clone(), seed);
-        let recorder = match &self.options.record {
-            None => None,
-            Some(path) => Some(
-                recording::create(path, self.settings, started)
-                    .map_err(|error| ServeError::Recording(path.clone(), error))?,
-            ),
-        };
         let seeds = Seeds {
             timer_delays: random().map_err(ServeError::System)?,
             client_ids: random().map_err(ServeError::System)?,
@@ -385,8 +460,16 @@ impl Serving<'_> {
             journal,
             durable,
             roster,
-        } = quorate_runtime::open_journal(&local.data, identity, self.options.start)
+        } = bootstrap::open_journal(&local.data, identity, self.options.start)
             .map_err(ServeError::Journal)?;
+        // The recording must be a new file, so it is created after all that a member may wait for.
+        let recorder = match &self.options.record {
+            None => None,
+            Some(path) => Some(
+                recording::create(path, self.settings, started)
+                    .map_err(|error| ServeError::Recording(path.clone(), error))?,
+            ),
+        };
         let mut transport = transport.with_roster(roster);
         if let Some(secret) = secret {
             transport = transport.with_keys(secret.clone(), cluster.public_keys.clone());
@@ -399,16 +482,18 @@ impl Serving<'_> {
             flush,
             recorder,
         };
-        Member::with_machine(machine, node, durable, io, seeds)
-            .map(|member| member.comparing_clocks(cluster.clock_tolerance_ms))
-            .map_err(|stop| ServeError::Stopped(node, stop))
+        let mut member = Member::with_machine(machine, node, durable, io, seeds)
+            .map_err(|stop| ServeError::Stopped(node, stop))?;
+        member.set_listed(cluster.members.keys().copied().collect());
+        Ok(member.comparing_clocks(cluster.clock_tolerance_ms))
     }
 }
 
 fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Deployed<M>) -> String {
     let writer = &member.event_loop().io().flush;
-    let clients = cluster.clients.get(&local.node);
-    let clients = clients.map_or_else(String::new, |at| format!(", clients at {at}"));
+    let clients = local
+        .clients
+        .map_or_else(String::new, |at| format!(", clients at {at}"));
     let status = M::status(member.state()).into_iter();
     let mut status: Vec<String> = status
         .map(|(what, value)| format!("{what} {value}"))

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::flag::register_conditional_shutdown;
 
 /// Sets `stop` when a signal asks the process to stop.
 pub(crate) fn stop_on_signals(stop: &Arc<AtomicBool>) -> io::Result<()> {
@@ -15,6 +16,26 @@ pub(crate) fn stop_on_signals(stop: &Arc<AtomicBool>) -> io::Result<()> {
         signal_hook::flag::register(signal, Arc::clone(stop))?;
     }
     Ok(())
+}
+
+/// Makes SIGINT and SIGTERM stop a member, and returns a flag that is set while it starts. The
+/// caller must clear that flag once the member serves.
+///
+/// A member that starts has promised nothing, and may be busy with a long journal or a slow name
+/// service, so a signal ends the process at once, with status 0. The default action would not do,
+/// because the first process of a container has none. After that, the first signal sets `stop`, and
+/// a second one ends the process at once, with the status that a shell reports for that signal.
+pub(crate) fn stop_member_on_signals(stop: &Arc<AtomicBool>) -> io::Result<Arc<AtomicBool>> {
+    let is_starting = Arc::new(AtomicBool::new(true));
+    let was_signalled = Arc::new(AtomicBool::new(false));
+    // The actions of a signal run in the order of their registration.
+    for signal in [SIGINT, SIGTERM] {
+        register_conditional_shutdown(signal, 0, Arc::clone(&is_starting))?;
+        register_conditional_shutdown(signal, 128 + signal, Arc::clone(&was_signalled))?;
+    }
+    stop_on_signals(&was_signalled)?;
+    stop_on_signals(stop)?;
+    Ok(is_starting)
 }
 
 /// Sets `reload` at each SIGHUP, on systems that have it.

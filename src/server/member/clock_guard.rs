@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use quorate_machine::NodeId;
 use quorate_protocols::values::transaction::Batch;
-use quorate_protocols::values::wall_clock::{Comparison, Doubt, Proposal, Witnesses};
+use quorate_protocols::values::wall_clock::{Comparison, Doubt, Message, Proposal, Witnesses};
 use quorate_runtime::net::{Socket, Transport};
 
+use super::notes::Note;
 use crate::clock::{self, millis};
 
 /// The time between two probes of each member.
@@ -50,6 +51,7 @@ impl ClockGuard {
     pub(crate) fn advance<S: Socket>(
         &mut self,
         transport: &mut Transport<S>,
+        received: Vec<(NodeId, Message)>,
         witnesses: Witnesses,
         awaited: Option<u64>,
         uptime: impl Fn() -> Duration,
@@ -58,12 +60,12 @@ impl ClockGuard {
         self.clock = clock::now();
         let now = uptime();
         self.uptime = millis(now);
-        for (from, message) in transport.take_notes() {
+        for (from, message) in received {
             let answer = self
                 .comparison
                 .on_message(from, message, self.clock, self.uptime);
             if let Some(answer) = answer {
-                transport.send_note(from, &answer);
+                transport.send_note(from, &Note::Clock(answer));
             }
         }
         self.judge();
@@ -71,7 +73,7 @@ impl ClockGuard {
             self.probed_at = Some(now);
             let probe = self.comparison.probe(self.uptime);
             for other in witnesses.others {
-                transport.send_note(other, &probe);
+                transport.send_note(other, &Note::Clock(probe));
             }
         }
     }

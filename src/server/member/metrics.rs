@@ -28,6 +28,7 @@
 //! | `quorate_commands_total` | counter | `command` | answered commands of clients |
 //! | `quorate_command_errors_total` | counter | `command`, `code` | those answered by an error |
 //! | `quorate_command_duration_seconds` | histogram | `command` | time until the reply |
+//! | `quorate_log_lines_dropped_total` | counter | | lines of the log that its reader did not take in time |
 //! | `quorate_calls_waiting` | gauge | | calls of clients without an answer yet |
 //! | `quorate_state` | gauge | `what` | numbers of the protocol's state, such as `term` |
 //! | `quorate_stored` | gauge | `what` | items that the node keeps besides live data, such as `tombstones` |
@@ -124,6 +125,17 @@ impl CommandMetrics {
         );
         families.encode()
     }
+}
+
+/// Renders the metric of the process's log.
+pub(crate) fn log_page(dropped_lines: usize) -> String {
+    let mut families = Families(Vec::new());
+    families.counter(
+        "quorate_log_lines_dropped_total",
+        "Lines of the log that its reader did not take in time.",
+        dropped_lines as u64,
+    );
+    families.encode()
 }
 
 /// Returns the code with which an error text begins, or `ERR` if it begins with no code. Using the

@@ -6,6 +6,7 @@
 //! random journal number, so the [`Roster`]s of the other members reject a member that was restored
 //! alone. To back up a running cluster, use `quorate export`.
 
+use crate::operations::bootstrap::has_journal;
 use crate::operations::operator::survey;
 use crate::served::{Factory, Served};
 use crate::settings::advice::ForOperators;
@@ -67,10 +68,9 @@ pub(crate) fn copy<M: Served>(
     cluster: &Cluster,
     direction: Direction<'_>,
 ) -> Result<String, BackupError> {
-    let place = settings
-        .local_member(cluster)
+    let (node, data) = settings
+        .id_and_data(cluster)
         .map_err(BackupError::Configuration)?;
-    let node = place.node;
     if let Direction::Restore(_) = direction {
         // A running member that knows a journal of `node` would reject the restored one. Members
         // that were restored before this one have new rosters, which know no journal of `node`. So
@@ -81,14 +81,18 @@ pub(crate) fn copy<M: Served>(
         }
     }
     let (from, to) = match direction {
-        Direction::Backup(to) => (place.data.as_path(), to),
-        Direction::Restore(from) => (from, place.data.as_path()),
+        Direction::Backup(to) => (data.as_path(), to),
+        Direction::Restore(from) => (from, data.as_path()),
     };
     let identity = factory.identity(cluster, node);
     // This keeps the journal locked until the copy is complete.
     let Recovered {
         journal, durable, ..
     } = Journal::open::<M::Durable>(from, &identity).map_err(BackupError::Journal)?;
+    // The old roster goes first, because the member may be waiting to open the copy.
+    if !has_journal(to).map_err(BackupError::Journal)? {
+        Roster::discard(to).map_err(BackupError::Journal)?;
+    }
     let copied = journal.copy_to(to, &durable);
     copied.map_err(|error| {
         if let Problem::Exists = error.problem {
@@ -97,7 +101,6 @@ pub(crate) fn copy<M: Served>(
             BackupError::Journal(error)
         }
     })?;
-    Roster::discard(to).map_err(BackupError::Journal)?;
     Ok(format!(
         "{node}: {} commits, whole, copied to {}",
         journal.commits(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use crate::operations::bootstrap;
 use crate::random;
 use crate::settings::keys::{KeyError, Password, SecretKey};
 use crate::settings::profile::{Data, Profile};
@@ -112,17 +113,17 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
+/// True if a member has a loopback address, and so runs on this machine.
+fn is_local(member: &Member) -> bool {
+    let host = member.address.rsplit_once(':').unwrap_or_default().0;
+    is_loopback(host.trim_matches(['[', ']']))
+}
+
 /// Checks that either all members or none have a loopback address.
 fn check_hosts(settings: &Settings) -> Result<(), InitError> {
-    let is_local = |member: &&Member| {
-        let host = member.address.rsplit_once(':').unwrap_or_default().0;
-        is_loopback(host.trim_matches(['[', ']']))
-    };
     let members = || settings.members.iter().flatten();
-    match members().find(is_local) {
-        Some(local) if !members().all(|it| is_local(&it)) => {
-            Err(InitError::Unreachable(NodeId(local.id)))
-        }
+    match members().find(|it| is_local(it)) {
+        Some(local) if !members().all(is_local) => Err(InitError::Unreachable(NodeId(local.id))),
         Some(_) | None => Ok(()),
     }
 }
@@ -217,6 +218,9 @@ pub fn write(
 }
 
 /// Writes the key and the settings of a new member, and returns the path of the settings.
+///
+/// A member on this machine also gets the permit for its first start. Any other member does not,
+/// because its files are copied to its host, and may be copied again after it has lost its disk.
 fn write_member(
     directory: &Path,
     node: NodeId,
@@ -232,9 +236,14 @@ fn write_member(
         data: Some(node.to_string().into()),
         key: Some(key.into()),
         listen: None,
+        listen_clients: None,
         admin: None,
         ..shared.clone()
     };
+    if shared.members.iter().flatten().all(is_local) {
+        let data = directory.join(node.to_string());
+        bootstrap::permit(&data).map_err(|error| InitError::File(data, error))?;
+    }
     let path = directory.join(format!("{node}.toml"));
     write_settings(&path, &settings).map(|()| path)
 }
@@ -316,9 +325,14 @@ pub(crate) fn extend(
     all.iter()
         .try_for_each(|(path, settings)| write_settings(path, settings))?;
     let new = new.display();
+    let permit = if host.is_none_or(is_loopback) {
+        String::new()
+    } else {
+        format!("  quorate bootstrap --config {new}\n")
+    };
     Ok(format!(
-        "n{id} is listed. {DISTRIBUTE}:\n  quorate serve --config {new} --bootstrap\n  quorate \
-         join {id} --config {new}"
+        "n{id} is listed. {DISTRIBUTE}:\n{permit}  quorate serve --config {new}\n  quorate join \
+         {id} --config {new}"
     ))
 }
 
@@ -378,10 +392,17 @@ const DISTRIBUTE: &str = "Copy the settings to all hosts, send the other members
 
 /// Instructions for starting the new cluster.
 pub(crate) fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
-    let serve = settings
-        .iter()
-        .map(|path| format!("  quorate serve --config {} --bootstrap\n", path.display()));
-    let serve: String = serve.collect();
+    let for_each = |command: &str| -> String {
+        let line = |path: &PathBuf| format!("  quorate {command} --config {}\n", path.display());
+        settings.iter().map(line).collect()
+    };
+    let permit = if plan.is_exposed() {
+        let commands = for_each("bootstrap");
+        format!("Copy them to the hosts, and permit each first start there, once:\n{commands}")
+    } else {
+        String::new()
+    };
+    let serve = for_each("serve");
     let first = settings.first().cloned().unwrap_or_default();
     let host = plan
         .hosts
@@ -404,7 +425,7 @@ pub(crate) fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
     };
     format!(
         "Settings and a key are ready for each member of a `{protocol}` cluster.\n\
-         Start each, with --bootstrap the first time only:\n\
+         {permit}Start each, with the same command every time:\n\
          {serve}Then try:\n  \
          {password}redis-cli{host} -p {CLIENTS_PORT} {redis}\n  \
          quorate {client} --config {first}\n  \

@@ -53,7 +53,7 @@ impl Info {
         self.group(name).ids().iter().copied().collect()
     }
 
-    fn group(&self, name: &str) -> Group {
+    pub(crate) fn group(&self, name: &str) -> Group {
         let numbers = self
             .get(name)
             .unwrap_or_default()
@@ -260,7 +260,7 @@ impl<'a> Operator<'a> {
         if !rejected.is_empty() {
             return Err(Invalid(format!(
                 "it knew earlier journals of {rejected}: stop {node}, delete its data directory, \
-                 start it with --bootstrap, and run `quorate replace {}`",
+                 run `quorate bootstrap --replacing`, start it, and run `quorate replace {}`",
                 node.0
             )));
         }

@@ -76,13 +76,16 @@ pub(crate) fn replace<M: Served>(
     }
     let durable = rebuild(&machine, &copies).map_err(refused)?;
     let write = || -> Result<(), JournalError> {
-        Journal::create(&data, &factory.identity(cluster, node))?.compact(&durable)?;
+        // The journal stays locked until it has its roster, because the member may be waiting to
+        // open it.
+        let mut journal = Journal::create(&data, &factory.identity(cluster, node))?;
+        journal.compact(&durable)?;
         Roster::create(&data, number, marks)
     };
     write().map_err(|error| invalid(ForOperators(&error)))?;
     Ok(format!(
-        "{node} has a new journal in {}, made from those of {others}: start it, without \
-         --bootstrap",
+        "{node} has a new journal in {}, made from those of {others}: start it, unless it is \
+         waiting for that journal",
         data.display()
     ))
 }
@@ -102,10 +105,7 @@ fn directory(
             "this writes the journal of {node}: run it on that host, with the settings of {node}"
         )));
     }
-    let data = settings
-        .local_member(operator.cluster)
-        .map_err(invalid)?
-        .data;
+    let (_, data) = settings.id_and_data(operator.cluster).map_err(invalid)?;
     let mut files = std::fs::read_dir(&data).into_iter().flatten().flatten();
     if files.any(|file| file.file_name() != "lost+found") {
         return Err(Invalid(format!(

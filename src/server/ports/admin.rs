@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/metrics` | the metrics page: [`crate::member::metrics`] |
 //! | `/healthz` | 200 if the event loop runs a batch within a second, else 503 |
-//! | `/readyz` | 200 if this member expects to serve a command, or names a leader; else 503 and why |
+//! | `/readyz` | 200 if this member has caught up, and would serve a command; else 503 and why |
 //!
 //! A member counts as reachable for `/readyz` only if the link to it works in both directions: see
 //! [`quorate_runtime::net`].
@@ -27,9 +27,10 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::timeout;
+use tracing_appender::non_blocking::ErrorCounter;
 
 use crate::member::Value;
-use crate::member::metrics::CommandMetrics;
+use crate::member::metrics::{CommandMetrics, log_page};
 use crate::member::requests::{Reply, Request, RequestKind};
 use crate::ports::connections::{self, Connections, Role, Slot, WRITE_TIMEOUT};
 
@@ -94,6 +95,8 @@ pub(crate) struct Admin {
     pub(crate) iterated: Arc<Notify>,
     pub(crate) clients: Arc<Connections>,
     pub(crate) commands: CommandMetrics,
+    /// The count of the log's dropped lines, if the log can drop any.
+    pub(crate) dropped_lines: Option<ErrorCounter>,
 }
 
 /// The thread of the admin port. Dropping this closes the port and its connections.
@@ -164,6 +167,8 @@ impl Admin {
             Route::Readiness => self.query(RequestKind::Ready).await.map(|_| "ok\n".into()),
             Route::Metrics => self.query(RequestKind::Metrics).await.map(|text| {
                 let clients = &self.clients;
+                let dropped = self.dropped_lines.as_ref();
+                let text = text + &log_page(dropped.map_or(0, ErrorCounter::dropped_lines));
                 text + &self.commands.page(clients.count(), clients.clients_max())
             }),
         };

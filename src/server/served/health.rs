@@ -9,6 +9,10 @@ use quorate_protocols::values::keyspace::{Keyspace, WATCHES_MAX};
 /// A machine that operators monitor. Every served machine says whether it is ready. The rest fills
 /// `INFO`, the metrics and the log.
 pub trait Health: Machine {
+    /// True if a member finds out that it lags only when it sees a new write. The leader of an idle
+    /// cluster then makes writes that change nothing. This needs a keyspace.
+    const NEEDS_WRITES_TO_CATCH_UP: bool = false;
+
     /// True if this member would serve a command, or redirect it to the member that does.
     /// `reachable` contains this member and the members to which its links work in both directions.
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool;
@@ -30,6 +34,18 @@ pub trait Health: Machine {
         None
     }
 
+    /// The node's position, if the protocol has a log that a member can lag behind. Such a member
+    /// counts for readiness only once it has caught up. Return `None` either always or never.
+    fn progress(&self, _: &State<Self>) -> Option<Progress> {
+        None
+    }
+
+    /// If this node leads and can transfer its leadership, the best of `candidates` to take over.
+    /// A member that is asked to stop then gives itself the command `TransferLeadership`.
+    fn successor(&self, _: &State<Self>, _candidates: NodeSet) -> Option<NodeId> {
+        None
+    }
+
     /// The node's state as operators see it, in `INFO` and the metrics.
     fn status(_: &State<Self>) -> Vec<(&'static str, String)> {
         Vec::new()
@@ -43,6 +59,32 @@ pub trait Health: Machine {
     /// The machine's own counters, for operators.
     fn counters(&self) -> Vec<(&'static str, String)> {
         Vec::new()
+    }
+}
+
+/// A node's position, as a number that grows with the writes and that all members count alike.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// The position up to which this node has applied the writes.
+    pub reached: u64,
+    /// The position that, by this node's knowledge, a member needs in order to have caught up.
+    pub goal: u64,
+}
+
+impl Progress {
+    /// The progress of a node that knows of nothing beyond its own position.
+    pub fn at(position: u64) -> Self {
+        Self {
+            reached: position,
+            goal: position,
+        }
+    }
+
+    /// The progress of a node with this version vector. The sum of a vector is only an estimate:
+    /// writes that the others lack make up for writes that this node lacks.
+    pub(super) fn of_vector(vector: &Vector) -> Self {
+        let counts = vector.iter().map(|(_, count)| count);
+        Self::at(counts.fold(0, u64::saturating_add))
     }
 }
 

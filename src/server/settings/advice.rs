@@ -27,16 +27,13 @@ impl Display for ForOperators<'_, JournalError> {
         match &self.0.problem {
             Problem::Missing => write!(
                 f,
-                "there is no journal in {path}: if this node never ran, start it once with \
-                 --bootstrap; if it did, {REPLACE}"
+                "there is no journal in {path}: if this member never ran, run `quorate bootstrap` \
+                 with its settings; if it did, {REPLACE}"
             ),
             Problem::MissingFile => {
                 write!(f, "the file {path} of the journal is missing: {REPLACE}")
             }
-            Problem::Exists => write!(
-                f,
-                "there is a journal in {path} already: start without --bootstrap to use it"
-            ),
+            Problem::Exists => write!(f, "there is a journal in {path} already"),
             Problem::NotAJournal => write!(f, "{path} is no journal of quorate: {OWN_DIRECTORY}"),
             Problem::OlderFormat => write!(
                 f,
@@ -100,9 +97,15 @@ impl Display for ForOperators<'_, KeyError> {
                 "`{text}` is no public key: give the 64 hexadecimal digits that `quorate keygen` \
                  printed"
             ),
+            KeyError::Exposed(path, mode) => write!(
+                f,
+                "others can read or write {} (its permissions are {mode:o}): chmod 600 it, or in \
+                 Kubernetes set `defaultMode: 0440` and an `fsGroup`; if someone may have read it, \
+                 make another",
+                path.display()
+            ),
             KeyError::Unwritable(..)
             | KeyError::Exists(_)
-            | KeyError::Exposed(..)
             | KeyError::Empty(_)
             | KeyError::Random(_) => self.0.fmt(f),
         }

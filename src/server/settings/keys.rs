@@ -1,15 +1,40 @@
 //! The Ed25519 keys of members, and the passwords of clients and operators.
 //!
-//! A member's secret key is in a file that only its owner can read. The public keys of all members
+//! A member's secret key is in a file that other users cannot read. The public keys of all members
 //! are in the settings. The transport uses the keys to authenticate members, whatever the protocol.
 
 use std::fmt;
 use std::path::Path;
 
+use quorate_runtime::net::write_secret;
 pub use quorate_runtime::net::{KeyError, PublicKey, SecretKey};
-use quorate_runtime::net::{read_secret, write_secret};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
+
+/// Reads a file that holds a secret.
+///
+/// # Errors
+///
+/// If the file cannot be read, or, on Unix, is not [private](super::privacy).
+pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, KeyError> {
+    let unreadable = |error| KeyError::Unreadable(path.into(), error);
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::MetadataExt as _;
+        let accounts = super::privacy::Accounts::of_this_machine();
+        if !accounts.is_private(path).map_err(unreadable)? {
+            let mode = std::fs::metadata(path).map_err(unreadable)?.mode();
+            return Err(KeyError::Exposed(path.into(), mode & 0o777));
+        }
+    }
+    let text = std::fs::read_to_string(path);
+    text.map(Zeroizing::new).map_err(unreadable)
+}
+
+/// Reads a member's secret key from a file that other users cannot read.
+pub(crate) fn read_key(path: &Path) -> Result<SecretKey, KeyError> {
+    SecretKey::decode(&read_secret(path)?).ok_or_else(|| KeyError::Malformed(path.into()))
+}
 
 /// A password with which TCP clients authenticate. It is never printed.
 #[derive(Clone, PartialEq, Eq)]
@@ -33,12 +58,11 @@ impl Password {
         write_secret(path, &text)
     }
 
-    /// Reads the password from the first line of a file that only its owner can read.
+    /// Reads the password from the first line of a file that other users cannot read.
     ///
     /// # Errors
     ///
-    /// If the file cannot be read, is accessible to users other than its owner, or begins with an
-    /// empty line.
+    /// If the file cannot be read, is accessible to other users, or begins with an empty line.
     pub fn read(path: &Path) -> Result<Self, KeyError> {
         Ok(Self::read_all(path)?.swap_remove(0))
     }

@@ -19,7 +19,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_machine::NodeId;
-use quorate_runtime::net::read_secret;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::CryptoProvider;
@@ -30,6 +29,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 
+use super::keys::read_secret;
 use super::{ConfigurationError, Member};
 
 /// The table `[tls]` as a file or the flags give it, before validation.

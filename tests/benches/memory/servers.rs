@@ -155,7 +155,6 @@ impl<'a> Cluster<'a> {
         let mut command = Command::new(self.program);
         command.args(["serve", "--until-input-ends", "--config"]);
         command.arg(&settings);
-        command.args((!log.exists()).then_some("--bootstrap"));
         let mut process = Process::spawn(command.stderr(File::create(&log)?))?;
         let output = process.0.stdout.as_mut().ok_or("the output is piped")?;
         if BufReader::new(output).lines().next().is_none() {

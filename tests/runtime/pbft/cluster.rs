@@ -57,7 +57,7 @@ fn two_thousand_requests_execute_in_one_order_despite_a_byzantine_primary() {
     let byzantine = ByzantineReplica::start(&members.cluster, NodeId(0), secret(&members, 0));
     let byzantine = byzantine.unwrap();
     for id in 1..4 {
-        members.serve(id, "--bootstrap");
+        members.serve(id, "");
     }
     let sums: Vec<Vec<i64>> = thread::scope(|scope| {
         let members = &members;

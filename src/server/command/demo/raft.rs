@@ -35,7 +35,7 @@ pub(super) fn show(cluster: &mut DemoCluster) -> Result {
         "\nThe first leader restarts, recovers its journal, and receives the entries that it \
          missed."
     );
-    cluster.start(first, None)?;
+    cluster.start(first)?;
 
     say!(
         "\nThe second leader is partitioned. Without a majority it steps down, and the others \

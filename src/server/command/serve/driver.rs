@@ -33,6 +33,9 @@ const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The maximum time that a starting member waits for encrypted sessions with the others.
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(50);
 
+/// The interval at which the connections are told why the member is not ready.
+const OBSTACLE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// A member with a real socket and a real disk.
 pub(super) type Deployed<M> = Member<M, Writer<M>, MemberSocket>;
 
@@ -70,12 +73,25 @@ impl<M: Served> Driver<M> {
         }
     }
 
-    /// Runs batches until the member is asked to stop and everything pending is durable and sent.
+    /// Runs batches until the member is asked to stop, has handed over and answered its commands,
+    /// and everything pending is durable and sent.
     pub(super) async fn run(mut self) -> Result<(), Stop> {
         let node = self.node;
         let mut exclusion = None;
-        while !self.stop.load(Ordering::Relaxed) {
+        let mut obstacle_due = Duration::ZERO;
+        loop {
+            let now = self.started.elapsed();
+            if self.stop.load(Ordering::Relaxed) {
+                self.member.leave(now);
+            }
+            if obstacle_due <= now {
+                obstacle_due = now + OBSTACLE_INTERVAL;
+                self.listener.set_obstacle(self.member.unreadiness());
+            }
             self.run_batch()?;
+            if self.member.has_left(now) {
+                break;
+            }
             if std::mem::replace(&mut exclusion, self.member.exclusion()) != exclusion {
                 if let Some(why) = exclusion {
                     tracing::warn!(node = %node, event = "excluded", "{why}");
@@ -113,8 +129,9 @@ impl<M: Served> Driver<M> {
         if leadership.is_some_and(|it| it.leader == Some(self.node))
             && let Some(keyspace) = member.keyspace()
         {
+            let is_clock_trusted = member.clock_doubt().is_none();
             self.listener
-                .submit_chore(keyspace, member.clock_doubt().is_none());
+                .submit_chore(keyspace, is_clock_trusted, member.needs_a_write(now));
         }
         self.iterated.notify_waiters();
         Ok(())
@@ -127,6 +144,10 @@ impl<M: Served> Driver<M> {
             |nodes| self.member.depends_on(nodes),
             |other| self.member.reaches(other),
         );
+        if let Some(cluster) = reloaded {
+            self.member
+                .set_listed(cluster.members.keys().copied().collect());
+        }
         let transport = &mut self.member.event_loop_mut().io_mut().transport;
         if let Some(cluster) = reloaded {
             transport.set_members(&cluster.members, &cluster.public_keys);

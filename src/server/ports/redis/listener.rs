@@ -147,6 +147,8 @@ pub(crate) type LocalClients = mpsc::UnboundedSender<mpsc::Receiver<LocalCall>>;
 struct Shared {
     settings: ConnectionSettings,
     has_keyspace: Cell<bool>,
+    /// The reason why the member is not ready, if there is one.
+    obstacle: RefCell<Option<String>>,
     queue: RefCell<queue::Queue>,
     cursors: Cursors,
     metrics: CommandMetrics,
@@ -175,6 +177,7 @@ impl Listener {
         let shared = Rc::new(Shared {
             settings,
             has_keyspace: Cell::new(false),
+            obstacle: RefCell::default(),
             queue: RefCell::new(queue),
             cursors: Rc::default(),
             metrics,
@@ -233,6 +236,11 @@ impl Listener {
     /// keys.
     pub(crate) fn use_keyspace(&self, has_keyspace: bool) {
         self.shared.has_keyspace.set(has_keyspace);
+    }
+
+    /// Sets the reason why the member is not ready. The errors of commands then name it.
+    pub(crate) fn set_obstacle(&self, obstacle: Option<String>) {
+        self.shared.obstacle.replace(obstacle);
     }
 
     /// Wakes the tasks whose requests the node has answered, or has not answered in time.
@@ -989,6 +997,11 @@ impl Connection {
             Reply::Answer(answer) => answer,
             Reply::Value(value) => return value,
         };
+        if let Some(obstacle) = &*self.shared.obstacle.borrow()
+            && let Some(failure) = failure_for(obstacle, &answer)
+        {
+            return failure;
+        }
         match answer {
             // A batch is the answer here only if it is a reply that was imported from another
             // cluster, for a command on one key.
@@ -1041,6 +1054,30 @@ impl Connection {
             )),
         }
     }
+}
+
+/// The error of a command that has failed at a member that is not ready, with the reason. Returns
+/// `None` if the answer is no such failure.
+fn failure_for(obstacle: &str, answer: &Answer) -> Option<Value> {
+    let outcomes = [
+        (Answer::Busy, "BUSY the command was not executed"),
+        (
+            Answer::NotLeader(None),
+            "NOTLEADER this node knows no leader",
+        ),
+        (
+            Answer::Unanswered,
+            "UNANSWERED no answer in time; nothing was changed",
+        ),
+        (
+            Answer::Unknown,
+            "UNKNOWN outcome: it may or may not take effect, now or later",
+        ),
+    ];
+    let (_, outcome) = outcomes.iter().find(|(failure, _)| failure == answer)?;
+    Some(error(&format!(
+        "{outcome}; this member is not ready: {obstacle}"
+    )))
 }
 
 fn command(name: &str, rest: &[&str]) -> Result<Option<Command>, String> {

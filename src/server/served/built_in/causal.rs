@@ -9,7 +9,7 @@ use crate::served::calls::unsupported;
 use crate::served::export::page_of_keys;
 use crate::served::health::format_vector;
 use crate::served::{
-    Answer, Calls, Command, Export, FromSettings, Health, Rebuilder, Served, Stored,
+    Answer, Calls, Command, Export, FromSettings, Health, Progress, Rebuilder, Served, Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Replication};
@@ -144,6 +144,10 @@ impl Calls for Causal {
 impl Health for Causal {
     fn is_ready(&self, _: &State<Self>, _: NodeSet) -> bool {
         true
+    }
+
+    fn progress(&self, state: &State<Self>) -> Option<Progress> {
+        Some(Progress::of_vector(&state.durable.clock))
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {

@@ -10,7 +10,7 @@ use crate::served::calls::unsupported;
 use crate::served::export::page_of_keys;
 use crate::served::health::format_vector;
 use crate::served::{
-    Answer, Calls, Command, Export, FromSettings, Health, Rebuilder, Served, Stored,
+    Answer, Calls, Command, Export, FromSettings, Health, Progress, Rebuilder, Served, Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Replication};
@@ -143,6 +143,10 @@ impl Calls for Gossip {
 impl Health for Gossip {
     fn is_ready(&self, _: &State<Self>, _: NodeSet) -> bool {
         true
+    }
+
+    fn progress(&self, state: &State<Self>) -> Option<Progress> {
+        Some(Progress::of_vector(&state.durable.seen))
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {

@@ -17,8 +17,8 @@ use crate::served::calls::unsupported;
 use crate::served::health::stored_watches;
 use crate::served::request_ids::{self, ClientSession};
 use crate::served::{
-    Answer, Audit, Calls, Command, FromSettings, Health, Leadership, Members, RememberedRequest,
-    RequestIds, Salvaged, Served, Stored, Transactions,
+    Answer, Audit, Calls, Command, FromSettings, Health, Leadership, Members, Progress,
+    RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
 };
 use crate::settings::keys::PublicKey;
 use crate::settings::profile::{Data, Deduplication, Profile, Replication};
@@ -319,6 +319,8 @@ impl<K: MemberKeys> Calls for Pbft<K> {
 }
 
 impl<K: MemberKeys> Health for Pbft<K> {
+    const NEEDS_WRITES_TO_CATCH_UP: bool = true;
+
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
         let mut replicas = self.sizes.replicas.intersection(reachable);
         // A replica that waits for a new view takes no part in ordering, so it does not count
@@ -349,6 +351,22 @@ impl<K: MemberKeys> Health for Pbft<K> {
             leader,
             term: view.0,
             term_name: "view",
+        })
+    }
+
+    /// A replica that is alone in having left a view advances only from checkpoint to checkpoint.
+    /// Such a replica has caught up if it lacks no checkpoint, because it would otherwise be behind
+    /// most of the time.
+    fn progress(&self, state: &State<Self>) -> Option<Progress> {
+        let executed = state.durable.service.executed.0;
+        let interval = self.watermarks.interval;
+        let reached = match state.durable.status {
+            ViewStatus::Active => executed,
+            ViewStatus::Changing => executed - executed % interval + (interval - 1),
+        };
+        Some(Progress {
+            reached,
+            goal: executed,
         })
     }
 

@@ -10,8 +10,8 @@ use crate::served::health::{has_majority, stored_watches};
 use crate::served::request_ids::remembered;
 use crate::served::request_ids::{self, ClientSession};
 use crate::served::{
-    Answer, Audit, Calls, Command, FromSettings, Health, Leadership, Members, RememberedRequest,
-    RequestIds, Salvaged, Served, Stored, Transactions,
+    Answer, Audit, Calls, Command, FromSettings, Health, Leadership, Members, Progress,
+    RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Data, Deduplication, MemberChanges, Profile, Replication};
@@ -259,6 +259,36 @@ impl Health for Server {
             term: state.durable.term.0,
             term_name: "term",
         })
+    }
+
+    /// A new leader does not know which of its entries are committed until it has committed one of
+    /// its own term (§8). Until then, the goal is its whole log.
+    fn progress(&self, state: &State<Self>) -> Option<Progress> {
+        let log = &state.durable.log;
+        let commit = state.volatile.raft.commit;
+        let is_new_leader = matches!(state.volatile.raft.role, Role::Leader(_))
+            && log.position(commit).map(|it| it.term) != Some(state.durable.term);
+        let goal = if is_new_leader {
+            log.last().index
+        } else {
+            commit
+        };
+        Some(Progress {
+            reached: commit.0,
+            goal: goal.0,
+        })
+    }
+
+    /// The voter with the longest log, because commands wait until the successor has all of it.
+    fn successor(&self, state: &State<Self>, candidates: NodeSet) -> Option<NodeId> {
+        let Role::Leader(leader) = &state.volatile.raft.role else {
+            return None;
+        };
+        let voters = state.volatile.raft.members.membership.voters;
+        let followers = leader.progress.iter();
+        let eligible = followers.filter(|(it, _)| candidates.intersection(voters).contains(**it));
+        let best = eligible.max_by_key(|(_, progress)| progress.matching);
+        best.map(|(node, _)| *node)
     }
 
     fn status(state: &State<Self>) -> Vec<(&'static str, String)> {

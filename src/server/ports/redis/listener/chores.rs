@@ -10,8 +10,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::Keyspace;
-use quorate_protocols::values::transaction::Outcome;
+use quorate_protocols::values::transaction::{Action, Outcome};
 use tokio::task::spawn_local;
 
 use super::Listener;
@@ -27,8 +28,14 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 pub(super) type Occupied = Rc<Cell<bool>>;
 
 impl Listener {
-    /// Submits the next chore of a leader with this keyspace, if one is due.
-    pub(crate) fn submit_chore(&self, keyspace: &Keyspace, is_clock_trusted: bool) {
+    /// Submits the next chore of a leader with this keyspace, if one is due. If `must_write` is set
+    /// and none is due, sets the quota again, which changes nothing.
+    pub(crate) fn submit_chore(
+        &self,
+        keyspace: &Keyspace,
+        is_clock_trusted: bool,
+        must_write: bool,
+    ) {
         if self.occupied.replace(true) {
             return;
         }
@@ -36,6 +43,7 @@ impl Listener {
         // This reading of the clock decides only whether an entry is worth asking for.
         let now = if is_clock_trusted { clock::now() } else { 0 };
         let chore = keyspace.chore(now, quota);
+        let chore = chore.or(must_write.then(|| (Bytes::default(), Action::SetQuota(quota))));
         let verdicts = chore.map(|step| {
             let mut queue = self.shared.queue.borrow_mut();
             queue.submit(vec![[step].into()], Patience::from_now())

@@ -1,0 +1,114 @@
+//! `quorate bootstrap`: permits the first start of a member.
+//!
+//! An empty disk looks the same whether its member never ran or has lost it. The other members
+//! cannot always tell either: those that knew the member may be down, may have lost their disks
+//! too, or may not exist. Only the operator knows. So a member creates its journal only if its data
+//! directory holds a *permit*, the file `first-start`, and it removes that file before it sends its
+//! first message. No setting or flag takes the place of the permit, because settings and flags
+//! outlive a disk.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use quorate_machine::Durable;
+use quorate_runtime::journal::{JournalError, Problem, ReadLock};
+use quorate_runtime::{Identity, OpenedJournal, Start, files};
+
+use crate::operations::operator::OperatorError::{self, Invalid};
+use crate::operations::operator::survey;
+use crate::settings::Settings;
+use crate::settings::advice::ForOperators;
+use crate::settings::profile::Profile;
+
+const PERMIT: &str = "first-start";
+const PERMIT_TEXT: &str = "The next `quorate serve` creates a journal here, and removes this file. \
+    Never keep a copy of it.\n";
+
+/// The reason why a member is to get an empty journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// The member has never run.
+    New,
+    /// The member has lost its disk. The others reject it until `quorate replace` has run.
+    Replacing,
+}
+
+/// Permits the first start of the member with these settings, and returns a summary.
+///
+/// # Errors
+///
+/// If the settings are not valid, the member has a journal, or its directory cannot be written.
+/// For a new member, also if a running member has met it before.
+pub(crate) fn bootstrap(
+    settings: &Settings,
+    protocols: &[Profile],
+    occasion: Occasion,
+) -> Result<String, OperatorError> {
+    let invalid = |error: &dyn std::error::Error| Invalid(error.to_string());
+    let cluster = settings.cluster(protocols).map_err(|it| invalid(&it))?;
+    let (node, data) = settings.id_and_data(&cluster).map_err(|it| invalid(&it))?;
+    let place = data.display();
+    if has_journal(&data).map_err(|it| invalid(&ForOperators(&it)))? {
+        return Err(Invalid(format!(
+            "{node} has a journal in {place}, and nothing was changed: `quorate serve` uses it"
+        )));
+    }
+    if occasion == Occasion::New {
+        let mut running = survey(&cluster, node).into_iter();
+        if let Some((other, _)) = running.find(|(_, info)| info.group("known").contains(node)) {
+            return Err(Invalid(format!(
+                "{node} is not new, because {other} has met it, and nothing was changed: see \"A \
+                 lost disk\" in quorate's book"
+            )));
+        }
+    }
+    permit(&data).map_err(|error| Invalid(format!("cannot write to {place}: {error}")))?;
+    Ok(format!(
+        "{node} may create its journal in {place}: `quorate serve` does so now if it is waiting, \
+         and otherwise when it starts"
+    ))
+}
+
+/// Writes the permit for a first start into the directory `data`, which is created if need be.
+pub(crate) fn permit(data: &Path) -> io::Result<()> {
+    files::private_directory().recursive(true).create(data)?;
+    fs::write(data.join(PERMIT), PERMIT_TEXT)
+}
+
+/// True if the directory `data` holds a journal, or a part of one.
+pub(crate) fn has_journal(data: &Path) -> Result<bool, JournalError> {
+    match ReadLock::take(data) {
+        Ok((_, names)) => Ok(!names.is_empty()),
+        Err(Problem::Locked) => Ok(true),
+        Err(problem) => Err(JournalError {
+            path: data.into(),
+            problem,
+        }),
+    }
+}
+
+/// Opens a member's journal, or creates it if `start` or a permit says so. Uses up the permit.
+pub(crate) fn open_journal<D: Durable>(
+    data: &Path,
+    identity: &Identity,
+    start: Start,
+) -> Result<OpenedJournal<D>, JournalError> {
+    let permit = data.join(PERMIT);
+    let opened = match quorate_runtime::open_journal(data, identity, start) {
+        Err(error) if matches!(error.problem, Problem::Missing) && permit.exists() => {
+            quorate_runtime::open_journal(data, identity, Start::Bootstrap)
+        }
+        outcome => outcome,
+    }?;
+    // A crash just here leaves both a journal and the permit, so every start removes the permit.
+    let removed = match fs::remove_file(&permit) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| File::open(data)?.sync_all()),
+    };
+    removed.map_err(|error| JournalError {
+        path: permit,
+        problem: Problem::Unwritable(error),
+    })?;
+    Ok(opened)
+}

@@ -1,0 +1,216 @@
+//! A member that starts: what it waits for, what it gives up on, and its first start.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::net::{SocketAddr, UdpSocket};
+use std::path::PathBuf;
+
+use quorate_machine::NodeId;
+use quorate_server::command::local_cluster::Process;
+use quorate_server::command::loopback::free_addresses;
+use quorate_server::ports::redis::remote::Remote;
+use tempfile::TempDir;
+
+use crate::members::{Members, TIMEOUT, ask, eventually, quorate, run};
+use crate::operations::{acquainted, get, journal, put, succeeds};
+
+/// A member that waits to start.
+struct Waiting {
+    process: Process,
+    log: PathBuf,
+}
+
+impl Waiting {
+    /// Starts a member, and waits until it has logged that it waits because of `reason`.
+    fn start(members: &Members, id: usize, options: &str, reason: &str) -> Self {
+        let log = members.directory.path().join(format!("n{id}.waiting"));
+        let mut command = quorate(&format!("serve --until-input-ends {options} --config"));
+        command.arg(&members.settings[id]);
+        let process = Process::spawn(command.stderr(File::create(&log).unwrap())).unwrap();
+        let mut waiting = Self { process, log };
+        waiting.await_reason(reason);
+        waiting
+    }
+
+    fn await_reason(&mut self, reason: &str) {
+        eventually(reason, || {
+            let log = fs::read_to_string(&self.log).unwrap();
+            assert_eq!(self.process.0.try_wait().unwrap(), None, "{log}");
+            let mut lines = log.lines();
+            lines.any(|line| line.contains("event=waiting") && line.contains(reason))
+        });
+    }
+
+    /// Sends SIGTERM, and checks that the member ends well without ever having served.
+    fn terminate(mut self) {
+        self.process.signal("TERM").unwrap();
+        let mut output = String::new();
+        let mut stream = self.process.0.stdout.take().unwrap();
+        stream.read_to_string(&mut output).unwrap();
+        assert_eq!(output, "");
+        assert_eq!(self.process.0.wait().unwrap().code(), Some(0));
+    }
+}
+
+fn await_port(address: SocketAddr) {
+    eventually("an answer", || {
+        let reply = Remote::connect(address, TIMEOUT).and_then(|mut it| it.ask(&["PING"]));
+        reply.is_ok()
+    });
+}
+
+/// Replaces a file in one step, so that a member never reads half of it.
+fn rewrite(file: &PathBuf, text: &str) {
+    fs::write(file.with_extension("new"), text).unwrap();
+    fs::rename(file.with_extension("new"), file).unwrap();
+}
+
+fn bootstrap(members: &Members, id: usize, options: &str) -> (i32, String) {
+    let mut command = quorate(&format!("bootstrap {options} --config"));
+    let finished = run(command.arg(&members.settings[id]));
+    (finished.status, finished.output + &finished.errors)
+}
+
+fn lose_disk(members: &mut Members, id: usize) {
+    members.kill(id);
+    fs::remove_dir_all(journal(members, id)).unwrap();
+}
+
+/// A test cannot change the name service, so the settings change instead. Each attempt reads both.
+#[test]
+fn a_member_waits_for_its_name_and_its_address() {
+    let members = Members::prepare("register", 1, "");
+    let file = &members.settings[0];
+    let text = fs::read_to_string(file).unwrap();
+    let address = members.cluster.members[&NodeId(0)];
+    let at = |other: &str| {
+        text.replace(
+            &format!("address = \"{address}"),
+            &format!("address = \"{other}"),
+        )
+    };
+
+    rewrite(file, &at("nowhere.invalid:7000"));
+    let mut member = Waiting::start(&members, 0, "", "a host name of n0 has no address");
+    // This address is reserved for documentation.
+    rewrite(file, &at("192.0.2.1:7000"));
+    member.await_reason("cannot listen on 192.0.2.1:7000");
+    let socket = UdpSocket::bind(address).unwrap();
+    rewrite(file, &text);
+    member.await_reason(&format!("{address} is in use"));
+    assert!(!journal(&members, 0).join("journal.1").exists());
+    drop(socket);
+    await_port(members.addresses()[0]);
+}
+
+#[test]
+fn a_member_waits_while_two_names_have_one_address_and_obeys_sigterm() {
+    let members = Members::prepare("register", 2, "");
+    let options = "--member=0=localhost:7000 --member=1=LOCALHOST:7000";
+    Waiting::start(&members, 0, options, "that the host names have now").terminate();
+}
+
+#[test]
+fn a_member_that_listens_on_all_addresses_needs_no_name_of_its_own() {
+    let mut members = Members::prepare("register", 1, "");
+    let (address, clients) = free_addresses(1).unwrap()[0];
+    // Other tests have the same ports on other addresses, so this one names a single address.
+    let options = format!(
+        "--member=0=nowhere.invalid:7000,nowhere.invalid:6379 --listen={address} \
+         --listen-clients={clients}"
+    );
+    members.serve(0, &options);
+    let mut client = Remote::connect(clients, TIMEOUT).unwrap();
+    assert_eq!(ask(&mut client, "SET colour green"), "OK");
+}
+
+#[test]
+fn a_member_waits_for_the_process_that_has_its_journal() {
+    let mut members = Members::start("register", 1, "");
+    let (address, clients) = free_addresses(1).unwrap()[0];
+    let options = format!("--listen={address} --listen-clients={clients}");
+    let _second = Waiting::start(&members, 0, &options, "is in use by another process");
+    members.kill(0);
+    await_port(clients);
+}
+
+#[test]
+fn a_member_on_another_host_needs_a_permit_for_its_first_start() {
+    let directory = TempDir::new().unwrap();
+    let init = run(quorate("init far --host=192.0.2.1").current_dir(&directory));
+    assert!(
+        init.output
+            .contains("quorate bootstrap --config far/n0.toml")
+    );
+    let settings = vec![directory.path().join("far/n0.toml")];
+    let members = Members::configured(directory, settings, "");
+    let (address, clients) = free_addresses(1).unwrap()[0];
+    let here = format!("--member=0={address},{clients}");
+    let _member = Waiting::start(&members, 0, &here, "run `quorate bootstrap`");
+    assert_eq!(bootstrap(&members, 0, "").0, 0);
+    await_port(clients);
+    let (status, why) = bootstrap(&members, 0, "--replacing");
+    assert!(status == 2 && why.contains("has a journal"), "{why}");
+}
+
+/// No other member is left that could tell.
+#[test]
+fn lost_disks_do_not_pass_for_a_first_start_even_if_all_are_lost() {
+    for count in [1, 3] {
+        let mut members = Members::start("raft", count, "");
+        put(&members, "colour green");
+        (0..count).for_each(|id| lose_disk(&mut members, id));
+        let wait = |id| Waiting::start(&members, id, "", "there is no journal");
+        let waiting: Vec<_> = (0..count).map(wait).collect();
+        waiting.into_iter().for_each(Waiting::terminate);
+        assert!((0..count).all(|id| !journal(&members, id).exists()));
+    }
+}
+
+#[test]
+fn a_permit_is_used_up_even_if_a_crash_left_it_beside_the_journal() {
+    let mut members = Members::start("register", 1, "");
+    put(&members, "colour green");
+    members.kill(0);
+    members.bootstrap(0).unwrap();
+    members.serve(0, "");
+    assert_eq!(get(&members, "colour"), "green");
+    members.kill(0);
+    fs::remove_file(journal(&members, 0).join("journal.1")).unwrap();
+    Waiting::start(&members, 0, "", "there is no journal").terminate();
+}
+
+#[test]
+fn a_late_member_is_new_until_another_has_met_it() {
+    let mut members = Members::prepare("raft", 3, "");
+    fs::remove_dir_all(journal(&members, 2)).unwrap();
+    members.serve(0, "");
+    members.serve(1, "");
+    put(&members, "colour green");
+    assert_eq!(bootstrap(&members, 2, "").0, 0);
+    members.serve(2, "");
+    eventually("its readiness", || members.info(2, "ready") == "yes");
+
+    lose_disk(&mut members, 2);
+    eventually("a refusal", || {
+        let (status, why) = bootstrap(&members, 2, "");
+        // On a busy machine the others may answer too late to object.
+        let _ = fs::remove_dir_all(journal(&members, 2));
+        status == 2 && why.contains("n2 is not new")
+    });
+    assert_eq!(bootstrap(&members, 2, "--replacing").0, 0);
+    members.serve(2, "");
+    succeeds(&members, "replace 2");
+}
+
+#[test]
+fn a_waiting_member_takes_the_journal_that_is_rebuilt_for_it() {
+    let mut members = acquainted("register", 3);
+    put(&members, "colour green");
+    lose_disk(&mut members, 1);
+    let _member = Waiting::start(&members, 1, "", "there is no journal");
+    succeeds(&members, "replace 1");
+    await_port(members.addresses()[1]);
+    eventually("its admission", || members.info(1, "ready") == "yes");
+    assert_eq!(members.info(1, "keys"), "1");
+}
