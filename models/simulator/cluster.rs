@@ -513,7 +513,7 @@ impl Simulation {
         for node in 0..self.nodes.len() {
             let line = match &self.nodes[node].running {
                 Some(Running { process, .. }) => {
-                    format!("n{node}: {:?}, {}", process.status(), process.counters())
+                    format!("n{node}: {:?}, {}", process.status(), process.traffic())
                 }
                 None => format!("n{node} is down"),
             };

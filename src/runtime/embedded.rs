@@ -52,7 +52,7 @@ pub enum Security {
 pub struct Options {
     /// This node, which is one of `members`.
     pub node: NodeId,
-    /// The UDP address of every member. A member's datagrams must come from its address.
+    /// The UDP address at which to call each member. A member may itself call from any address.
     pub members: BTreeMap<NodeId, SocketAddr>,
     /// The directory of this node's journal. It is created if need be.
     pub data: PathBuf,
@@ -285,7 +285,7 @@ pub fn start<M: Machine>(
     let io = Io {
         transport,
         flush: Writer::start(journal, move || drop(waker.wake()))?,
-        recorder: None,
+        recorder: (),
     };
     let event_loop = EventLoop::boot(machine, options.node, durable, io, random()?)?;
     Ok(Handle::spawn(

@@ -18,11 +18,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::journal::{BATCHES_IN_FLIGHT_MAX, Flush, JournalError};
-use crate::net::{Received, Socket, Transport};
-use crate::recording::Recorder;
+use crate::net::{Class, Received, Socket, Transport};
 use crate::runner::{Effect, Interceptor, InvariantViolation, Runner};
-use crate::statistics::{Histogram, type_of};
-use quorate_machine::{Input, Machine, NodeId, Sealed, State};
+use crate::statistics::Histogram;
+use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State};
 use std::io;
 
 /// The maximum number of datagrams in one batch: enough to be worth one flush, and few enough not
@@ -53,25 +52,74 @@ pub enum Stop {
     Recording(io::Error),
 }
 
+/// A fact about a node, for metrics and replays. Times count from the boot. The `outcomes` are
+/// those of the machine's [random choices](quorate_machine::Outbox::choose), in order.
+#[derive(Debug)]
+#[expect(
+    missing_docs,
+    reason = "the comments of the variants explain the fields"
+)]
+pub enum Observed<'a, M: Machine> {
+    /// The node has booted from the state `durable`.
+    Boot {
+        durable: M::Durable,
+        outcomes: &'a [usize],
+    },
+    /// The transport has delivered a message.
+    Message(&'a M::Message),
+    /// The machine has taken one step for each of the inputs of a batch, which may have none.
+    Inputs {
+        at: Duration,
+        inputs: Vec<Input<M>>,
+        outcomes: &'a [usize],
+    },
+    /// Outputs are about to leave the node, because their batch is durable.
+    Outputs {
+        at: Duration,
+        outputs: &'a [Output<M>],
+    },
+}
+
+/// An observer of all that a node does. The observer `()` ignores everything.
+pub trait Observer<M: Machine> {
+    /// True if [`Observed::Inputs`] is to have the inputs, which costs a copy of each.
+    fn needs_inputs(&self) -> bool {
+        false
+    }
+
+    /// Takes note of one fact.
+    ///
+    /// # Errors
+    ///
+    /// If the fact cannot be recorded. The node then stops.
+    fn observe(&mut self, _: Observed<'_, M>) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl<M: Machine> Observer<M> for () {}
+
 /// A node's connections to the outside.
 #[derive(Debug)]
-pub struct Io<F, S> {
+pub struct Io<F, S, R = ()> {
     /// The socket, and the addresses of the members.
     pub transport: Transport<S>,
     /// Writes the changes of each batch to the disk, and makes them durable.
     pub flush: F,
-    /// The recorder of all inputs and outputs, if the node is recorded.
-    pub recorder: Option<Recorder>,
+    /// The [`Observer`] of all inputs and outputs.
+    pub recorder: R,
 }
 
 /// A node with its I/O.
 #[derive(Debug)]
-pub struct EventLoop<M: Machine, F, S> {
+pub struct EventLoop<M: Machine, F, S, R = ()> {
     runner: Runner<M>,
-    io: Io<F, S>,
+    io: Io<F, S, R>,
     /// Returns true for a heartbeat: a short message that is worth repeating while the disk or the
     /// link holds back new messages. By default, no message is a heartbeat.
     pub is_heartbeat: fn(&M::Message) -> bool,
+    /// Returns the [revision](Class::revision) of a message. By default, every revision has it.
+    pub revision_of: fn(&M::Message) -> u32,
     heartbeats: BTreeMap<NodeId, Heartbeat<M::Message>>,
 }
 
@@ -79,11 +127,12 @@ pub struct EventLoop<M: Machine, F, S> {
 #[derive(Debug)]
 struct Heartbeat<T> {
     message: T,
+    class: Class,
     first_sent: Duration,
     last_sent: Duration,
 }
 
-impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
+impl<M: Machine, F: Flush<M>, S: Socket, R: Observer<M>> EventLoop<M, F, S, R> {
     /// Boots `machine` as `me` from `durable`, the content of its disk, at time zero. `seed`
     /// decides the delays of timers and the machine's random choices.
     ///
@@ -95,13 +144,14 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         machine: M,
         me: NodeId,
         durable: M::Durable,
-        mut io: Io<F, S>,
+        mut io: Io<F, S, R>,
         seed: u64,
     ) -> Result<Self, Stop> {
         let (mut runner, sealed) = Runner::boot_unchecked(machine, me, durable.clone(), seed);
-        if let Some(recorder) = &mut io.recorder {
-            let recorded = recorder.boot::<M>(durable, runner.outcomes());
-            recorded.map_err(Stop::Recording)?;
+        let outcomes = runner.outcomes();
+        let recorded = io.recorder.observe(Observed::Boot { durable, outcomes });
+        recorded.map_err(Stop::Recording)?;
+        if io.recorder.needs_inputs() {
             runner.keep_inputs();
         }
         // The check comes last, so that a recording includes a boot that violates the invariant.
@@ -110,6 +160,7 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
             runner,
             io,
             is_heartbeat: |_| false,
+            revision_of: |_| 0,
             heartbeats: BTreeMap::new(),
         };
         event_loop.submit(sealed)?;
@@ -163,11 +214,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         // An error is returned only after the inputs are recorded, so that a recording includes the
         // batch that violated the invariant.
         let ran = self.runner.run_batch(now, inputs);
-        if let Some(recorder) = &mut self.io.recorder {
-            let inputs = self.runner.take_inputs();
-            let recorded = recorder.inputs(now, inputs, self.runner.outcomes());
-            recorded.map_err(Stop::Recording)?;
-        }
+        let recorded = self.io.recorder.observe(Observed::Inputs {
+            at: now,
+            inputs: self.runner.take_inputs(),
+            outcomes: self.runner.outcomes(),
+        });
+        recorded.map_err(Stop::Recording)?;
         if let Some(sealed) = ran? {
             self.submit(sealed)?;
             events.extend(self.release(now)?);
@@ -184,7 +236,9 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         for (to, heartbeat) in &mut self.heartbeats {
             if heartbeat.last_sent + REPEAT <= now && now < heartbeat.first_sent + REPEAT_MAX {
                 heartbeat.last_sent = now;
-                self.io.transport.send_heartbeat(*to, &heartbeat.message);
+                self.io
+                    .transport
+                    .send_as(*to, &heartbeat.message, heartbeat.class);
             }
         }
     }
@@ -197,10 +251,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     pub fn restart(&mut self, now: Duration) -> Result<(), Stop> {
         let durable = self.runner.state().durable.clone();
         let sealed = self.runner.restart(now);
-        if let Some(recorder) = &mut self.io.recorder {
-            let recorded = recorder.boot::<M>(durable, self.runner.outcomes());
-            recorded.map_err(Stop::Recording)?;
-        }
+        let outcomes = self.runner.outcomes();
+        let observed = Observed::Boot { durable, outcomes };
+        self.io
+            .recorder
+            .observe(observed)
+            .map_err(Stop::Recording)?;
         self.submit(sealed)
     }
 
@@ -236,12 +292,12 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
     }
 
     /// The node's transport, disk and recorder.
-    pub fn io(&self) -> &Io<F, S> {
+    pub fn io(&self) -> &Io<F, S, R> {
         &self.io
     }
 
     /// The node's transport, disk and recorder, for changing them.
-    pub fn io_mut(&mut self) -> &mut Io<F, S> {
+    pub fn io_mut(&mut self) -> &mut Io<F, S, R> {
         &mut self.io
     }
 
@@ -255,6 +311,8 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
                 Received::Nothing => break,
                 Received::Dropped | Received::Part => {}
                 Received::Message { from, message } => {
+                    let recorded = self.io.recorder.observe(Observed::Message(&message));
+                    recorded.map_err(Stop::Recording)?;
                     if admits(self.machine(), self.state(), &message) {
                         inputs.push(Input::Message { from, message });
                     } else {
@@ -295,37 +353,36 @@ impl<M: Machine, F: Flush<M>, S: Socket> EventLoop<M, F, S> {
         if outputs.is_empty() {
             return Ok(Vec::new());
         }
-        if let Some(recorder) = &mut self.io.recorder {
-            recorder.outputs(now, &outputs).map_err(Stop::Recording)?;
-        }
+        let recorded = self.io.recorder.observe(Observed::Outputs {
+            at: now,
+            outputs: &outputs,
+        });
+        recorded.map_err(Stop::Recording)?;
         let mut events = Vec::new();
         for effect in self.runner.release(outputs) {
             match effect {
-                Effect::Send { to, message } if (self.is_heartbeat)(&message) => {
-                    self.io.transport.send_heartbeat(to, &message);
-                    let heartbeat = Heartbeat {
-                        message,
-                        first_sent: now,
-                        last_sent: now,
-                    };
-                    self.heartbeats.insert(to, heartbeat);
-                }
-                Effect::Send { to, message } => self.io.transport.send(to, &message),
-                Effect::Event(event) => {
-                    self.io.transport.counters.events.count(&event);
-                    // Events may hold the keys and values of clients, so they are logged only at
-                    // the debug level.
-                    tracing::debug!(
-                        target: "quorate_runtime::events",
-                        node = %self.node_id(),
-                        event = type_of(&event),
-                        "{event:?}"
-                    );
-                    events.push(event);
-                }
+                Effect::Send { to, message } => self.send(now, to, message),
+                Effect::Event(event) => events.push(event),
             }
         }
         self.io.transport.flush();
         Ok(events)
+    }
+
+    fn send(&mut self, now: Duration, to: NodeId, message: M::Message) {
+        let class = Class {
+            is_heartbeat: (self.is_heartbeat)(&message),
+            revision: (self.revision_of)(&message),
+        };
+        self.io.transport.send_as(to, &message, class);
+        if class.is_heartbeat {
+            let heartbeat = Heartbeat {
+                message,
+                class,
+                first_sent: now,
+                last_sent: now,
+            };
+            self.heartbeats.insert(to, heartbeat);
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! The labels that keep the datagrams and journals of different clusters apart.
 
+use std::ops::RangeInclusive;
+
 use quorate_machine::NodeId;
 use serde::Serialize;
 
@@ -13,19 +15,14 @@ pub struct Identity {
     pub protocol: String,
     /// CRC-32 of the protocol and of the parameters on which all members must agree.
     pub parameters_digest: u32,
-    /// The revision of the message format alone. Nodes of different revisions ignore each other's
-    /// datagrams, but can read the same journals.
-    pub revision: u32,
+    /// The revisions of the protocol's messages that this node speaks. Two members use the latest
+    /// that they have in common, and refuse each other if there is none. Journals do not record it.
+    pub revisions: RangeInclusive<u32>,
     /// This node, as its datagrams name their sender and its journal names its owner.
     pub node: NodeId,
 }
 
 impl Identity {
-    /// The digest that datagrams carry.
-    pub(crate) fn wire_digest(&self) -> u32 {
-        self.parameters_digest ^ self.revision
-    }
-
     /// The identity of `node` in a cluster.
     ///
     /// `parameters` is everything besides the protocol on which all members must agree, such as the
@@ -39,7 +36,7 @@ impl Identity {
             cluster,
             protocol: protocol.into(),
             parameters_digest: crc32fast::hash(&agreed),
-            revision: 0,
+            revisions: 0..=0,
             node,
         }
     }

@@ -96,7 +96,7 @@ use stream::{Window, blocks};
 // `quorate salvage`, which reads a journal without changing it.
 #[doc(hidden)]
 pub use {
-    directory::ReadLock,
+    directory::names,
     flush::{CommitQueue, Group, PendingBatch, write_group},
 };
 
@@ -116,25 +116,6 @@ const CHANGES_MAX: usize = 4096;
 /// The advice for a journal that is missing, incomplete or damaged.
 const REPLACE: &str = "put the original back; with less than it acknowledged, the node must not \
     take part under its id";
-
-/// Makes changes durable.
-pub trait Disk<D: Durable> {
-    /// Makes `changes` durable atomically: after a crash either all or none of them are there, and
-    /// all of them once this has returned.
-    ///
-    /// # Errors
-    ///
-    /// If the changes may not be durable. The content of the disk is then unknown, and the node
-    /// must stop.
-    fn commit(&mut self, changes: &[D::Change]) -> Result<(), JournalError>;
-
-    /// Compacts the disk if that is due. `durable` is the state after all commits.
-    ///
-    /// # Errors
-    ///
-    /// The same as for [`Disk::commit`].
-    fn tidy(&mut self, durable: &D) -> Result<(), JournalError>;
-}
 
 /// An open journal. A journal in a [`Directory`] is locked for as long as it is open.
 #[derive(Debug)]
@@ -372,10 +353,8 @@ impl Journal {
     ) -> Result<Recovered<D>, JournalError> {
         // This check comes before the lock, because locking creates a file, and a directory that
         // was named by mistake must be left unchanged.
-        if directory::checked_names(directory)
-            .map_err(fails(directory))?
-            .is_empty()
-        {
+        let names = names(directory).map_err(Problem::Unusable);
+        if names.map_err(fails(directory))?.is_empty() {
             return Err(fails(directory)(Problem::Missing));
         }
         let storage = Directory::lock(directory).map_err(fails(directory))?;
@@ -399,8 +378,7 @@ impl Journal {
 
 fn make(directory: &Path) -> Result<Directory, JournalError> {
     let made = make_directory(directory).map_err(Problem::Unusable);
-    made.and_then(|()| directory::checked_names(directory))
-        .and_then(|_| Directory::lock(directory))
+    made.and_then(|()| Directory::lock(directory))
         .map_err(fails(directory))
 }
 
@@ -655,6 +633,28 @@ impl<S: Storage> Journal<S> {
         })
     }
 
+    /// Makes `changes` durable atomically: after a crash either all or none of them are there.
+    ///
+    /// # Errors
+    ///
+    /// If the changes may not be durable. The content of the disk is then unknown, and the node
+    /// must stop.
+    pub fn commit(&mut self, changes: &[impl serde::Serialize]) -> Result<(), JournalError> {
+        self.guarded(|journal| {
+            let number = journal.commits + 1;
+            let length = measure(changes)?;
+            if record_bytes(length) <= RECORD_BYTES_MAX {
+                let offset = usize::try_from(journal.end).map_err(io::Error::other)?;
+                encode_record(number, changes, length, offset, &mut journal.record)?;
+                journal.append()?;
+            } else {
+                journal.next_segment(|file, offset| write_record(file, number, changes, offset))?;
+            }
+            journal.commits = number;
+            Ok(())
+        })
+    }
+
     /// Continues in a new segment. `first_record` is as for [`begin_segment`].
     fn next_segment(
         &mut self,
@@ -779,31 +779,6 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
             path: place.join(name.to_string()),
             problem: Problem::Unwritable(error),
         })
-    }
-}
-
-impl<D: Durable, S: Storage> Disk<D> for Journal<S> {
-    fn commit(&mut self, changes: &[D::Change]) -> Result<(), JournalError> {
-        self.guarded(|journal| {
-            let number = journal.commits + 1;
-            let length = measure(changes)?;
-            if record_bytes(length) <= RECORD_BYTES_MAX {
-                let offset = usize::try_from(journal.end).map_err(io::Error::other)?;
-                encode_record(number, changes, length, offset, &mut journal.record)?;
-                journal.append()?;
-            } else {
-                journal.next_segment(|file, offset| write_record(file, number, changes, offset))?;
-            }
-            journal.commits = number;
-            Ok(())
-        })
-    }
-
-    fn tidy(&mut self, durable: &D) -> Result<(), JournalError> {
-        if self.needs_snapshot() {
-            self.compact(durable)?;
-        }
-        Ok(())
     }
 }
 

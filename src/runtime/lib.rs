@@ -146,7 +146,7 @@
 //! # Logs and timeouts
 //!
 //! A node logs through [`tracing`], so it is silent until your program installs a subscriber. The
-//! level `debug` shows events and states, which contain your data; the less verbose levels do not.
+//! level `debug` may show states, which contain your data; the less verbose levels do not.
 //!
 //! Each protocol defines its own timeouts: see `Protocol::delay`. [`start_protocol`] labels the
 //! journal with all of the protocol's encoded settings, and refuses a journal with another label.
@@ -217,7 +217,6 @@ mod event_loop;
 mod identity;
 pub mod journal;
 pub mod net;
-pub mod recording;
 mod runner;
 mod statistics;
 
@@ -231,11 +230,11 @@ pub use embedded::{
     CallError, Calls, Events, EventsError, Handle, OpenedJournal, Options, Security, Start,
     StartError, open_journal, start, start_protocol,
 };
-pub use event_loop::{EventLoop, Io, Stop};
+pub use event_loop::{EventLoop, Io, Observed, Observer, Stop};
 pub use identity::Identity;
 pub use quorate_machine::NodeId;
 pub use runner::{Effect, Interceptor, InvariantViolation, Runner};
-pub use statistics::{Histogram, TypeCounts};
+pub use statistics::Histogram;
 
 // Public only for the tests of this repository.
 #[doc(hidden)]

@@ -14,6 +14,18 @@
 //! transport has a [`Roster`], which checks the other members' journals. In those cases it opens a
 //! session with a publicly known key, which gives no security.
 //!
+//! # Addresses
+//!
+//! Whoever proves a member's key is that member, from any address and port. An address only says
+//! where to call, so two members stay connected as long as either knows where the other is. Only a
+//! member can begin a handshake: a stranger's packet costs one HMAC, and gets no answer.
+//!
+//! # Versions
+//!
+//! A handshake picks the latest of the [`WIRE_VERSIONS`] and of the protocol's
+//! [revisions](crate::Identity::revisions) that both sides speak. If there is none, both count
+//! [`Refusal::WrongVersion`]. A message of a later revision is withheld: see [`Class::revision`].
+//!
 //! # Order
 //!
 //! Machines tolerate any order of messages, but reordering makes them slower: a heartbeat that
@@ -34,11 +46,12 @@
 //! - A session needs packets in both directions, so a link that works one way carries nothing.
 //! - The key exchange is X25519, which a quantum computer would break.
 //! - Plain datagrams are not subject to congestion control.
-//! - A member is known by its address as well as by its key: datagrams from elsewhere are dropped.
+//! - Of two processes with one key, each member hears only one at a time. Different members may
+//!   hear different ones, so two copies of one journal must never run together.
 
 mod compress;
 mod counters;
-mod faults;
+mod gate;
 mod keys;
 mod quic;
 mod refusal;
@@ -51,10 +64,11 @@ mod transport;
 mod wire;
 
 pub use counters::Counters;
-pub use faults::Chaos;
 pub use keys::{KeyError, PublicKey, SecretKey};
+pub use quic::WIRE_VERSIONS;
 pub use refusal::Refusal;
 pub use roster::{Membership, Roster};
+pub use session::Class;
 pub use sessions::PEERS_MAX;
 pub use signer::Ed25519;
 pub use socket::{Socket, SystemSocket, Udp};
@@ -65,5 +79,6 @@ pub use wire::{DATAGRAM_BYTES_MAX, Form, MESSAGE_BYTES_MAX, Unsendable, Wire};
 #[doc(hidden)]
 pub use {
     keys::{read_secret, write_secret},
+    roster::Report,
     wire::{FRAME_BYTES, decode, is_plain, pack},
 };

@@ -1,7 +1,5 @@
-//! The histograms and counters that a node collects, for the application to export as metrics.
+//! The histograms that a node collects, for the application to export as metrics.
 
-use std::collections::BTreeMap;
-use std::fmt::{self, Debug, Write as _};
 use std::time::Duration;
 
 /// The inclusive upper bounds of a histogram's buckets. One more bucket holds all larger values.
@@ -46,69 +44,5 @@ impl Histogram {
             *below += count;
             Some((bound, *below))
         })
-    }
-}
-
-/// Counts of messages or events by type. The type of a value is the name of its enum variant.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TypeCounts(BTreeMap<String, u64>);
-
-impl TypeCounts {
-    /// Counts a message or an event.
-    pub fn count(&mut self, message: &impl Debug) {
-        let name = VariantName::of(message);
-        let name = name.text();
-        match self.0.get_mut(name) {
-            Some(count) => *count += 1,
-            None => drop(self.0.insert(name.into(), 1)),
-        }
-    }
-
-    /// Returns the count for the type called `name`, or 0 if none was counted.
-    pub fn of(&self, name: &str) -> u64 {
-        self.0.get(name).copied().unwrap_or(0)
-    }
-
-    /// Each type that was counted, with its count.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.0.iter().map(|(name, count)| (name.as_str(), *count))
-    }
-}
-
-/// A writer that keeps the first word, which in `Debug` output is the variant's name.
-#[derive(Default)]
-struct VariantName {
-    bytes: [u8; 32],
-    length: usize,
-}
-
-/// The type of a message or an event: the name of its variant.
-pub(crate) fn type_of(what: &impl Debug) -> String {
-    VariantName::of(what).text().into()
-}
-
-impl VariantName {
-    fn of(what: &impl Debug) -> Self {
-        let mut name = Self::default();
-        // The writer returns an error on purpose, to stop the formatting after the name.
-        let _ = write!(name, "{what:?}");
-        name
-    }
-
-    fn text(&self) -> &str {
-        std::str::from_utf8(&self.bytes[..self.length]).unwrap_or("")
-    }
-}
-
-impl fmt::Write for VariantName {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        for byte in text.bytes() {
-            if !byte.is_ascii_alphanumeric() || self.length == self.bytes.len() {
-                return Err(fmt::Error);
-            }
-            self.bytes[self.length] = byte;
-            self.length += 1;
-        }
-        Ok(())
     }
 }

@@ -22,13 +22,15 @@ use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
 use quorate_runtime::journal::Flush;
 use quorate_runtime::net::Roster;
-use quorate_runtime::net::{Chaos, MEMBERS_MAX, Membership, Socket};
+use quorate_runtime::net::{MEMBERS_MAX, Membership, Socket};
 use quorate_runtime::{EventLoop, Io, Stop};
+use recording::Recorder;
 use requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use standing::{Facts, Standing};
 use std::sync::mpsc::SyncSender;
 
 mod changes;
+mod chaos;
 mod clock_guard;
 mod departure;
 pub mod inline_disk;
@@ -40,9 +42,12 @@ pub mod recording;
 pub mod requests;
 mod standing;
 mod value;
+mod watch;
 
-pub use metrics::CommandMetrics;
+pub use chaos::Chaos;
+pub use metrics::{CommandMetrics, summary};
 pub use value::Value;
+pub use watch::{TypeCounts, Watch};
 
 /// The size of one page, in bytes, when `FETCH` or `EXPORT` sends state to an operator. A page of
 /// `FETCH` fits in one reply even in hexadecimal.
@@ -53,7 +58,7 @@ const OWN_CONNECTION: u64 = 0;
 
 /// A member of a cluster.
 pub struct Member<M: Served, F, S> {
-    event_loop: EventLoop<M, F, S>,
+    event_loop: EventLoop<M, F, S, Watch>,
     requests: RequestTable<M>,
     batches: Histogram,
     changes: ChangeLog,
@@ -141,7 +146,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         machine: M,
         node: NodeId,
         mut durable: M::Durable,
-        io: Io<F, S>,
+        io: Io<F, S, Option<Recorder>>,
         seeds: Seeds,
     ) -> Result<Self, Stop> {
         // The boot count of a new disk starts at the current time, so that it exceeds the count of
@@ -150,8 +155,14 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         if let Some(boots @ 0) = members.and_then(|it| it.boots(&mut durable)) {
             *boots = crate::clock::now();
         }
+        let io = Io {
+            transport: io.transport,
+            flush: io.flush,
+            recorder: Watch::new(node, io.recorder),
+        };
         let mut event_loop = EventLoop::boot(machine, node, durable, io, seeds.timer_delays)?;
         event_loop.is_heartbeat = M::is_heartbeat;
+        event_loop.revision_of = M::revision_of;
         let changes = ChangeLog::new(
             node,
             describe_members(event_loop.machine(), event_loop.state()),
@@ -238,7 +249,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     /// Runs one batch of the event loop without blocking. Takes no requests while too many batches
-    /// wait for the disk. Returns the faults that a client asked to inject, if any.
+    /// wait for the disk. Returns the fault that a client asks the caller to inject, if any.
     ///
     /// Inputs are recorded with the time `now`. Replies are recorded with the later time that
     /// `clock` returns, because clients may send further requests while the batch runs.
@@ -288,7 +299,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             }
             for request in requests.take(REQUESTS_MAX) {
                 if let RequestKind::Chaos(asked) = &request.kind {
+                    // The caller injects one fault after each batch.
                     chaos = Some(*asked);
+                    self.handle(now, request)?;
+                    break;
                 }
                 if let RequestKind::Fence(..)
                 | RequestKind::FetchDisk(..)
@@ -461,6 +475,11 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         if self.changes.is_sample_due(now) {
             let members = describe_members(self.event_loop.machine(), self.state());
             self.changes.note_members(members);
+            let transport = &self.event_loop.io().transport;
+            if let Some(roster) = transport.roster().filter(|_| !transport.is_on_demand()) {
+                let others = transport.others().collect();
+                self.changes.note_peers(now, others, roster.reachable());
+            }
             self.changes.note_readiness(now, self.readiness());
         }
     }
@@ -495,7 +514,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             let Some(due) = self.requests.on_event(event, self.event_loop.state()) else {
                 continue;
             };
-            if let Some(recorder) = &mut self.event_loop.io_mut().recorder {
+            if let Some(recorder) = &mut self.event_loop.io_mut().recorder.file {
                 for (id, answer) in
                     projection::replies(due.call_id, due.batch.as_ref(), &due.answer)
                 {
@@ -526,12 +545,12 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     /// The event loop that runs this member's machine, and owns its transport and its disk.
-    pub fn event_loop(&self) -> &EventLoop<M, F, S> {
+    pub fn event_loop(&self) -> &EventLoop<M, F, S, Watch> {
         &self.event_loop
     }
 
     /// The event loop, mutably.
-    pub fn event_loop_mut(&mut self) -> &mut EventLoop<M, F, S> {
+    pub fn event_loop_mut(&mut self) -> &mut EventLoop<M, F, S, Watch> {
         &mut self.event_loop
     }
 
@@ -886,10 +905,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             RequestKind::FetchRequests => self.fetch_requests(connection),
             RequestKind::FetchNext => self.fetch_next(connection),
             RequestKind::Export(after) => self.export(connection, after),
-            RequestKind::Chaos(chaos) => {
-                self.event_loop.io_mut().transport.inject(chaos);
-                Value::Simple("OK".into())
-            }
+            RequestKind::Chaos(_) => Value::Simple("OK".into()),
         };
         // The receiver may be gone.
         let _ = reply_to.try_send(Reply::Value(value));
@@ -907,13 +923,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             let _ = reply_to.try_send(Reply::Answer(refusal));
             return Ok(None);
         }
-        let recorded = self.event_loop.io().recorder.is_some();
+        let recorded = self.event_loop.io().recorder.file.is_some();
         let asked = recorded.then(|| command.clone());
         let node = (self.event_loop.machine(), self.event_loop.state());
         let call = self
             .requests
             .begin(node, now, connection, command, reply_to);
-        let recorder = self.event_loop.io_mut().recorder.as_mut();
+        let recorder = self.event_loop.io_mut().recorder.file.as_mut();
         if let (Some(recorder), Some(command), Some(_)) = (recorder, asked, &call) {
             for (id, command) in projection::requests(self.requests.last_call_id(), &command) {
                 recorder
@@ -936,6 +952,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             has_keys: transport.has_keys(),
             channels: transport.connected(),
             counters: &transport.counters,
+            watch: &self.event_loop.io().recorder,
             batch_times: &self.batches,
             timer_lateness: self.event_loop.timer_lateness(),
             journal: flush.statistics(),
@@ -982,7 +999,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
 /// The facts by which a member's standing is judged. Returns `None` if the member does not know who
 /// is reachable: without a roster, and in a cluster of more than 64.
 fn facts_of<M: Served, F: Flush<M>, S: Socket>(
-    event_loop: &EventLoop<M, F, S>,
+    event_loop: &EventLoop<M, F, S, Watch>,
 ) -> Option<Facts<'_, M>> {
     let transport = &event_loop.io().transport;
     Some(Facts {

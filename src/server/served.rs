@@ -84,6 +84,12 @@ pub trait Served: Calls + Health {
         false
     }
 
+    /// The first [revision](FromSettings::REVISION) that has this message, or 0 if all have it. The
+    /// message is not sent to a member that speaks only earlier revisions.
+    fn revision_of(_: &Self::Message) -> u32 {
+        0
+    }
+
     /// This machine, if it recognises retries.
     fn as_request_ids(&self) -> Option<&dyn RequestIds<Self>> {
         None

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_machine::NodeId;
+use quorate_runtime::net::Class;
 use quorate_runtime::net::{MESSAGE_BYTES_MAX, is_plain};
 
 use crate::network::{Link, Network, SECOND, ms, text};
@@ -13,6 +14,11 @@ const TEXT_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 4;
 const SLOW: Link = Link {
     bytes_per_second: 125_000,
     ..Link::GOOD
+};
+
+const HEARTBEAT: Class = Class {
+    is_heartbeat: true,
+    revision: 0,
 };
 
 #[test]
@@ -124,11 +130,11 @@ fn a_delivered_heartbeat_passes_a_slow_queue_and_later_ones_do_not() {
     let mut network = Network::pair(1);
     network.link = SLOW;
     let long = text(1, 500_000);
-    network.node(0).send_heartbeat(NodeId(1), &"before");
+    network.node(0).send_as(NodeId(1), &"before", HEARTBEAT);
     network.send(0, 1, &long);
     for _ in 0..120 {
         network.run(ms(50));
-        network.node(0).send_heartbeat(NodeId(1), &"after");
+        network.node(0).send_as(NodeId(1), &"after", HEARTBEAT);
     }
     let deliveries = &network.deliveries;
     let position = deliveries.iter().position(|it| it.message == long).unwrap();

@@ -4,9 +4,12 @@
 
 mod delivery;
 mod embedded;
+mod moving;
 mod network;
 mod pbft_paper;
+mod plain;
 mod recovery;
 mod security;
 mod signatures;
+mod versions;
 mod wire;

@@ -1,4 +1,6 @@
 //! Transports on simulated sockets, with a simulated clock, joined by links that delay and lose.
+//!
+//! A running transport is named by the number of its address, which is usually its member's id.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Write as _};
@@ -26,7 +28,7 @@ pub(crate) fn identity(node: u64) -> Identity {
         cluster: 7,
         protocol: "register/1".into(),
         parameters_digest: 0x0403_0201,
-        revision: 0,
+        revisions: 0..=0,
         node: NodeId(node),
     }
 }
@@ -262,7 +264,11 @@ impl Network {
 
     /// Gives a datagram to a node at once, as if it came from the address of `from`.
     pub(crate) fn inject(&mut self, from: u64, to: u64, bytes: &[u8]) {
-        let datagram = (address(from), bytes.to_vec());
+        self.inject_from(address(from), to, bytes);
+    }
+
+    pub(crate) fn inject_from(&mut self, from: SocketAddr, to: u64, bytes: &[u8]) {
+        let datagram = (from, bytes.to_vec());
         self.node(to).socket_mut().inbox.push_back(datagram);
         self.turn(to);
     }

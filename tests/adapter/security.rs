@@ -5,9 +5,10 @@ use quorate_runtime::Identity;
 use quorate_runtime::net::{DATAGRAM_BYTES_MAX, Refusal, Wire};
 
 use crate::network::{Network, SECOND, SimulatedTransport, identity, ms, secret, text};
+use crate::plain::Plain as _;
 use crate::wire::mutated;
 
-/// The handshakes per second that a member answers for one address.
+/// The handshakes per second that a member answers for one other member.
 const ANSWERS_PER_SECOND_MAX: u64 = 16;
 
 /// Runs `impostor` at the address of n0 beside n1, which has keys. No message may pass either way.
@@ -37,8 +38,8 @@ fn only_the_owner_of_a_members_key_has_a_session() {
             network.transport_with_key(&identity(0), secret(owner))
         });
     }
-    assert_refused(Refusal::WrongAddress, |network| {
-        network.transport_with_key(&identity(2), secret(2))
+    assert_refused(Refusal::UnknownSender, |network| {
+        network.transport_with_key(&identity(9), secret(9))
     });
 }
 
@@ -51,7 +52,7 @@ fn another_cluster_or_other_parameters_have_no_session() {
     };
     refused(Refusal::WrongCluster, |it| it.cluster = 8);
     refused(Refusal::WrongParameters, |it| it.parameters_digest += 1);
-    refused(Refusal::WrongParameters, |it| it.revision += 1);
+    refused(Refusal::WrongVersion, |it| it.revisions = 1..=2);
 }
 
 #[test]
@@ -84,22 +85,79 @@ fn a_new_key_of_a_member_ends_the_sessions_under_the_old_one() {
     network.assert_carries(0, 1);
 }
 
+/// The first packets of handshakes with n1, by as many processes that claim to be `id` and have the
+/// key of `owner`.
+fn openings(id: u64, owner: u64, count: u64) -> Vec<Vec<u8>> {
+    let opening = |seed| {
+        let mut attacker = Network::new(3, 100 + seed);
+        let node = attacker.transport_with_key(&identity(id), secret(owner));
+        attacker.start(id, node);
+        attacker.intercept(id, 1, "").remove(0)
+    };
+    (0..count).map(opening).collect()
+}
+
 #[test]
-fn a_stranger_gets_no_answer() {
-    let mut network = Network::pair(1);
-    let opening = network.packets[0].bytes.clone();
-    network.packets.clear();
-    network.inject(9, 1, &opening);
-    assert_eq!(network.refusals(1), [Refusal::WrongMagic]);
-    assert!(network.packets.is_empty());
+fn a_stranger_gets_no_answer_and_leaves_no_state() {
+    let mut network = Network::new(3, 1);
+    network.start_with_keys(1);
+    let [opening] = openings(0, 9, 1).try_into().unwrap();
+    let mut unknown_version = opening.clone();
+    unknown_version[4] = 9;
+    let short_header = vec![0x47; 100];
+    for (packet, refusal) in [
+        (opening, Refusal::WrongKey),
+        (unknown_version, Refusal::WrongMagic),
+        (short_header, Refusal::NoSession),
+    ] {
+        // A member's address earns nothing.
+        for from in [0, 9] {
+            network.inject(from, 1, &packet);
+        }
+        assert_eq!(network.node(1).counters.dropped(refusal), 2);
+    }
+    assert_eq!(network.node(1).wakes_at(), None);
 
     network.start_without_keys(1);
-    for (claimed, refusal) in [(9, Refusal::UnknownSender), (0, Refusal::WrongAddress)] {
-        let plain = Wire::new(&identity(claimed)).seal(NodeId(1), &"hello");
-        network.inject(9, 1, &plain.unwrap());
-        assert_eq!(network.node(1).counters.dropped(refusal), 1);
-    }
+    let plain = Wire::new(&identity(9)).seal(NodeId(1), &"hello");
+    network.inject(9, 1, &plain.unwrap());
+    assert_eq!(network.refusals(1), [Refusal::UnknownSender]);
     assert!(network.packets.is_empty() && network.deliveries.is_empty());
+}
+
+#[test]
+fn no_flood_keeps_a_member_from_connecting_at_a_new_address() {
+    let mut network = Network::new(3, 1);
+    (0..3).for_each(|id| network.start_with_keys(id));
+    network.assert_carries(0, 1);
+    // A stranger and n2 pose as n0, n2 floods in its own name, and n0's old handshake is replayed.
+    let mut flood = [openings(0, 9, 20), openings(0, 2, 20), openings(2, 2, 20)].concat();
+    flood.push(network.packets[0].bytes.clone());
+    network.stop(0);
+    let moved = network.transport_with_key(&identity(0), secret(0));
+    network.start(5, moved);
+    for step in 0..10 {
+        for (from, packet) in (100 * (step + 1)..).zip(&flood) {
+            network.inject(from, 1, packet);
+            network.inject(0, 1, packet);
+        }
+        if step == 1 {
+            network.send(5, 1, "moved");
+        }
+        network.run(ms(3));
+    }
+    assert_eq!(network.messages(), ["moved"]);
+}
+
+#[test]
+fn a_replayed_opening_is_not_answered_again() {
+    let mut network = Network::pair(1);
+    let opening = network.packets[0].bytes.clone();
+    network.node(1).end_sessions(|_| true);
+    network.run(ms(100));
+    network.packets.clear();
+    network.inject(9, 1, &opening);
+    assert!(network.packets.is_empty());
 }
 
 #[test]
@@ -198,16 +256,9 @@ fn replayed_packets_deliver_nothing_even_after_a_restart() {
 }
 
 #[test]
-fn a_flood_of_handshakes_gets_few_answers_and_disturbs_no_session() {
+fn a_members_flood_of_handshakes_gets_few_answers_and_disturbs_no_session() {
     let mut network = Network::pair(1);
-    let openings: Vec<_> = (0..100)
-        .map(|seed| {
-            let mut attacker = Network::new(2, 100 + seed);
-            let node = attacker.transport_with_key(&identity(0), secret(9));
-            attacker.start(0, node);
-            attacker.intercept(0, 1, "").remove(0)
-        })
-        .collect();
+    let openings = openings(0, 0, 100);
     network.run(SECOND);
     network.packets.clear();
     for opening in &openings {

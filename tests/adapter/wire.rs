@@ -10,6 +10,7 @@ use quorate_protocols::storage::register::{
 use quorate_runtime::net::{DATAGRAM_BYTES_MAX, FRAME_BYTES, Form, Refusal, Unsendable, Wire};
 
 use crate::network::{identity, text};
+use crate::plain::Plain as _;
 
 const RECEIVER: NodeId = NodeId(1);
 /// The length up to which messages are never compressed, and the length up to which they may be
@@ -194,7 +195,7 @@ fn hostile_datagrams_are_refused_and_never_panic() {
     // Every reason of the codec occurred. The others belong to the transport and to sessions.
     let elsewhere = [
         Refusal::UnknownSender,
-        Refusal::WrongAddress,
+        Refusal::Duplicate,
         Refusal::Unprotected,
         Refusal::Protected,
         Refusal::NoSession,

@@ -6,10 +6,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use quorate_machine::{Machine, NodeId, State};
-use quorate_runtime::journal::Disk;
 use quorate_runtime::net::{Counters, Refusal, Transport, Udp};
 use quorate_runtime::{EventLoop, Io, Stop};
-use quorate_server::member::inline_disk::Inline;
+use quorate_server::member::inline_disk::{Disk, Inline};
 
 /// A node on a UDP socket and a disk.
 #[derive(Debug)]
@@ -36,7 +35,7 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
         let io = Io {
             transport,
             flush: Inline::new(disk),
-            recorder: None,
+            recorder: (),
         };
         let started = Instant::now();
         let mut event_loop = EventLoop::boot(machine, me, durable, io, seed)?;

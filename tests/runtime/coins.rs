@@ -8,10 +8,10 @@ use std::time::Duration;
 use quorate_machine::protocol::{Member, Node, Numbered, Protocol};
 use quorate_machine::{CallId, NodeId, NodeSet, state};
 use quorate_runtime::net::Transport;
-use quorate_runtime::recording::{Entry, Recorder};
 use quorate_runtime::{EventLoop, Identity, Io};
 use quorate_server::member::inline_disk::{Inline, NoDisk};
-use quorate_server::member::recording::{Recording, replay};
+use quorate_server::member::recording::format::Entry;
+use quorate_server::member::recording::{Recorder, Recording, replay};
 use tempfile::NamedTempFile;
 
 const ME: NodeId = NodeId(0);
@@ -61,7 +61,7 @@ fn serve(seed: u64) -> (Vec<usize>, Recording) {
     let io = Io {
         transport: Transport::new(socket, &Identity::new(0, "dice", &(), ME), members).unwrap(),
         flush: Inline::new(NoDisk),
-        recorder: Some(Recorder::begin(file.reopen().unwrap(), String::new(), 0).unwrap()),
+        recorder: Recorder::begin(file.reopen().unwrap(), String::new(), 0).unwrap(),
     };
     let mut node = EventLoop::boot(member(), ME, Vec::new(), io, seed).unwrap();
     let now = Duration::ZERO;

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use quorate_machine::{Durable as _, NodeId};
 use quorate_protocols::storage::register::{Change, Durable};
 use quorate_runtime::Identity;
-use quorate_runtime::journal::{Disk, Journal, JournalError, Problem, Recovered};
+use quorate_runtime::journal::{Journal, JournalError, Problem, Recovered};
+use quorate_server::member::inline_disk::Disk;
 use tempfile::TempDir;
 
 use crate::{identity, version};
@@ -296,12 +297,6 @@ fn newer_and_older_formats_are_refused() {
         older[8] = version;
         assert!(matches!(closed.refused(&older), Problem::OlderFormat));
     }
-
-    let directory = TempDir::new().unwrap();
-    fs::write(directory.path().join("journal"), "a single file").unwrap();
-    assert!(matches!(refused(directory.path()), Problem::OlderFormat));
-    let error = Journal::create(directory.path(), &identity(1)).unwrap_err();
-    assert!(matches!(error.problem, Problem::OlderFormat));
 }
 
 #[test]

@@ -28,12 +28,15 @@ mod maelstrom;
 mod members;
 mod memory;
 mod metrics;
+mod moving;
 mod nemesis;
 mod node;
 mod observed;
 mod operations;
 mod pbft;
 mod placement;
+#[path = "../adapter/plain.rs"]
+mod plain;
 mod privacy;
 mod raft;
 mod readiness;
@@ -63,7 +66,7 @@ fn identity(node: u64) -> Identity {
         cluster: 7,
         protocol: "register/1".into(),
         parameters_digest: 0x0403_0201,
-        revision: 0,
+        revisions: 0..=0,
         node: NodeId(node),
     }
 }

@@ -15,7 +15,7 @@ use quorate_protocols::consensus::raft::server::{Call, Server, Timer};
 use quorate_protocols::consensus::raft::{self, Index, Operation, RequestId};
 use quorate_protocols::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_runtime::journal::{
-    Disk, FileName, Journal, JournalError, Problem, RECORD_BYTES_MAX, Recovered, Storage,
+    FileName, Journal, JournalError, Problem, RECORD_BYTES_MAX, Recovered, Storage,
 };
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -170,7 +170,7 @@ fn random(length: usize) -> Bytes {
 }
 
 fn commit(journal: &mut Journal<Files>, values: &[Bytes]) {
-    Disk::<List<Bytes>>::commit(journal, values).unwrap();
+    journal.commit(values).unwrap();
 }
 
 /// Values that are too long for a record in memory.

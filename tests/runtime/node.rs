@@ -9,16 +9,17 @@ use std::time::Duration;
 use fastrand::Rng;
 use quorate_machine::{Durable, Input, Machine, NodeId, Outbox, Output, State};
 use quorate_runtime::journal::{BATCHES_IN_FLIGHT_MAX, Flush as _, Writer};
-use quorate_runtime::journal::{Disk, Journal, JournalError, Problem};
+use quorate_runtime::journal::{Journal, JournalError, Problem};
 use quorate_runtime::net::Transport;
 use quorate_runtime::net::{Refusal, Wire};
 use quorate_runtime::{Effect, Runner, SELF_MESSAGES_MAX, Stop};
-use quorate_server::member::inline_disk::NoDisk;
+use quorate_server::member::inline_disk::{Disk, NoDisk};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use crate::blocking::BlockingNode;
 use crate::identity;
+use crate::plain::Plain as _;
 
 /// A machine that does what its calls ask, and stores the largest number that it received. Its
 /// invariant is that this number is never 13.
@@ -406,7 +407,7 @@ fn a_batch_without_changes_waits_only_for_earlier_batches() {
 }
 
 #[test]
-fn a_member_is_accepted_only_from_its_own_address() {
+fn another_member_is_accepted_from_any_address_and_nobody_else() {
     let mut fixture = Fixture::new(NoDisk);
     let elsewhere = UdpSocket::bind("127.0.0.1:0").unwrap();
     // The other member, the node itself, and two nodes that are no members.
@@ -420,10 +421,9 @@ fn a_member_is_accepted_only_from_its_own_address() {
     while node.counters().datagrams_in < 4 {
         events.extend(node.run_batch([], ms(500)).unwrap());
     }
-    assert_eq!(events, []);
-    assert_eq!(node.counters().dropped(Refusal::WrongAddress), 2);
-    assert_eq!(node.counters().dropped(Refusal::UnknownSender), 2);
-    assert_eq!(node.first_drops().len(), 2);
+    assert_eq!(events, [Event::Received(NodeId(1), Message::Store(1))]);
+    assert_eq!(node.counters().dropped(Refusal::UnknownSender), 3);
+    assert_eq!(node.first_drops().len(), 1);
     assert_eq!(node.first_drops().len(), 0);
 }
 

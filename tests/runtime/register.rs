@@ -22,6 +22,7 @@ use quorate_server::settings::Reads;
 use quorate_server::settings::Settings;
 
 use crate::members::{Finished, Members, TIMEOUT, eventually};
+use crate::plain::Plain as _;
 use crate::{SetOnDrop, store};
 
 fn start() -> Members {
@@ -210,15 +211,14 @@ fn invalid_datagrams_are_counted_and_dropped() {
     let valid = Wire::new(&identity).seal(to, &message).unwrap();
     send(&valid[..6]);
     send(&[0; 1300]);
-    send(&[7; 300]);
+    send(&[0xc7; 300]);
     let mut other_version = valid.clone();
     other_version[4] = 9;
     send(&other_version);
     let mut other_cluster = identity.clone();
     other_cluster.cluster += 1;
     send(&Wire::new(&other_cluster).seal(to, &message).unwrap());
-    let impostor = Wire::new(&Register::identity(&members.cluster, NodeId(0)));
-    send(&impostor.seal(to, &message).unwrap());
+    send(&valid);
     send(&valid[..valid.len() - 1]);
     let caller = caller(&members);
     let mut client = caller.client(Tenant(0)).unwrap();
@@ -230,10 +230,10 @@ fn invalid_datagrams_are_counted_and_dropped() {
         "n1 stopped as requested",
         "1 too short",
         "1 too long",
-        "1 from an address that is no member's",
+        "1 not from quorate",
         "1 sent by another version",
         "1 another cluster",
-        "1 a member's number from another address",
+        "1 an unknown sender",
         "1 damaged",
     ] {
         assert!(last.contains(expected), "{expected}: {last}");

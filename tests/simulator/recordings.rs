@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_machine::{Machine, NodeId};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::register::Register;
+use quorate_runtime::{Observed, Observer as _};
 use quorate_server::member::recording;
 use quorate_server::served::{Answer, Command};
 use quorate_server::settings::Settings;
@@ -22,10 +23,18 @@ fn record(command: Command, answer: Answer) -> Vec<u8> {
     recorder
         .request::<Register>(Duration::ZERO, 300, command)
         .unwrap();
-    recorder.outputs::<Register>(Duration::ZERO, &[]).unwrap();
+    let outputs: Observed<'_, Register> = Observed::Outputs {
+        at: Duration::ZERO,
+        outputs: &[],
+    };
+    recorder.observe(outputs).unwrap();
     // The readers of histories skip a boot, and the outcomes of its choices.
     let empty = <Register as Machine>::Durable::default();
-    recorder.boot::<Register>(empty, &[1]).unwrap();
+    let boot: Observed<'_, Register> = Observed::Boot {
+        durable: empty,
+        outcomes: &[1],
+    };
+    recorder.observe(boot).unwrap();
     recorder
         .reply::<Register>(Duration::from_micros(500), 300, answer)
         .unwrap();

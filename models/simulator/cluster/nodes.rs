@@ -374,7 +374,7 @@ impl Simulation {
         let mut rng = self.rng(("crash", node, self.nodes[node].boots));
         let host = &mut self.nodes[node];
         if let Some(running) = host.running.take() {
-            for (name, count) in running.process.counters().events.iter() {
+            for (name, count) in running.process.events().iter() {
                 self.tally.count_many(&format!("event {name}"), count);
             }
         }

@@ -11,11 +11,11 @@ use std::time::Duration;
 use quorate_machine::{Coins, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Elections, server::Server};
 use quorate_runtime::journal::{Journal, JournalError, Recovered};
-use quorate_runtime::net::{Counters, SecretKey, Transport};
+use quorate_runtime::net::{SecretKey, Transport};
 use quorate_runtime::{Io, Stop};
 use quorate_server::member::recording::Recorder;
 use quorate_server::member::requests::Request;
-use quorate_server::member::{Member, Seeds};
+use quorate_server::member::{Member, Seeds, TypeCounts, summary};
 use quorate_server::served::{Answer, Command, Factory, Served, Stored};
 use quorate_server::settings::Cluster;
 
@@ -89,7 +89,10 @@ pub(super) trait Process {
     /// The items that the machine keeps besides live data.
     fn stored(&self) -> Vec<Stored>;
 
-    fn counters(&self) -> &Counters;
+    /// The counters of the transport, in one line.
+    fn traffic(&self) -> String;
+
+    fn events(&self) -> &TypeCounts;
 
     /// The machine's state, if any part of it violates the local invariant.
     fn invalid_state(&self) -> Option<String>;
@@ -265,8 +268,12 @@ impl<M: Served> Process for Member<M, SimulatedFlush<M>, SimulatedSocket> {
         self.event_loop().machine().stored(self.state())
     }
 
-    fn counters(&self) -> &Counters {
-        &self.event_loop().io().transport.counters
+    fn traffic(&self) -> String {
+        summary(&self.event_loop().io().transport.counters)
+    }
+
+    fn events(&self) -> &TypeCounts {
+        &self.event_loop().io().recorder.events
     }
 
     fn invalid_state(&self) -> Option<String> {

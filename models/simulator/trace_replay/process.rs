@@ -232,7 +232,7 @@ pub(crate) fn run_node(
     let io = Io {
         transport: Transport::new(socket, &identity, members).map_err(message)?,
         flush: Inline::new(journal),
-        recorder: None,
+        recorder: (),
     };
     let node = identity.node;
     let replayed = Replayed {

@@ -13,7 +13,11 @@ use crate::files;
 const UNFLUSHED_BYTES_MAX: usize = 1 << 22;
 
 /// The journal's files in a directory; none if the directory does not exist.
-pub(super) fn names(directory: &Path) -> io::Result<Vec<FileName>> {
+///
+/// # Errors
+///
+/// If the directory cannot be read.
+pub fn names(directory: &Path) -> io::Result<Vec<FileName>> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -24,14 +28,6 @@ pub(super) fn names(directory: &Path) -> io::Result<Vec<FileName>> {
         names.extend(entry?.file_name().to_str().and_then(FileName::parse));
     }
     Ok(names)
-}
-
-/// Like [`names`], but refuses a journal in the old format, which was a single file `journal`.
-pub(super) fn checked_names(directory: &Path) -> Result<Vec<FileName>, Problem> {
-    if directory.join("journal").exists() {
-        return Err(Problem::OlderFormat);
-    }
-    names(directory).map_err(Problem::Unusable)
 }
 
 /// A locked directory. The lock is held until the last clone is dropped.
@@ -175,30 +171,6 @@ impl Write for Flushing<'_> {
     }
 }
 
-/// A lock that keeps a node from opening its journal while another program reads the files. Taking
-/// it changes nothing in the directory.
-#[derive(Debug)]
-pub struct ReadLock {
-    /// `None` if the directory has no lock file, as in a copy that no node has opened.
-    _lock: Option<Lock>,
-}
-
-impl ReadLock {
-    /// Locks a directory, and returns the lock with the names of the journal's files.
-    ///
-    /// # Errors
-    ///
-    /// If the journal is in use or has an older format, or the directory cannot be read.
-    pub fn take(directory: &Path) -> Result<(Self, Vec<FileName>), Problem> {
-        let lock = match File::open(directory.join("lock")) {
-            Ok(file) => Some(Lock::new(file.try_lock_shared(), file)?),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return Err(Problem::Unusable(error)),
-        };
-        Ok((Self { _lock: lock }, checked_names(directory)?))
-    }
-}
-
 pub(super) fn write_zeros(file: &mut dyn Write, mut count: u64) -> io::Result<()> {
     let zeros = [0; 4096];
     while count > 0 {
@@ -214,16 +186,6 @@ pub(super) fn write_zeros(file: &mut dyn Write, mut count: u64) -> io::Result<()
 #[derive(Debug)]
 struct Lock(File);
 
-impl Lock {
-    fn new(attempt: Result<(), TryLockError>, file: File) -> Result<Self, Problem> {
-        match attempt {
-            Ok(()) => Ok(Self(file)),
-            Err(TryLockError::WouldBlock) => Err(Problem::Locked),
-            Err(TryLockError::Error(error)) => Err(Problem::Unusable(error)),
-        }
-    }
-}
-
 impl Drop for Lock {
     fn drop(&mut self) {
         // Closing the file is not enough: a child process that is just being started holds it until
@@ -238,7 +200,11 @@ fn lock(directory: &Path) -> Result<Lock, Problem> {
         .truncate(false)
         .open(directory.join("lock"))
         .map_err(Problem::Unusable)?;
-    Lock::new(file.try_lock(), file)
+    match file.try_lock() {
+        Ok(()) => Ok(Lock(file)),
+        Err(TryLockError::WouldBlock) => Err(Problem::Locked),
+        Err(TryLockError::Error(error)) => Err(Problem::Unusable(error)),
+    }
 }
 
 pub(super) fn make_directory(directory: &Path) -> io::Result<()> {

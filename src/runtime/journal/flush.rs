@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use super::{Disk, Journal, JournalError, Problem, Storage, WrittenSnapshot};
+use super::{Journal, JournalError, Problem, Storage, WrittenSnapshot};
 use crate::locked;
 use crate::statistics::Histogram;
 use quorate_machine::{Machine, Output, Sealed};
@@ -216,7 +216,7 @@ pub fn write_group<M: Machine, S: Storage>(
         snapshot = later.snapshot;
         count += 1;
     }
-    let outputs = sealed.persist(|changes| Disk::<M::Durable>::commit(journal, changes))?;
+    let outputs = sealed.persist(|changes| journal.commit(changes))?;
     Ok(Group {
         count,
         outputs,

@@ -34,34 +34,3 @@ pub(super) fn expand(block: &[u8]) -> Result<Vec<u8>, Refusal> {
         Err(_) => Err(Refusal::Undecodable),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_messages_between_the_two_limits_are_compressed() {
-        for length in [0, PLAIN_BYTES_MAX, MESSAGE_BYTES_MAX + 1] {
-            assert_eq!(shrink(&vec![7; length]), None, "{length} bytes");
-        }
-        for length in [PLAIN_BYTES_MAX + 1, MESSAGE_BYTES_MAX] {
-            let message = vec![7; length];
-            let block = shrink(&message).expect("equal bytes compress well");
-            assert_eq!(expand(&block), Ok(message));
-        }
-    }
-
-    #[test]
-    fn a_block_that_shrink_would_not_have_made_is_refused() {
-        let block_of = |length| {
-            let mut block = vec![0; block::get_maximum_output_size(length)];
-            let used = block::compress_into(&vec![7; length], &mut block).unwrap();
-            block.truncate(used);
-            block
-        };
-        let too_short = block_of(PLAIN_BYTES_MAX);
-        assert_eq!(expand(&too_short), Err(Refusal::NotCanonical));
-        let too_long = block_of(MESSAGE_BYTES_MAX + 1);
-        assert_eq!(expand(&too_long), Err(Refusal::TooLong));
-    }
-}

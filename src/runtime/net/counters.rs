@@ -1,9 +1,6 @@
 //! The counters of a node.
 
-use std::fmt;
-
 use super::refusal::Refusal;
-use crate::statistics::TypeCounts;
 
 /// Counters of a node since it started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +18,8 @@ pub struct Counters {
     pub messages_unaddressed: u64,
     /// Messages that were too long to send. Any such message indicates a bug in the machine.
     pub messages_unsendable: u64,
+    /// Messages that were not sent because their receiver speaks only an earlier revision.
+    pub messages_withheld: u64,
     /// Datagrams passed to the kernel.
     pub datagrams_out: u64,
     /// The bytes of those datagrams, without the headers of UDP and IP.
@@ -28,12 +27,6 @@ pub struct Counters {
     /// Messages, sent or received, that were dropped because of an injected partition or because a
     /// member is excluded from the cluster.
     pub messages_cut: u64,
-    /// Messages passed to the machine, by type.
-    pub received: TypeCounts,
-    /// Messages passed to the kernel or to a session, by type.
-    pub sent: TypeCounts,
-    /// Events of the machine, by type.
-    pub events: TypeCounts,
     /// Batches of the event loop in which the machine took at least one step.
     pub batches: u64,
     /// Batches that changed durable state.
@@ -49,38 +42,5 @@ impl Counters {
 
     pub(super) fn count_drop(&mut self, refusal: Refusal) {
         self.dropped[refusal as usize] += 1;
-    }
-}
-
-impl fmt::Display for Counters {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} messages in, {} out, {} batches, {} commits, {} datagrams dropped",
-            self.messages_in,
-            self.messages_out,
-            self.batches,
-            self.commits,
-            self.dropped.iter().sum::<u64>(),
-        )?;
-        let dropped = Refusal::ALL.map(|refusal| (self.dropped(refusal), refusal));
-        for (number, (count, refusal)) in dropped.iter().filter(|(n, _)| *n > 0).enumerate() {
-            let separator = if number == 0 { ": " } else { ", " };
-            write!(f, "{separator}{count} {refusal}")?;
-        }
-        for (count, what) in [
-            (
-                self.messages_lost,
-                "dropped for lack of room or as repetitions",
-            ),
-            (self.messages_unaddressed, "for unknown addresses"),
-            (self.messages_unsendable, "too long to send"),
-            (self.messages_cut, "cut off on purpose"),
-        ] {
-            if count > 0 {
-                write!(f, ", {count} messages {what}")?;
-            }
-        }
-        Ok(())
     }
 }

@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
+use ring::hmac;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -98,6 +99,18 @@ impl SecretKey {
     /// is unique to the protocol (domain separation), because the same key signs TLS handshakes.
     pub fn sign(&self, message: &[u8]) -> [u8; 64] {
         self.0.sign(message).to_bytes()
+    }
+
+    /// Derives a key that only the owners of this key and of `other` can compute. An Ed25519 key
+    /// may safely be used for X25519 too (Thormarker, IACR ePrint 2021/509).
+    pub(super) fn shared_with(&self, other: &PublicKey) -> hmac::Key {
+        let point = other
+            .0
+            .to_montgomery()
+            .mul_clamped(self.0.to_scalar_bytes());
+        let salt = hmac::Key::new(hmac::HMAC_SHA256, b"quorate tickets");
+        let derived = hmac::sign(&salt, point.as_bytes());
+        hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref())
     }
 
     pub(super) fn pkcs8(&self) -> Zeroizing<Vec<u8>> {

@@ -1,9 +1,10 @@
 //! The configuration of QUIC and TLS, and the authentication of the peer in a handshake.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use quinn_proto::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use quinn_proto::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
@@ -16,10 +17,10 @@ use quinn_proto::rustls::server::{AlwaysResolvesServerRawPublicKeys, NoServerSes
 use quinn_proto::rustls::sign::CertifiedKey;
 use quinn_proto::rustls::{self, DigitallySignedStruct, DistinguishedName, SignatureScheme};
 use quinn_proto::{
-    ClientConfig, Connection, ConnectionId, ConnectionIdGenerator, Endpoint, EndpointConfig,
-    FrameStats, NoneTokenStore, ServerConfig, TransportConfig, ValidationTokenConfig, VarInt,
+    ClientConfig, Connection, ConnectionError, ConnectionId, ConnectionIdGenerator, Endpoint,
+    EndpointConfig, FixedLengthConnectionIdParser, FrameStats, InvalidCid, ProtectedHeader,
+    ServerConfig, TokenStore, TransportConfig, TransportErrorCode, ValidationTokenConfig, VarInt,
 };
-use quorate_machine::NodeId;
 use ring::hmac;
 
 use super::keys::{PublicKey, SecretKey};
@@ -41,54 +42,130 @@ const STREAMS_MAX: u32 = 256;
 /// The round-trip time that is assumed until one has been measured. With RFC 9002's default of 333
 /// ms, a lost handshake packet would cost a second.
 const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(30);
-/// The version of the format of the data in a session. It is the last label of the TLS server name.
-const VERSION: &str = "quorate-1";
+/// The versions of the format of the data in a session that this build speaks.
+pub const WIRE_VERSIONS: RangeInclusive<u32> = 1..=1;
+/// The TLS alert `no_application_protocol` (RFC 7301, §3.2).
+const NO_COMMON_PROTOCOL: u8 = 120;
+/// The lengths of the random part of a connection id, and of the whole id, in bytes.
+const NONCE_BYTES: usize = 5;
 const CONNECTION_ID_BYTES: usize = 8;
 
-/// Creates the endpoint of a node, and the configuration of the connections that it opens.
-///
-/// `seed` determines all random choices that affect the length or the timing of a packet, so that a
-/// simulation is reproducible. The secrets of TLS always come from the operating system.
-pub(super) fn endpoint(me: NodeId, secret: &SecretKey, seed: [u8; 32]) -> (Endpoint, ClientConfig) {
-    let (client, server) = tls(secret).expect("ring supports TLS 1.3 with Ed25519");
-    let transport = Arc::new(transport());
-    let ids = ConnectionIds {
-        key: hmac::Key::new(hmac::HMAC_SHA256, &seed),
-        count: Arc::default(),
-    };
+/// The QUIC endpoint of a node.
+#[derive(Debug)]
+pub(super) struct Quic {
+    pub(super) endpoint: Endpoint,
+    client: ClientConfig,
+    ids: ConnectionIds,
+}
 
-    let client = QuicClientConfig::try_from(client).expect("ring has QUIC's initial cipher");
-    let mut client = ClientConfig::new(Arc::new(client));
-    let initial_ids = ids.clone();
-    client
-        .transport_config(Arc::clone(&transport))
-        .token_store(Arc::new(NoneTokenStore))
-        .initial_dst_cid_provider(Arc::new(move || initial_ids.next()));
+impl Quic {
+    /// `seed` determines all random choices that affect the length or the timing of a packet, so
+    /// that a simulation is reproducible. The secrets of TLS always come from the operating system.
+    pub(super) fn new(identity: &Identity, secret: &SecretKey, seed: [u8; 32]) -> Self {
+        let (mut client, mut server) = tls(secret).expect("ring supports TLS 1.3 with Ed25519");
+        client.alpn_protocols = versions(identity);
+        server.alpn_protocols = versions(identity);
+        let transport = Arc::new(transport());
 
-    let server = QuicServerConfig::try_from(server).expect("ring has QUIC's initial cipher");
-    let mut server = ServerConfig::with_crypto(Arc::new(server));
-    let mut tokens = ValidationTokenConfig::default();
-    tokens.sent(0);
-    server
-        .transport_config(transport)
-        .validation_token_config(tokens)
-        .migration(false);
+        let client = QuicClientConfig::try_from(client).expect("ring has QUIC's initial cipher");
+        let mut client = ClientConfig::new(Arc::new(client));
+        client.transport_config(Arc::clone(&transport));
 
-    // The key of stateless resets (RFC 9000, §10.3) is the same after a restart, so that the new
-    // process can tell the other members at once that their sessions are gone.
-    let master = hmac::Key::new(hmac::HMAC_SHA256, &secret.pkcs8());
-    let derived = hmac::sign(&master, format!("stateless reset of {me}").as_bytes());
-    let reset_key = hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref());
-    let mut config = EndpointConfig::new(Arc::new(reset_key));
-    config
-        .cid_generator(move || Box::new(ids.clone()))
-        .min_reset_interval(Duration::from_millis(1))
-        .grease_quic_bit(false)
-        .max_udp_payload_size(DATAGRAM_BYTES_MAX.try_into().unwrap_or(u16::MAX))
-        .expect("1,200 bytes are QUIC's minimum");
-    let server = Some(Arc::new(server));
-    let endpoint = Endpoint::new(Arc::new(config), server, false, Some(seed));
-    (endpoint, client)
+        let server = QuicServerConfig::try_from(server).expect("ring has QUIC's initial cipher");
+        let mut server = ServerConfig::with_crypto(Arc::new(server));
+        let mut tokens = ValidationTokenConfig::default();
+        tokens.sent(0);
+        server
+            .transport_config(transport)
+            .validation_token_config(tokens)
+            .migration(false);
+
+        // These keys are the same after a restart. So the new process recognizes the packets of the
+        // old one's sessions, and answers them with stateless resets (RFC 9000, §10.3).
+        let master = hmac::Key::new(hmac::HMAC_SHA256, &secret.pkcs8());
+        let derive = |purpose| {
+            let derived = hmac::sign(
+                &master,
+                format!("{purpose} of {}", identity.node).as_bytes(),
+            );
+            hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref())
+        };
+        let ids = ConnectionIds {
+            nonce_key: hmac::Key::new(hmac::HMAC_SHA256, &seed),
+            tag_key: derive("connection ids"),
+            count: 0,
+        };
+        let generator = ids.clone();
+        let mut config = EndpointConfig::new(Arc::new(derive("stateless reset")));
+        config
+            .cid_generator(move || Box::new(generator.clone()))
+            .min_reset_interval(Duration::from_millis(1))
+            .grease_quic_bit(false)
+            .max_udp_payload_size(DATAGRAM_BYTES_MAX.try_into().unwrap_or(u16::MAX))
+            .expect("1,200 bytes are QUIC's minimum");
+        Self {
+            endpoint: Endpoint::new(Arc::new(config), Some(Arc::new(server)), false, Some(seed)),
+            client,
+            ids,
+        }
+    }
+
+    /// The configuration of one handshake, whose first packet has this connection id and token.
+    pub(super) fn client(&self, (id, token): (ConnectionId, Vec<u8>)) -> ClientConfig {
+        let mut client = self.client.clone();
+        client
+            .initial_dst_cid_provider(Arc::new(move || id))
+            .token_store(Arc::new(Token(token.into())));
+        client
+    }
+
+    /// If a packet of a handshake is not for a connection of this node, returns its connection id
+    /// and its token, which may be empty. Only the header is read, and nothing is decrypted.
+    pub(super) fn opening<'a>(&self, packet: &'a [u8]) -> Option<(ConnectionId, &'a [u8])> {
+        let parser = FixedLengthConnectionIdParser::new(CONNECTION_ID_BYTES);
+        let mut cursor = std::io::Cursor::new(packet.into());
+        match ProtectedHeader::decode(&mut cursor, &parser, &[1], false) {
+            Ok(header) if self.ids.validate(header.dst_cid()).is_ok() => None,
+            Ok(ProtectedHeader::Initial(it)) => Some((it.dst_cid, &packet[it.token_pos])),
+            Ok(_) | Err(_) => Some((ConnectionId::new(&[]), &[])),
+        }
+    }
+}
+
+/// The token of one handshake, in the form in which QUIC asks for it.
+struct Token(Bytes);
+
+impl TokenStore for Token {
+    fn insert(&self, _: &str, _: Bytes) {}
+
+    fn take(&self, _: &str) -> Option<Bytes> {
+        Some(self.0.clone())
+    }
+}
+
+/// Each pair of a wire version and a revision that the node speaks, the latest first, as the name
+/// of an application protocol. TLS picks the first that both sides have (RFC 7301).
+fn versions(identity: &Identity) -> Vec<Vec<u8>> {
+    let names = WIRE_VERSIONS.rev().flat_map(|wire| {
+        let revisions = identity.revisions.clone().rev();
+        revisions.map(move |revision| format!("quorate/{wire}/{revision}").into_bytes())
+    });
+    names.collect()
+}
+
+/// The revision of the protocol's messages on which a completed handshake has agreed.
+pub(super) fn agreed_revision(connection: &Connection) -> Option<u32> {
+    let data = connection.crypto_session().handshake_data()?;
+    let name = String::from_utf8(data.downcast::<HandshakeData>().ok()?.protocol?).ok()?;
+    name.rsplit('/').next()?.parse().ok()
+}
+
+/// The reason to report for a failed handshake, if the two sides have no version in common.
+pub(super) fn refusal(error: &ConnectionError) -> Option<Refusal> {
+    let code = TransportErrorCode::crypto(NO_COMMON_PROTOCOL);
+    let is_own = matches!(error, ConnectionError::TransportError(it) if it.code == code);
+    let is_told = matches!(error, ConnectionError::ConnectionClosed(it) if it.error_code == code);
+    (is_own || is_told).then_some(Refusal::WrongVersion)
 }
 
 fn transport() -> TransportConfig {
@@ -136,55 +213,6 @@ fn tls(secret: &SecretKey) -> Result<(rustls::ClientConfig, rustls::ServerConfig
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
     Ok((client, server))
-}
-
-/// The facts on which both sides of a session must agree. The side that opens the session sends
-/// them as the dot-separated labels of the TLS server name, which the handshake authenticates.
-pub(super) struct Labels<'a> {
-    pub(super) identity: &'a Identity,
-    pub(super) has_keys: bool,
-    pub(super) client: NodeId,
-    pub(super) server: NodeId,
-}
-
-impl Labels<'_> {
-    /// Each label, with the reason to refuse a handshake in which it differs.
-    fn all(&self) -> [(String, Refusal); 6] {
-        let (mode, other_mode) = if self.has_keys {
-            ("keys", Refusal::Unprotected)
-        } else {
-            ("no-keys", Refusal::Protected)
-        };
-        let digest = self.identity.wire_digest();
-        [
-            (self.client.to_string(), Refusal::WrongAddress),
-            (self.server.to_string(), Refusal::NotForUs),
-            (format!("p{digest:08x}"), Refusal::WrongParameters),
-            (format!("c{}", self.identity.cluster), Refusal::WrongCluster),
-            (mode.into(), other_mode),
-            (VERSION.into(), Refusal::WrongVersion),
-        ]
-    }
-
-    pub(super) fn server_name(&self) -> String {
-        self.all().map(|(label, _)| label).join(".")
-    }
-
-    /// Compares the labels with those that the client of an accepted connection sent.
-    pub(super) fn check(&self, connection: &Connection) -> Result<(), Refusal> {
-        let data = connection.crypto_session().handshake_data();
-        let data = data.and_then(|data| data.downcast::<HandshakeData>().ok());
-        let name = data.and_then(|data| data.server_name).unwrap_or_default();
-        let mut sent = name.rsplit('.');
-        // The comparison starts at the last label, the version, because a mismatch there would
-        // explain mismatches in the other labels.
-        for (label, refusal) in self.all().into_iter().rev() {
-            if sent.next() != Some(&label) {
-                return Err(refusal);
-            }
-        }
-        Ok(())
-    }
 }
 
 /// True if the other side of a completed handshake has proved that it owns this key.
@@ -263,31 +291,42 @@ impl ClientCertVerifier for ProofOfKey {
     }
 }
 
-/// A generator of connection ids that are derived from a seed. They are reproducible with the seed,
-/// and unpredictable without it.
-#[derive(Clone)]
+/// A generator of connection ids. An id consists of a nonce, which only the seed predicts, and a
+/// tag by which the node recognizes it. Packets with other ids get no stateless reset.
+#[derive(Clone, Debug)]
 struct ConnectionIds {
-    key: hmac::Key,
-    count: Arc<AtomicU64>,
+    nonce_key: hmac::Key,
+    tag_key: hmac::Key,
+    count: u64,
 }
 
 impl ConnectionIds {
-    fn next(&self) -> ConnectionId {
-        loop {
-            let count = self.count.fetch_add(1, Ordering::Relaxed);
-            let tag = hmac::sign(&self.key, &count.to_le_bytes());
-            // The id comes right after the first byte of a short-header packet. Ids that could make
-            // such a packet look like a plain datagram are skipped.
-            if !tag.as_ref().starts_with(&PREFIX[1..]) {
-                return ConnectionId::new(&tag.as_ref()[..CONNECTION_ID_BYTES]);
-            }
-        }
+    /// The id that begins with the first bytes of `nonce`, if there are enough of them.
+    fn with_tag(&self, nonce: &[u8]) -> Option<ConnectionId> {
+        let nonce = nonce.get(..NONCE_BYTES)?;
+        let tagged = [nonce, hmac::sign(&self.tag_key, nonce).as_ref()].concat();
+        Some(ConnectionId::new(&tagged[..CONNECTION_ID_BYTES]))
     }
 }
 
 impl ConnectionIdGenerator for ConnectionIds {
     fn generate_cid(&mut self) -> ConnectionId {
-        self.next()
+        loop {
+            self.count += 1;
+            let nonce = hmac::sign(&self.nonce_key, &self.count.to_le_bytes());
+            // The id comes right after the first byte of a short-header packet. Ids that could make
+            // such a packet look like a plain datagram are skipped.
+            if let Some(id) = self.with_tag(nonce.as_ref())
+                && !id.starts_with(&PREFIX[1..])
+            {
+                return id;
+            }
+        }
+    }
+
+    fn validate(&self, id: &ConnectionId) -> Result<(), InvalidCid> {
+        let is_own = self.with_tag(id) == Some(*id);
+        is_own.then_some(()).ok_or(InvalidCid)
     }
 
     fn cid_len(&self) -> usize {

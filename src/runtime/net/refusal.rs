@@ -9,11 +9,12 @@ pub enum Refusal {
     /// The datagram exceeds the maximum size, or its message would exceed the size limit.
     #[error("too long")]
     TooLong,
-    /// The datagram is not a plain datagram, and does not come from the address of a member.
-    #[error("from an address that is no member's")]
+    /// The datagram is neither a plain one nor the beginning of a member's handshake.
+    #[error("not from quorate")]
     WrongMagic,
-    /// Sent by a version of quorate with another format.
-    #[error("sent by another version of quorate: run the same version on all members")]
+    /// Sent by a version of quorate that has no wire version or no revision of the protocol's
+    /// messages in common with this one.
+    #[error("sent by another version of quorate, with no format in common: skip no release")]
     WrongVersion,
     /// The checksum is wrong.
     #[error("damaged")]
@@ -24,7 +25,7 @@ pub enum Refusal {
     /// Sent by a node that differs in a setting on which all members must agree.
     #[error("another protocol, or other members, quorum sizes, replication factor or racks")]
     WrongParameters,
-    /// Sent to another node.
+    /// Sent to another node, perhaps to one that had this address before.
     #[error("for another node")]
     NotForUs,
     /// The payload does not decode as a message of the protocol.
@@ -39,10 +40,9 @@ pub enum Refusal {
     /// Sent by a node that is not a member, or whose public key is unknown.
     #[error("an unknown sender")]
     UnknownSender,
-    /// The datagram names a member as its sender, but comes from another address than that
-    /// member's.
-    #[error("a member's number from another address")]
-    WrongAddress,
+    /// Sent by a process that another one with the same key has replaced, while that one runs.
+    #[error("two processes run with one member's key: stop one of them")]
+    Duplicate,
     /// Sent by a node without keys to a node with keys.
     #[error("not protected: its sender runs without keys")]
     Unprotected,
@@ -55,10 +55,11 @@ pub enum Refusal {
     /// The packet was forged, was modified in transit, or is a duplicate.
     #[error("not authentic, or repeated")]
     Forged,
-    /// The peer in a handshake authenticated with a key that is not the expected member's.
+    /// A handshake was begun or answered with a key that is not the member's, or the other side has
+    /// a wrong public key for this node.
     #[error("a key that is not the member's")]
     WrongKey,
-    /// The datagram starts a handshake, and there are too many new sessions already.
+    /// The datagram starts a handshake, and its member has begun too many lately.
     #[error("too many new sessions")]
     TooMany,
     /// Sent by a member whose journal the [`Roster`](crate::net::Roster) has not admitted.
@@ -81,7 +82,7 @@ impl Refusal {
         Self::Trailing,
         Self::NotCanonical,
         Self::UnknownSender,
-        Self::WrongAddress,
+        Self::Duplicate,
         Self::Unprotected,
         Self::Protected,
         Self::NoSession,

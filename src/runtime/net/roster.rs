@@ -19,7 +19,7 @@ const MAGIC: &[u8] = b"qrtros\0\x02";
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 /// The time without a report after which a member counts as unreachable.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// The members of a cluster, as of some index of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,9 +32,9 @@ pub struct Membership {
     pub is_committed: bool,
 }
 
-/// The periodic report that one member sends to another.
+/// The periodic report that one member sends to another. A later version may append fields.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Report {
+pub struct Report {
     mark: Mark,
     /// Whether the sender admits (does not reject) the receiver's journal, or `None` if it has not
     /// decided yet. The sender reports an admission only after it has saved the journal numbers
@@ -74,6 +74,8 @@ pub(crate) struct Admission {
     /// report fewer. Counts within the session are not compared with each other, because reports
     /// may be reordered.
     commits_min: u64,
+    /// The mark in the peer's first report.
+    mark: Option<Mark>,
     /// Whether the peer is admitted, so that its messages are accepted. This is `None` until its
     /// first report arrives.
     pub(crate) verdict: Option<bool>,
@@ -345,7 +347,7 @@ impl Roster {
         Admission {
             peer: Some(node),
             commits_min: self.marks.get(&node).map_or(0, |mark| mark.commits),
-            verdict: None,
+            ..Admission::default()
         }
     }
 
@@ -368,8 +370,15 @@ impl Roster {
     }
 
     /// Handles a report from `from`. The first report in a session decides whether the sender is
-    /// admitted for that session.
-    pub(crate) fn on_report(&mut self, from: NodeId, payload: &[u8], admission: &mut Admission) {
+    /// admitted for that session. `has_rival` is true while another process of that member is
+    /// admitted and answers.
+    pub(crate) fn on_report(
+        &mut self,
+        from: NodeId,
+        payload: &[u8],
+        admission: &mut Admission,
+        has_rival: bool,
+    ) {
         if payload.is_empty() {
             // An empty report means that the peer keeps no roster. Such a peer is admitted unless
             // it is known to have had a journal.
@@ -378,8 +387,17 @@ impl Roster {
         let Ok(report) = postcard::from_bytes::<Report>(payload) else {
             return;
         };
-        if admission.verdict.is_none() {
-            admission.verdict = Some(self.admits(from, report.mark, admission.commits_min));
+        let mark = *admission.mark.get_or_insert(report.mark);
+        if admission
+            .verdict
+            .is_none_or(|admits| !admits && !self.rejects(from))
+        {
+            // A second process with a wrong journal is turned away. But the member is rejected only
+            // once the first process, which has lost nothing, no longer answers.
+            let known = self.marks.get(&from).copied().filter(|_| has_rival);
+            let is_wrong =
+                known.is_some_and(|mut it| it.judge(mark, admission.commits_min).is_err());
+            admission.verdict = Some(!is_wrong && self.admits(from, mark, admission.commits_min));
         }
         if admission.verdict != Some(true) {
             return;

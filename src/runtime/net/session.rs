@@ -7,12 +7,14 @@
 //! each item is preceded by its length in four bytes.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use quinn_proto::{Connection, Dir, ReadError, StreamId, WriteError};
 use quorate_machine::NodeId;
 
+use super::gate::Process;
 use super::quic::BACKLOG_BYTES_MAX;
 use super::refusal::Refusal;
 use super::roster::Admission;
@@ -29,12 +31,22 @@ const QUIET_MAX: Duration = Duration::from_secs(4);
 /// The number of delivered messages that are kept to recognize repetitions.
 const DELIVERED_MAX: usize = 8;
 
+/// The properties of a message that decide how it is sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Class {
+    /// True if the transport may repeat the message while long messages occupy the link.
+    pub is_heartbeat: bool,
+    /// The first [revision](crate::Identity::revisions) that has this message. A member that speaks
+    /// only earlier ones is not sent the message, which to the protocol is a loss like any other.
+    pub revision: u32,
+}
+
 /// A message or a report on its way to a member.
 #[derive(Clone, Debug)]
 pub(super) struct Item {
     /// The kind, then the payload.
     pub(super) bytes: Bytes,
-    pub(super) is_heartbeat: bool,
+    pub(super) class: Class,
 }
 
 /// A stream that the other side has not acknowledged, or that follows such a stream.
@@ -69,6 +81,10 @@ pub(super) struct Session {
     pub(super) started_at: Duration,
     /// True once the other side has proved that it is the member.
     pub(super) is_established: bool,
+    /// The revision of the protocol's messages on which the handshake has agreed.
+    pub(super) revision: u32,
+    /// The process at the other end, once it has sent a report.
+    pub(super) process: Option<Process>,
     /// The time at which the connection has timers to handle.
     pub(super) wakes_at: Option<Duration>,
     /// The time since which this side has been waiting in vain for an acknowledgement.
@@ -102,6 +118,8 @@ impl Session {
             admission,
             started_at: now,
             is_established: false,
+            revision: 0,
+            process: None,
             wakes_at: None,
             unanswered_since: None,
             outgoing: VecDeque::new(),
@@ -125,22 +143,32 @@ impl Session {
                 .is_none_or(|since| now < since + patience)
     }
 
+    /// True if this session's process is admitted, and may well still run although a process of the
+    /// same member has appeared at `address`. Two processes cannot have one address.
+    pub(super) fn holds_against(&self, address: SocketAddr, now: Duration) -> bool {
+        let is_elsewhere = self.connection.remote_address() != address;
+        is_elsewhere && self.admission.verdict == Some(true) && self.is_live(now)
+    }
+
     /// Sends an item after those that were sent before. Returns false if the item is dropped.
     pub(super) fn send(&mut self, now: Duration, item: Item) -> bool {
+        if self.revision < item.class.revision {
+            return false;
+        }
         let room = self.connection.datagrams().max_size().unwrap_or(0);
         if room < item.bytes.len() {
             return !self.is_repetition(&item.bytes) && self.send_first(now, item.bytes);
         }
         if self.long_streams == 0 && self.written == self.outgoing.len() {
-            if item.is_heartbeat {
+            if item.class.is_heartbeat {
                 self.heartbeat = Some(item.bytes.clone());
             }
             return self.send_datagram(now, item.bytes);
         }
-        if item.is_heartbeat {
+        if item.class.is_heartbeat {
             self.repeat_heartbeat(now);
         }
-        let heartbeat = item.is_heartbeat.then(|| item.bytes.clone());
+        let heartbeat = item.class.is_heartbeat.then(|| item.bytes.clone());
         let is_open = |last: &Stream| last.id.is_none() && last.long.is_none();
         let begins_stream = !self.outgoing.back().is_some_and(is_open);
         let Some(stream) = self.enqueue(now, item.bytes, begins_stream) else {

@@ -6,7 +6,11 @@
 //! and end after [`IDLE_MAX`] without one.
 //!
 //! Either side opens a session if it has none that works, so a pair may have several. Each side
-//! reads from all of them, and sends in one.
+//! reads from all of them, and sends in one. A session may come from any address: see [`Gate`].
+//!
+//! Only one process of a member is heard at a time, namely the last one that was admitted. It ends
+//! the sessions of its predecessor at once, so a member that restarts elsewhere waits for nothing.
+//! If the predecessor still runs, it is refused for as long as its successor answers.
 //!
 //! A session carries three kinds of *items*. A *message* is for the peer's machine. A *note* is a
 //! short value for the process that hosts that machine. A *report* describes the sender's journal,
@@ -20,29 +24,28 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use quinn_proto::{
-    ClientConfig, Connection, ConnectionEvent, ConnectionHandle, DatagramEvent, Endpoint,
-    EndpointEvent, Event, Incoming, StreamEvent, VarInt,
+    Connection, ConnectionEvent, ConnectionHandle, ConnectionId, DatagramEvent, EndpointEvent,
+    Event, Incoming, StreamEvent, Transmit, VarInt,
 };
-use quorate_machine::NodeId;
+use quorate_machine::{NodeId, NodeSet};
+use ring::digest::{SHA256, digest};
 
-use super::keys::{PublicKey, SecretKey};
-use super::quic::{self, IDLE_MAX, Labels};
+use super::gate::{Gate, Process};
+use super::quic::{self, IDLE_MAX, Quic};
 use super::refusal::Refusal;
 use super::roster::Roster;
 use super::session::{Item, Session};
 use super::wire::{Form, MESSAGE_BYTES_MAX};
 use crate::Identity;
 
-/// The maximum number of members with which a node has sessions or handshakes. At this limit, the
-/// member that has been idle longest is dropped to make room.
+/// The maximum number of members with which a node has or wants a session. At this limit, the
+/// member that has been idle longest is dropped to make room. The same limit applies separately to
+/// all handshakes that other members have begun.
 pub const PEERS_MAX: usize = 128;
 
 /// The maximum number of established sessions with one member. The same limit applies separately to
 /// the handshakes that each side has begun.
 const SESSIONS_MAX: usize = 4;
-/// The maximum number of handshakes per second that are answered for one address. Each takes about
-/// 0.3 ms.
-const ANSWERS_PER_SECOND_MAX: u32 = 16;
 /// The time after which a new handshake is begun beside an unfinished one, because QUIC's own
 /// retries back off exponentially.
 const DIAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,13 +71,6 @@ const NOTE_BYTES_MAX: usize = 64;
 /// The bit in the first byte that marks the packets of a handshake (RFC 9000, §17.2).
 const LONG_HEADER: u8 = 0x80;
 
-/// The keys by which members know each other.
-#[derive(Debug)]
-pub(super) struct Keys {
-    pub(super) secret: SecretKey,
-    pub(super) public: BTreeMap<NodeId, PublicKey>,
-}
-
 /// A member with which this node has or wants a session.
 #[derive(Debug, Default)]
 struct Peer {
@@ -87,10 +83,8 @@ struct Peer {
     next_dial: Duration,
     /// The time of the last message in either direction.
     used_at: Duration,
-    /// The second, counted from this node's start, in which the peer last began a handshake.
-    answered_second: u64,
-    /// The number of handshakes that the peer began in `answered_second`.
-    answered: u32,
+    /// The member's last processes that a later one has replaced, the latest first.
+    replaced: Vec<Process>,
 }
 
 /// The results of the sessions, which the transport takes.
@@ -101,10 +95,20 @@ pub(super) struct Outputs {
     pub(super) notes: Vec<(NodeId, Vec<u8>)>,
 }
 
-/// Packets for one member, back to back. All but the last have `length` bytes.
+impl Outputs {
+    fn push(&mut self, sent: &Transmit, bytes: Vec<u8>) {
+        self.packets.push(Packets {
+            to: sent.destination,
+            bytes,
+            length: sent.segment_size.unwrap_or(sent.size),
+        });
+    }
+}
+
+/// Packets for one address, back to back. All but the last have `length` bytes.
 #[derive(Debug)]
 pub(super) struct Packets {
-    pub(super) to: NodeId,
+    pub(super) to: SocketAddr,
     pub(super) bytes: Vec<u8>,
     pub(super) length: usize,
 }
@@ -122,18 +126,21 @@ pub(super) struct Arrived {
 /// The sessions of one member. This type does no I/O, and is told the time.
 #[derive(Debug)]
 pub(super) struct Sessions {
-    identity: Identity,
-    pub(super) addresses: BTreeMap<NodeId, SocketAddr>,
-    /// The members' keys. If this is `None`, all members use [`SecretKey::well_known`].
-    pub(super) keys: Option<Keys>,
+    pub(super) gate: Gate,
+    /// The address at which each member last proved its key. It is called there too.
+    pub(super) found_at: BTreeMap<NodeId, SocketAddr>,
+    /// The members to which no packet is sent, and those whose packets are dropped.
+    pub(super) cut_to: NodeSet,
+    pub(super) cut_from: NodeSet,
     /// Without a roster, every session is admitted.
     pub(super) roster: Option<Roster>,
     /// True if sessions are kept open with all members.
     pub(super) is_eager: bool,
-    pub(super) seed: [u8; 32],
+    seed: [u8; 32],
+    process: Process,
     pub(super) outputs: Outputs,
     /// Created for the first session, since a node without keys may never need one.
-    endpoint: Option<(Endpoint, ClientConfig)>,
+    quic: Option<Quic>,
     peers: BTreeMap<NodeId, Peer>,
     all: BTreeMap<ConnectionHandle, Session>,
     /// The sessions that may have something to send.
@@ -146,15 +153,18 @@ pub(super) struct Sessions {
 
 impl Sessions {
     pub(super) fn new(identity: &Identity, seed: [u8; 32]) -> Self {
+        let hash = digest(&SHA256, &seed);
         Self {
-            identity: identity.clone(),
-            addresses: BTreeMap::new(),
-            keys: None,
+            gate: Gate::new(identity),
+            found_at: BTreeMap::new(),
+            cut_to: NodeSet::EMPTY,
+            cut_from: NodeSet::EMPTY,
             roster: None,
             is_eager: false,
             seed,
+            process: std::array::from_fn(|index| hash.as_ref()[index]),
             outputs: Outputs::default(),
-            endpoint: None,
+            quic: None,
             peers: BTreeMap::new(),
             all: BTreeMap::new(),
             touched: BTreeSet::new(),
@@ -166,11 +176,12 @@ impl Sessions {
 
     /// The other members.
     pub(super) fn others(&self) -> impl Iterator<Item = NodeId> {
-        let members = self.addresses.keys().copied();
-        members.filter(|node| *node != self.identity.node)
+        let members = self.gate.addresses.keys().copied();
+        members.filter(|node| *node != self.gate.identity.node)
     }
 
-    fn current(&self, node: NodeId) -> Option<&Session> {
+    /// The session in which this node sends to a member.
+    pub(super) fn current(&self, node: NodeId) -> Option<&Session> {
         self.all.get(&self.peers.get(&node)?.current?)
     }
 
@@ -192,7 +203,8 @@ impl Sessions {
 
     /// The time at which [`Sessions::poll`] has something to do.
     pub(super) fn wakes_at(&self) -> Option<Duration> {
-        let tending = (self.is_eager || !self.peers.is_empty()).then_some(self.next_tending);
+        let is_busy = self.is_eager || !self.peers.is_empty() || !self.all.is_empty();
+        let tending = is_busy.then_some(self.next_tending);
         let timers = self.all.values().filter_map(|session| session.wakes_at);
         timers.chain(tending).min()
     }
@@ -229,14 +241,20 @@ impl Sessions {
         }
     }
 
-    /// Takes a packet that came from the address of the member `from`.
-    pub(super) fn receive(&mut self, from: NodeId, packet: &[u8]) -> Result<(), Refusal> {
-        let address = *self.addresses.get(&from).ok_or(Refusal::UnknownSender)?;
+    /// Takes a packet, which may come from anyone.
+    pub(super) fn receive(&mut self, address: SocketAddr, packet: &[u8]) -> Result<(), Refusal> {
+        let is_handshake = packet.first().is_some_and(|first| first & LONG_HEADER != 0);
+        let mut ticket = None;
+        if is_handshake && let Some((id, token)) = self.quic().opening(packet) {
+            ticket = Some((self.gate.check(id, token)?, id));
+        }
+        if ticket.is_some_and(|(from, _)| self.cut_from.contains(from)) {
+            return Ok(());
+        }
         let instant = self.epoch + self.now;
         let mut response = Vec::new();
-        let is_handshake = packet.first().is_some_and(|first| first & LONG_HEADER != 0);
         let packet = BytesMut::from(packet);
-        let (endpoint, _) = self.endpoint();
+        let endpoint = &mut self.quic().endpoint;
         match endpoint.handle(instant, address, None, None, packet, &mut response) {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 match self.deliver(handle, event) {
@@ -245,13 +263,9 @@ impl Sessions {
                     outcome => outcome,
                 }
             }
-            Some(DatagramEvent::NewConnection(incoming)) => self.accept(from, incoming),
-            Some(DatagramEvent::Response(_)) => {
-                self.outputs.packets.push(Packets {
-                    to: from,
-                    length: response.len(),
-                    bytes: response,
-                });
+            Some(DatagramEvent::NewConnection(incoming)) => self.accept(ticket, incoming),
+            Some(DatagramEvent::Response(sent)) => {
+                self.outputs.push(&sent, response);
                 Err(Refusal::NoSession)
             }
             None => Err(Refusal::NoSession),
@@ -300,28 +314,9 @@ impl Sessions {
         self.next_tending = self.now;
     }
 
-    fn endpoint(&mut self) -> &mut (Endpoint, ClientConfig) {
-        self.endpoint.get_or_insert_with(|| {
-            let own = self.keys.as_ref().map(|keys| keys.secret.clone());
-            let secret = own.unwrap_or_else(SecretKey::well_known);
-            quic::endpoint(self.identity.node, &secret, self.seed)
-        })
-    }
-
-    fn key_of(&self, node: NodeId) -> Option<PublicKey> {
-        match &self.keys {
-            Some(keys) => keys.public.get(&node).copied(),
-            None => Some(SecretKey::well_known().public()),
-        }
-    }
-
-    fn labels(&self, client: NodeId, server: NodeId) -> Labels<'_> {
-        Labels {
-            identity: &self.identity,
-            has_keys: self.keys.is_some(),
-            client,
-            server,
-        }
+    fn quic(&mut self) -> &mut Quic {
+        let create = || Quic::new(&self.gate.identity, &self.gate.secret(), self.seed);
+        self.quic.get_or_insert_with(create)
     }
 
     /// The sessions for which `is_wanted` is true, oldest first.
@@ -359,45 +354,64 @@ impl Sessions {
             return;
         }
         peer.next_dial = now + DIAL_INTERVAL;
-        let Some(&address) = self.addresses.get(&to) else {
-            return;
-        };
-        let name = self.labels(self.identity.node, to).server_name();
+        let hints = [self.gate.addresses.get(&to), self.found_at.get(&to)];
+        let hints: BTreeSet<SocketAddr> = hints.into_iter().flatten().copied().collect();
         let instant = self.epoch + now;
-        let (endpoint, config) = self.endpoint();
-        // An error means that the address is unusable, as that of a name that does not resolve.
-        if let Ok((handle, connection)) = endpoint.connect(instant, config.clone(), address, &name)
-        {
-            self.add(to, handle, connection);
+        for address in hints {
+            let Some(ticket) = self.gate.ticket(to, self.process) else {
+                return;
+            };
+            let quic = self.quic();
+            let config = quic.client(ticket);
+            let begun = quic.endpoint.connect(instant, config, address, "quorate");
+            // An error means that the address is unusable, as that of a name that does not resolve.
+            if let Ok((handle, connection)) = begun {
+                self.add(to, handle, connection);
+            }
         }
     }
 
-    /// Answers a handshake that the member `from` claims to begin.
-    fn accept(&mut self, from: NodeId, incoming: Incoming) -> Result<(), Refusal> {
-        let second = self.now.as_secs();
-        let peer = self.peer(from);
-        if peer.answered_second != second {
-            peer.answered_second = second;
-            peer.answered = 0;
-        }
-        peer.answered += 1;
-        let is_flooded = ANSWERS_PER_SECOND_MAX < peer.answered;
-        let instant = self.epoch + self.now;
-        let (endpoint, _) = self.endpoint();
-        if is_flooded {
+    /// Answers a handshake, given the maker and the connection id of its checked ticket.
+    fn accept(
+        &mut self,
+        ticket: Option<(NodeId, ConnectionId)>,
+        incoming: Incoming,
+    ) -> Result<(), Refusal> {
+        let now = self.now;
+        // A late packet of a handshake that has ended looks like a new one without a ticket.
+        let ticket = ticket.ok_or(Refusal::NoSession);
+        let allowed = ticket.and_then(|(from, id)| self.gate.limit(from, id, now).and(ticket));
+        let instant = self.epoch + now;
+        let endpoint = &mut self.quic().endpoint;
+        let Ok((from, id)) = allowed else {
             endpoint.ignore(incoming);
-            return Err(Refusal::TooMany);
+            return allowed.map(drop);
+        };
+        let mut response = Vec::new();
+        match endpoint.accept(incoming, instant, &mut response, None) {
+            Ok((handle, connection)) => {
+                self.gate.note_answer(from, id, now);
+                self.make_room(PEERS_MAX, |it| {
+                    !it.is_established && it.connection.side().is_server()
+                });
+                self.add(from, handle, connection);
+                self.process(handle)
+            }
+            Err(error) => {
+                // A damaged packet gets no answer, and its ticket stays valid for the next copy.
+                let sent = error.response.ok_or(Refusal::NoSession)?;
+                self.gate.note_answer(from, id, now);
+                self.outputs.push(&sent, response);
+                Err(quic::refusal(&error.cause).unwrap_or(Refusal::NoSession))
+            }
         }
-        let accepted = endpoint.accept(incoming, instant, &mut Vec::new(), None);
-        // A late packet of a handshake that has ended looks like the damaged start of a new one.
-        let (handle, connection) = accepted.map_err(|_| Refusal::NoSession)?;
-        self.add(from, handle, connection);
-        self.process(handle)
     }
 
     fn add(&mut self, peer: NodeId, handle: ConnectionHandle, connection: Connection) {
         let side = connection.side();
-        self.make_room(|it| it.peer == peer && !it.is_established && it.connection.side() == side);
+        let is_alike =
+            |it: &Session| it.peer == peer && !it.is_established && it.connection.side() == side;
+        self.make_room(SESSIONS_MAX, is_alike);
         let admission = self.roster.as_ref().map(|roster| roster.admission(peer));
         let session = Session::new(peer, connection, admission.unwrap_or_default(), self.now);
         self.all.insert(handle, session);
@@ -405,10 +419,10 @@ impl Sessions {
     }
 
     /// Closes the oldest of the sessions for which `is_counted` is true, until one more can be
-    /// added without exceeding [`SESSIONS_MAX`].
-    fn make_room(&mut self, is_counted: impl Fn(&Session) -> bool) {
+    /// added without exceeding `limit`.
+    fn make_room(&mut self, limit: usize, is_counted: impl Fn(&Session) -> bool) {
         let counted = self.select(is_counted);
-        for handle in counted.into_iter().rev().skip(SESSIONS_MAX - 1) {
+        for handle in counted.into_iter().rev().skip(limit - 1) {
             self.close(handle);
         }
     }
@@ -420,6 +434,9 @@ impl Sessions {
         packet: ConnectionEvent,
     ) -> Result<(), Refusal> {
         let session = self.all.get_mut(&handle).ok_or(Refusal::NoSession)?;
+        if self.cut_from.contains(session.peer) {
+            return Ok(());
+        }
         let before = session.connection.stats().frame_rx;
         session.connection.handle_event(packet);
         let after = session.connection.stats().frame_rx;
@@ -469,22 +486,22 @@ impl Sessions {
         {
             let peer = session.peer;
             match event {
-                Event::HandshakeDataReady if session.connection.side().is_server() => {
-                    let labels = self.labels(peer, self.identity.node);
-                    labels.check(&self.all[&handle].connection)?;
-                }
                 Event::Connected => {
-                    let key = self.key_of(peer).ok_or(Refusal::UnknownSender)?;
-                    if !quic::has_proved(&self.all[&handle].connection, &key) {
+                    let key = self.gate.key_of(peer).ok_or(Refusal::UnknownSender)?;
+                    if !quic::has_proved(&session.connection, &key) {
                         return Err(Refusal::WrongKey);
                     }
+                    let revision = quic::agreed_revision(&session.connection);
+                    session.revision = revision.ok_or(Refusal::WrongVersion)?;
                     self.establish(peer, handle);
                 }
                 Event::Stream(StreamEvent::Finished { id } | StreamEvent::Stopped { id, .. }) => {
                     session.on_acknowledged(self.now, id);
                 }
                 Event::ConnectionLost { reason } => {
-                    tracing::debug!(node = %self.identity.node, %peer, %reason, "a session ended");
+                    let node = self.gate.identity.node;
+                    tracing::debug!(%node, %peer, %reason, "a session ended");
+                    quic::refusal(&reason).map_or(Ok(()), Err)?;
                 }
                 // These events need no handling: sessions are read after each packet, and written
                 // before each transmission.
@@ -511,7 +528,12 @@ impl Sessions {
                 self.close(dial);
             }
         }
-        self.make_room(|it| it.peer == node && it.is_established);
+        self.make_room(SESSIONS_MAX, |it| it.peer == node && it.is_established);
+        self.peer(node);
+        let address = self.all[&handle].connection.remote_address();
+        let is_contested = self
+            .current(node)
+            .is_some_and(|it| it.holds_against(address, now));
         let (Some(session), Some(peer)) = (self.all.get_mut(&handle), self.peers.get_mut(&node))
         else {
             return;
@@ -523,40 +545,37 @@ impl Sessions {
         if session.connection.stats().path.congestion_events > 0 {
             session.connection.path_changed(self.epoch + now);
         }
-        session.send_first(now, report(self.roster.as_ref(), session));
+        session.send_first(now, report(self.process, self.roster.as_ref(), session));
         for (_, item) in peer.waiting.drain(..) {
             session.send(now, item);
         }
         peer.waiting_bytes = 0;
-        peer.current = Some(handle);
+        // Otherwise the first report decides, which says whether this is another process.
+        if !is_contested {
+            peer.current = Some(handle);
+        }
         // If this session ends, the next one is opened at once.
         peer.next_dial = peer.next_dial.min(now + TEND_INTERVAL);
     }
 
     fn on_item(&mut self, handle: ConnectionHandle, mut item: Bytes) -> Result<(), Refusal> {
-        let session = self.all.get_mut(&handle).ok_or(Refusal::NoSession)?;
-        let from = session.peer;
-        let peer = self.peers.get_mut(&from).ok_or(Refusal::NoSession)?;
-        // The member with the higher id follows the other's choice, so that both use one session
-        // and acknowledgements can travel with messages.
-        if from < self.identity.node || peer.current.is_none() {
-            peer.current = Some(handle);
-        }
         let kind = *item.first().ok_or(Refusal::TooShort)?;
         let payload = item.split_off(1);
         if kind == REPORT {
-            let Some(roster) = &mut self.roster else {
-                session.admission.verdict = Some(true);
-                return Ok(());
-            };
-            let is_first = session.admission.verdict.is_none();
-            roster.on_report(from, &payload, &mut session.admission);
-            if is_first {
-                session.send_datagram(self.now, report(Some(roster), session));
-            }
+            self.on_report(handle, &payload)?;
+        }
+        let session = self.all.get(&handle).ok_or(Refusal::NoSession)?;
+        let from = session.peer;
+        let peer = self.peers.get_mut(&from).ok_or(Refusal::NoSession)?;
+        let is_admitted = session.admission.verdict == Some(true);
+        // The member with the higher id follows the other's choice, so that both use one session
+        // and acknowledgements can travel with messages.
+        if is_admitted && from < self.gate.identity.node || peer.current.is_none() {
+            peer.current = Some(handle);
+        }
+        if kind == REPORT {
             return Ok(());
         }
-        let is_admitted = session.admission.verdict == Some(true);
         if kind == NOTE {
             let notes = &mut self.outputs.notes;
             if is_admitted && notes.len() < NOTES_MAX && payload.len() <= NOTE_BYTES_MAX {
@@ -582,6 +601,61 @@ impl Sessions {
         Ok(())
     }
 
+    /// Lets the roster judge a report, and decides which process of its sender is heard.
+    fn on_report(&mut self, handle: ConnectionHandle, payload: &[u8]) -> Result<(), Refusal> {
+        let (&process, payload) = payload.split_first_chunk().ok_or(Refusal::TooShort)?;
+        let from = self.all[&handle].peer;
+        let address = self.all[&handle].connection.remote_address();
+        let rivals =
+            self.select(|it| it.peer == from && it.process.is_some_and(|it| it != process));
+        let holds = |rival: &ConnectionHandle| self.all[rival].holds_against(address, self.now);
+        let holder = rivals.iter().copied().find(holds);
+        if let Some(holder) = holder
+            && self.peer(from).replaced.contains(&process)
+        {
+            // If the holder has stopped meanwhile, the missing acknowledgement will show it.
+            self.send_report(holder);
+            self.close(handle);
+            return Err(Refusal::Duplicate);
+        }
+        let session = self.all.get_mut(&handle).ok_or(Refusal::NoSession)?;
+        let is_first = session.process.replace(process).is_none();
+        match &mut self.roster {
+            Some(roster) => {
+                roster.on_report(from, payload, &mut session.admission, holder.is_some());
+            }
+            None => session.admission.verdict = Some(true),
+        }
+        let is_heard = holder.is_none() || session.admission.verdict == Some(true);
+        if is_first && self.roster.is_some() {
+            self.send_report(handle);
+        }
+        if !is_heard {
+            return Ok(());
+        }
+        let is_new = self.found_at.insert(from, address) != Some(address);
+        if is_first && is_new || !rivals.is_empty() {
+            self.peer(from).current = Some(handle);
+        }
+        for rival in rivals {
+            let process = self.all[&rival].process.unwrap_or_default();
+            let replaced = &mut self.peer(from).replaced;
+            replaced.retain(|it| *it != process);
+            replaced.insert(0, process);
+            replaced.truncate(SESSIONS_MAX);
+            self.close(rival);
+        }
+        Ok(())
+    }
+
+    fn send_report(&mut self, handle: ConnectionHandle) {
+        if let Some(session) = self.all.get_mut(&handle) {
+            let report = report(self.process, self.roster.as_ref(), session);
+            session.send_datagram(self.now, report);
+            self.touched.insert(handle);
+        }
+    }
+
     /// Sends the roster's report to the peers whose turn it is.
     fn report(&mut self) {
         if !self.is_eager {
@@ -592,15 +666,11 @@ impl Sessions {
                 self.dial(node);
             }
         }
-        for (node, peer) in &self.peers {
-            let has_turn = node.0 % REPORT_SECONDS == self.now.as_secs() % REPORT_SECONDS;
-            let is_due = self.is_eager || has_turn;
-            if let Some(handle) = peer.current.filter(|_| is_due)
-                && let Some(session) = self.all.get_mut(&handle)
-            {
-                session.send_datagram(self.now, report(self.roster.as_ref(), session));
-                self.touched.insert(handle);
-            }
+        let turn = self.now.as_secs() % REPORT_SECONDS;
+        let peers = self.peers.iter();
+        let due = peers.filter(|(node, _)| self.is_eager || node.0 % REPORT_SECONDS == turn);
+        for handle in due.filter_map(|(_, it)| it.current).collect::<Vec<_>>() {
+            self.send_report(handle);
         }
     }
 
@@ -652,15 +722,14 @@ impl Sessions {
 
     /// Collects the packets that a session may send now.
     fn transmit(&mut self, handle: ConnectionHandle) {
-        let (Some(session), Some((endpoint, _))) = (self.all.get_mut(&handle), &mut self.endpoint)
-        else {
+        let (Some(session), Some(quic)) = (self.all.get_mut(&handle), &mut self.quic) else {
             return;
         };
         while let Some(event) = session.connection.poll_endpoint_events() {
             // `close` tells the endpoint that the connection is drained, and the endpoint must not
             // be told twice.
             if !event.is_drained()
-                && let Some(answer) = endpoint.handle_event(handle, event)
+                && let Some(answer) = quic.endpoint.handle_event(handle, event)
             {
                 session.connection.handle_event(answer);
             }
@@ -670,11 +739,10 @@ impl Sessions {
         let mut bytes = Vec::new();
         let connection = &mut session.connection;
         while let Some(sent) = connection.poll_transmit(instant, PACKETS_PER_CALL_MAX, &mut bytes) {
-            self.outputs.packets.push(Packets {
-                to: session.peer,
-                bytes: std::mem::take(&mut bytes),
-                length: sent.segment_size.unwrap_or(sent.size),
-            });
+            let bytes = std::mem::take(&mut bytes);
+            if !self.cut_to.contains(session.peer) {
+                self.outputs.push(&sent, bytes);
+            }
         }
         let timeout = session.connection.poll_timeout();
         session.wakes_at = timeout.map(|at| at.saturating_duration_since(self.epoch));
@@ -693,7 +761,7 @@ impl Sessions {
             .close(instant, VarInt::from_u32(0), Bytes::new());
         self.transmit(handle);
         self.all.remove(&handle);
-        let (endpoint, _) = self.endpoint();
+        let endpoint = &mut self.quic().endpoint;
         endpoint.handle_event(handle, EndpointEvent::drained());
         let now = self.now;
         let successor = self.select(|it| it.peer == node && it.is_live(now)).pop();
@@ -705,10 +773,14 @@ impl Sessions {
     }
 }
 
-/// The item with this node's report in a session. Without a roster the report is empty.
-fn report(roster: Option<&Roster>, session: &Session) -> Bytes {
+/// The item with this node's process and its report, which is empty without a roster.
+fn report(process: Process, roster: Option<&Roster>, session: &Session) -> Bytes {
     let report = roster.map(|roster| roster.report(session.admission));
-    [&[REPORT], report.unwrap_or_default().as_slice()]
-        .concat()
-        .into()
+    [
+        &[REPORT],
+        &process[..],
+        report.unwrap_or_default().as_slice(),
+    ]
+    .concat()
+    .into()
 }

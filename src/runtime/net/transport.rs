@@ -1,25 +1,24 @@
 //! The transport: one socket, the addresses of the members, and the choice of how to reach each.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 use mio::Waker;
-use quorate_machine::NodeId;
+use quorate_machine::{NodeId, NodeSet};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::compress;
 use super::counters::Counters;
-use super::faults::{Chaos, InjectedFaults};
+use super::gate::Keys;
 use super::keys::{PublicKey, SecretKey};
 use super::refusal::Refusal;
-use super::roster::{Roster, SILENCE_MAX};
-use super::session::Item;
-use super::sessions::{Arrived, Keys, Packets, Sessions};
+use super::roster::Roster;
+use super::session::{Class, Item};
+use super::sessions::{Arrived, Packets, Sessions};
 use super::socket::{Socket, Udp, is_nothing};
 use super::wire::{self, DATAGRAM_BYTES_MAX, Form, LENGTH_BYTES, PAYLOAD_BYTES_MAX, Wire};
 use crate::Identity;
@@ -67,12 +66,7 @@ pub struct Transport<S = Udp> {
     me: NodeId,
     wire: Wire,
     sessions: Sessions,
-    /// The other members, by their addresses.
-    senders: BTreeMap<(IpAddr, u16), NodeId>,
     coalesced: BTreeMap<NodeId, Coalesced>,
-    faults: InjectedFaults,
-    /// The members that were last logged as unreachable.
-    unreachable: BTreeSet<NodeId>,
     /// The error numbers of the failed sends that were logged.
     send_errors: BTreeSet<Option<i32>>,
     first_drops: Vec<(Refusal, SocketAddr)>,
@@ -86,8 +80,8 @@ pub struct Transport<S = Udp> {
 }
 
 impl Transport {
-    /// Creates a transport without keys for the node that `identity` names. Members are reached at
-    /// these addresses, and datagrams from all other addresses are dropped.
+    /// Creates a transport without keys for the node that `identity` names. Members are called at
+    /// these addresses, and may call from any address.
     ///
     /// # Errors
     ///
@@ -97,10 +91,9 @@ impl Transport {
         identity: &Identity,
         members: BTreeMap<NodeId, SocketAddr>,
     ) -> io::Result<Self> {
-        let mut transport = Self::with_socket(Udp::new(socket)?, identity, members, 0);
-        getrandom::fill(&mut transport.sessions.seed)
-            .map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
-        Ok(transport)
+        let seed = crate::random()?;
+        let socket = Udp::new(socket)?;
+        Ok(Self::with_socket(socket, identity, members, seed))
     }
 
     /// Blocks until a datagram arrives or a signal interrupts the wait, but at most for the time
@@ -149,10 +142,7 @@ impl<S: Socket> Transport<S> {
             me: identity.node,
             wire: Wire::new(identity),
             sessions: Sessions::new(identity, long_seed),
-            senders: BTreeMap::new(),
             coalesced: BTreeMap::new(),
-            faults: InjectedFaults::default(),
-            unreachable: BTreeSet::new(),
             send_errors: BTreeSet::new(),
             first_drops: Vec::new(),
             counters: Counters::default(),
@@ -167,7 +157,7 @@ impl<S: Socket> Transport<S> {
     /// `public` are not reachable. Call this before the transport is used.
     #[must_use]
     pub fn with_keys(mut self, secret: SecretKey, public: BTreeMap<NodeId, PublicKey>) -> Self {
-        self.sessions.keys = Some(Keys { secret, public });
+        self.sessions.gate.keys = Some(Keys { secret, public });
         self
     }
 
@@ -181,40 +171,44 @@ impl<S: Socket> Transport<S> {
     }
 
     /// Changes the addresses of the members and, if this transport has keys, their public keys. The
-    /// sessions with a member end if either changes.
+    /// sessions with a member end if it is left out or its key changes, but not if it has moved.
     pub fn set_members(
         &mut self,
         addresses: &BTreeMap<NodeId, SocketAddr>,
         public_keys: &BTreeMap<NodeId, PublicKey>,
     ) {
         let sessions = &mut self.sessions;
-        let is_changed = |node: &NodeId| {
-            let old_keys = sessions.keys.as_ref().map(|keys| &keys.public);
-            sessions.addresses.get(node) != addresses.get(node)
+        let is_revoked = |node: &NodeId| {
+            let old_keys = sessions.gate.keys.as_ref().map(|keys| &keys.public);
+            !addresses.contains_key(node)
                 || old_keys.is_some_and(|old| old.get(node) != public_keys.get(node))
         };
-        for node in sessions.others().filter(is_changed).collect::<Vec<_>>() {
+        for node in sessions.others().filter(is_revoked).collect::<Vec<_>>() {
             sessions.end(node);
+            sessions.gate.forget(node);
+            sessions.found_at.remove(&node);
         }
-        sessions.addresses.clone_from(addresses);
-        if let Some(keys) = &mut sessions.keys {
+        sessions.gate.addresses.clone_from(addresses);
+        if let Some(keys) = &mut sessions.gate.keys {
             keys.public.clone_from(public_keys);
         }
-        let others = addresses.iter().filter(|(node, _)| **node != self.me);
-        let senders = others.map(|(node, address)| ((address.ip(), address.port()), *node));
-        self.senders = senders.collect();
         self.sessions.is_eager = self.roster().is_some() && !self.is_on_demand();
     }
 
     /// True if members prove their identity by keys.
     pub fn has_keys(&self) -> bool {
-        self.sessions.keys.is_some()
+        self.sessions.gate.keys.is_some()
     }
 
     /// True if the cluster has more than [`MEMBERS_MAX`] members. Sessions are then opened only
     /// when there is a message to send, so the roster does not know which members are reachable.
     pub fn is_on_demand(&self) -> bool {
-        MEMBERS_MAX < self.sessions.addresses.len() as u64
+        MEMBERS_MAX < self.sessions.gate.addresses.len() as u64
+    }
+
+    /// The other members.
+    pub fn others(&self) -> impl Iterator<Item = NodeId> {
+        self.sessions.others()
     }
 
     /// The number of members with which there is a session that works.
@@ -264,8 +258,7 @@ impl<S: Socket> Transport<S> {
 
     /// The time at which [`Transport::flush`] has something to do, if any.
     pub fn wakes_at(&self) -> Option<Duration> {
-        let delayed = self.faults.wakes_at();
-        self.sessions.wakes_at().into_iter().chain(delayed).min()
+        self.sessions.wakes_at()
     }
 
     /// True if messages have been read from the socket that [`Transport::receive`] has yet to
@@ -280,10 +273,11 @@ impl<S: Socket> Transport<S> {
         &mut self.socket
     }
 
-    /// Injects a fault from now on. It replaces an earlier fault of the same kind, and faults of
-    /// other kinds stay in effect.
-    pub fn inject(&mut self, chaos: Chaos) {
-        self.faults.inject(chaos);
+    /// Drops all traffic `to` some members and `from` some, in place of any earlier cut. This
+    /// imitates a partition, which a socket cannot do because it does not know who is where.
+    pub fn cut(&mut self, to: NodeSet, from: NodeSet) {
+        self.sessions.cut_to = to;
+        self.sessions.cut_from = from;
     }
 
     /// Returns the reasons for dropping a datagram that have occurred for the first time since the
@@ -298,15 +292,17 @@ impl<S: Socket> Transport<S> {
     /// # Errors
     ///
     /// If the socket fails.
-    pub fn receive<T: Debug + Serialize + DeserializeOwned>(&mut self) -> io::Result<Received<T>> {
+    pub fn receive<T: Serialize + DeserializeOwned>(&mut self) -> io::Result<Received<T>> {
         if self.sessions.outputs.messages.is_empty() {
             // One byte more than the longest datagram, to detect longer ones.
             let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
-            let (length, address) = match self.socket.receive(&mut buffer) {
+            let (length, mut address) = match self.socket.receive(&mut buffer) {
                 Ok(received) => received,
                 Err(error) if is_nothing(&error) => return Ok(Received::Nothing),
                 Err(error) => return Err(error),
             };
+            // A socket for both IPv6 and IPv4 reports the sender 10.0.0.1 as ::ffff:10.0.0.1.
+            address.set_ip(address.ip().to_canonical());
             self.counters.datagrams_in += 1;
             if let Err(refusal) = self.open(&buffer[..length], address) {
                 self.count_drop(refusal, Some(address));
@@ -329,11 +325,12 @@ impl<S: Socket> Transport<S> {
         Ok(match decoded {
             Ok(message) => {
                 self.counters.messages_in += 1;
-                self.counters.received.count(&message);
                 Received::Message { from, message }
             }
             Err(refusal) => {
-                self.count_drop(refusal, self.sessions.addresses.get(&from).copied());
+                let known = self.sessions.found_at.get(&from);
+                let address = known.or(self.sessions.gate.addresses.get(&from));
+                self.count_drop(refusal, address.copied());
                 Received::Dropped
             }
         })
@@ -352,28 +349,19 @@ impl<S: Socket> Transport<S> {
         if DATAGRAM_BYTES_MAX < datagram.len() {
             return Err(Refusal::TooLong);
         }
-        let sender = self.senders.get(&(address.ip(), address.port())).copied();
-        if sender.is_some_and(|from| self.faults.drops_from(from)) {
-            self.counters.messages_cut += 1;
-            return Ok(());
-        }
         if !wire::is_plain(datagram) {
-            // A packet from an unknown address is dropped before any cryptography, and gets no
-            // answer.
-            return self
-                .sessions
-                .receive(sender.ok_or(Refusal::WrongMagic)?, datagram);
+            return self.sessions.receive(address, datagram);
         }
         wire::check_version(datagram)?;
         if self.has_keys() {
             return Err(Refusal::Unprotected);
         }
         let (from, messages) = self.wire.unframe(datagram)?;
-        if !self.sessions.addresses.contains_key(&from) {
+        if !self.sessions.gate.is_other(from) {
             return Err(Refusal::UnknownSender);
         }
-        if sender != Some(from) {
-            return Err(Refusal::WrongAddress);
+        if self.sessions.cut_from.contains(from) {
+            return Ok(());
         }
         if !self.allows_plain(from) {
             // The sender may not know that it needs a session, and would then never open one.
@@ -399,14 +387,8 @@ impl<S: Socket> Transport<S> {
     }
 
     /// Queues or sends a message. Call [`Transport::flush`] afterwards. The message may be lost.
-    pub fn send<T: Debug + Serialize>(&mut self, to: NodeId, message: &T) {
-        self.send_as(to, message, false);
-    }
-
-    /// Like [`Transport::send`], but the transport may repeat this message while long messages
-    /// occupy the link.
-    pub fn send_heartbeat<T: Debug + Serialize>(&mut self, to: NodeId, message: &T) {
-        self.send_as(to, message, true);
+    pub fn send<T: Serialize>(&mut self, to: NodeId, message: &T) {
+        self.send_as(to, message, Class::default());
     }
 
     /// Sends a *note*: a value of at most 64 bytes for the process that hosts the other node, not
@@ -432,21 +414,24 @@ impl<S: Socket> Transport<S> {
             .collect()
     }
 
-    fn send_as<T: Debug + Serialize>(&mut self, to: NodeId, message: &T, is_heartbeat: bool) {
+    /// Like [`Transport::send`], but for a message that is a heartbeat, or is new in some revision.
+    pub fn send_as<T: Serialize>(&mut self, to: NodeId, message: &T, class: Class) {
         let is_rejected = self.roster().is_some_and(|roster| roster.rejects(to));
-        if is_rejected || self.is_muted || self.faults.drops_to(to) {
+        if is_rejected || self.is_muted || self.sessions.cut_to.contains(to) {
             self.counters.messages_cut += 1;
             return;
         }
-        if !self.sessions.addresses.contains_key(&to) {
+        if !self.sessions.gate.addresses.contains_key(&to) {
             self.counters.messages_unaddressed += 1;
             return;
         }
+        let session = self.sessions.current(to);
+        if session.is_some_and(|it| it.revision < class.revision) {
+            self.counters.messages_withheld += 1;
+            return;
+        }
         match wire::pack(message) {
-            Ok((form, payload)) => {
-                self.counters.sent.count(message);
-                self.send_payload(to, form, &payload, is_heartbeat);
-            }
+            Ok((form, payload)) => self.send_payload(to, form, &payload, class),
             Err(why) => {
                 if self.counters.messages_unsendable == 0 {
                     tracing::error!(
@@ -460,8 +445,9 @@ impl<S: Socket> Transport<S> {
         }
     }
 
-    fn send_payload(&mut self, to: NodeId, form: Form, payload: &[u8], is_heartbeat: bool) {
+    fn send_payload(&mut self, to: NodeId, form: Form, payload: &[u8], class: Class) {
         let is_plain = payload.len() <= PAYLOAD_BYTES_MAX
+            && class.revision <= *self.sessions.gate.identity.revisions.start()
             && self.allows_plain(to)
             && !self.sessions.is_live(to);
         if is_plain && form == Form::Whole && payload.len() <= COALESCED_BYTES_MAX {
@@ -473,11 +459,7 @@ impl<S: Socket> Transport<S> {
             self.transmit(to, &self.wire.frame(form, to, payload))
         } else {
             let bytes = [&[form as u8], payload].concat().into();
-            let item = Item {
-                bytes,
-                is_heartbeat,
-            };
-            self.sessions.send(to, item)
+            self.sessions.send(to, Item { bytes, class })
         };
         self.count_sent(1, is_taken);
     }
@@ -491,32 +473,6 @@ impl<S: Socket> Transport<S> {
         self.sessions.poll();
         for Packets { to, bytes, length } in std::mem::take(&mut self.sessions.outputs.packets) {
             self.transmit_all(to, &bytes, length);
-        }
-        while let Some((datagram, to)) = self.faults.pop_due(self.sessions.now) {
-            // An error is ignored, because any datagram may be lost.
-            let _ = self.socket.send(&datagram, to);
-        }
-        self.log_reachability();
-    }
-
-    fn log_reachability(&mut self) {
-        let Some(roster) = self
-            .sessions
-            .roster
-            .as_ref()
-            .filter(|_| self.sessions.is_eager && SILENCE_MAX < self.sessions.now)
-        else {
-            return;
-        };
-        let reachable = roster.reachable();
-        for peer in self.sessions.others() {
-            if !reachable.contains(peer) && self.unreachable.insert(peer) {
-                let event = "peer_unreachable";
-                tracing::warn!(node = %self.me, event, %peer, "{peer} does not answer");
-            } else if reachable.contains(peer) && self.unreachable.remove(&peer) {
-                let event = "peer_reachable";
-                tracing::info!(node = %self.me, event, %peer, "{peer} answers again");
-            }
         }
     }
 
@@ -557,25 +513,14 @@ impl<S: Socket> Transport<S> {
 
     /// Passes a datagram to the kernel. Returns false if there is no route or no buffer for it.
     fn transmit(&mut self, to: NodeId, datagram: &[u8]) -> bool {
-        self.transmit_all(to, datagram, datagram.len())
+        let address = self.sessions.gate.addresses.get(&to).copied();
+        address.is_some_and(|it| self.transmit_all(it, datagram, datagram.len()))
     }
 
     /// Like [`Transport::transmit`], but for datagrams of `length` bytes that lie back to back.
-    fn transmit_all(&mut self, to: NodeId, datagrams: &[u8], length: usize) -> bool {
-        let Some(&address) = self.sessions.addresses.get(&to) else {
-            return false;
-        };
+    fn transmit_all(&mut self, address: SocketAddr, datagrams: &[u8], length: usize) -> bool {
         self.counters.datagrams_out += datagrams.chunks(length).len() as u64;
         self.counters.bytes_out += datagrams.len() as u64;
-        if self.faults.drops_to(to) {
-            return true;
-        }
-        if self.faults.intercepts() {
-            for datagram in datagrams.chunks(length) {
-                self.faults.intercept(self.sessions.now, datagram, address);
-            }
-            return true;
-        }
         let sent = if datagrams.len() <= length {
             self.socket.send(datagrams, address)
         } else {

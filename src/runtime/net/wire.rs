@@ -1,5 +1,7 @@
 //! The encoding of messages, and the frame of a plain datagram.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use postcard::ser_flavors::Size;
 use quorate_machine::NodeId;
@@ -71,8 +73,7 @@ impl Form {
 /// serializable and bounded in size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsendable {
-    /// The encoding is longer than [`MESSAGE_BYTES_MAX`]. [`Wire::seal`] also returns this error if
-    /// the message does not fit in one datagram.
+    /// The encoding is longer than [`MESSAGE_BYTES_MAX`].
     #[error("the message is too long")]
     TooLong,
     /// The message's implementation of `Serialize` failed.
@@ -132,7 +133,7 @@ pub fn is_plain(datagram: &[u8]) -> bool {
 /// | 1 | the version of the format: 4 |
 /// | 1 | the [`Form`] of the payload |
 /// | 8 | the cluster |
-/// | 4 | the digest of the protocol and its parameters |
+/// | 4 | the digest of the protocol and its parameters, XOR the sender's oldest revision |
 /// | 8 | the sender |
 /// | 8 | the receiver |
 /// | up to 1,162 | the payload |
@@ -143,6 +144,7 @@ pub fn is_plain(datagram: &[u8]) -> bool {
 pub struct Wire {
     cluster: u64,
     parameters_digest: u32,
+    revisions: RangeInclusive<u32>,
     me: NodeId,
 }
 
@@ -151,22 +153,10 @@ impl Wire {
     pub fn new(identity: &Identity) -> Self {
         Self {
             cluster: identity.cluster,
-            parameters_digest: identity.wire_digest(),
+            parameters_digest: identity.parameters_digest,
+            revisions: identity.revisions.clone(),
             me: identity.node,
         }
-    }
-
-    /// Makes a datagram with a message for `to`.
-    ///
-    /// # Errors
-    ///
-    /// If the message does not fit in one datagram.
-    pub fn seal<T: Serialize>(&self, to: NodeId, message: &T) -> Result<Vec<u8>, Unsendable> {
-        let (form, payload) = pack(message)?;
-        if PAYLOAD_BYTES_MAX < payload.len() {
-            return Err(Unsendable::TooLong);
-        }
-        Ok(self.frame(form, to, &payload))
     }
 
     /// Makes a datagram with a payload for `to`.
@@ -175,7 +165,7 @@ impl Wire {
         datagram.extend(MAGIC);
         datagram.extend([VERSION, form as u8]);
         datagram.extend(self.cluster.to_le_bytes());
-        datagram.extend(self.parameters_digest.to_le_bytes());
+        datagram.extend((self.parameters_digest ^ self.revisions.start()).to_le_bytes());
         datagram.extend(self.me.0.to_le_bytes());
         datagram.extend(to.0.to_le_bytes());
         datagram.extend_from_slice(payload);
@@ -183,22 +173,13 @@ impl Wire {
         datagram
     }
 
-    /// Decodes a datagram into its claimed sender and its first message. No input makes this panic.
+    /// Checks the frame of a datagram. Returns its claimed sender and the encodings of its
+    /// messages. No input makes this panic.
     ///
     /// # Errors
     ///
     /// The first reason to drop the datagram, in the order of the frame's fields.
-    pub fn open<T: Serialize + DeserializeOwned>(
-        &self,
-        datagram: &[u8],
-    ) -> Result<(NodeId, T), Refusal> {
-        let (from, messages) = self.unframe(datagram)?;
-        Ok((from, decode(messages.first().ok_or(Refusal::Undecodable)?)?))
-    }
-
-    /// Checks the frame of a datagram. Returns its claimed sender and the encodings of its
-    /// messages.
-    pub(super) fn unframe(&self, datagram: &[u8]) -> Result<(NodeId, Vec<Bytes>), Refusal> {
+    pub fn unframe(&self, datagram: &[u8]) -> Result<(NodeId, Vec<Bytes>), Refusal> {
         if datagram.len() < FRAME_BYTES {
             return Err(Refusal::TooShort);
         }
@@ -223,7 +204,8 @@ impl Wire {
         if u64::from_le_bytes(take(&mut rest)?) != self.cluster {
             return Err(Refusal::WrongCluster);
         }
-        if u32::from_le_bytes(take(&mut rest)?) != self.parameters_digest {
+        let revision = u32::from_le_bytes(take(&mut rest)?) ^ self.parameters_digest;
+        if !self.revisions.contains(&revision) {
             return Err(Refusal::WrongParameters);
         }
         let sender = NodeId(u64::from_le_bytes(take(&mut rest)?));

@@ -191,7 +191,7 @@ impl Level {
             Self::Warn => ours(LevelFilter::WARN),
             Self::Info => ours(LevelFilter::INFO),
             Self::Events => {
-                ours(LevelFilter::INFO).with_target("quorate_runtime::events", LevelFilter::DEBUG)
+                ours(LevelFilter::INFO).with_target("quorate_server::events", LevelFilter::DEBUG)
             }
             Self::Debug => Targets::new().with_default(LevelFilter::DEBUG),
             Self::Trace => Targets::new().with_default(LevelFilter::TRACE),

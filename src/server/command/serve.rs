@@ -45,6 +45,7 @@ pub(super) use reload::Source;
 use socket::MemberSocket;
 
 mod driver;
+mod faults;
 mod reload;
 mod socket;
 

@@ -17,6 +17,8 @@ const STEADY_MIN: Duration = Duration::from_secs(1);
 /// The time after a member's start during which it may wait for the other members without logging a
 /// warning.
 const START_GRACE: Duration = Duration::from_secs(10);
+/// The time after a member's start during which no other member is logged as unreachable.
+const PEERS_GRACE: Duration = Duration::from_secs(3);
 
 /// A member's ability to serve commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +40,7 @@ pub(crate) struct ChangeLog {
     node: NodeId,
     leadership: Option<Leadership>,
     members: Option<String>,
+    unreachable: NodeSet,
     /// `None` until the member is first ready, or has been logged as not ready.
     readiness: Option<Readiness>,
     /// The time since which all samples have differed from `readiness`.
@@ -53,6 +56,7 @@ impl ChangeLog {
             node,
             leadership: None,
             members,
+            unreachable: NodeSet::EMPTY,
             readiness: None,
             differs_since: None,
             next_sample: Duration::ZERO,
@@ -101,6 +105,22 @@ impl ChangeLog {
             tracing::info!(node = %self.node, event = "members_changed", "the members now: {text}");
         }
         self.members = members;
+    }
+
+    /// Logs which of the `others` have stopped answering, or answer again.
+    pub(crate) fn note_peers(&mut self, now: Duration, others: NodeSet, reachable: NodeSet) {
+        if now <= PEERS_GRACE {
+            return;
+        }
+        let node = self.node;
+        let unreachable = others.difference(reachable);
+        for peer in unreachable.difference(self.unreachable) {
+            tracing::warn!(%node, event = "peer_unreachable", %peer, "{peer} does not answer");
+        }
+        for peer in self.unreachable.intersection(reachable) {
+            tracing::info!(%node, event = "peer_reachable", %peer, "{peer} answers again");
+        }
+        self.unreachable = unreachable;
     }
 
     /// Logs a change of readiness once it has lasted, and schedules the next sample.

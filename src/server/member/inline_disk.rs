@@ -3,7 +3,39 @@
 //! instead, which has a thread of its own.
 
 use quorate_machine::{Durable, Machine, Output, Sealed};
-use quorate_runtime::journal::{Disk, Flush, JournalError};
+use quorate_runtime::journal::{Flush, Journal, JournalError, Storage};
+
+/// Makes changes durable.
+pub trait Disk<D: Durable> {
+    /// Makes `changes` durable atomically: after a crash either all or none of them are there, and
+    /// all of them once this has returned.
+    ///
+    /// # Errors
+    ///
+    /// If the changes may not be durable. The content of the disk is then unknown, and the node
+    /// must stop.
+    fn commit(&mut self, changes: &[D::Change]) -> Result<(), JournalError>;
+
+    /// Compacts the disk if that is due. `durable` is the state after all commits.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Disk::commit`].
+    fn tidy(&mut self, durable: &D) -> Result<(), JournalError>;
+}
+
+impl<D: Durable, S: Storage> Disk<D> for Journal<S> {
+    fn commit(&mut self, changes: &[D::Change]) -> Result<(), JournalError> {
+        Journal::commit(self, changes)
+    }
+
+    fn tidy(&mut self, durable: &D) -> Result<(), JournalError> {
+        if self.needs_snapshot() {
+            self.compact(durable)?;
+        }
+        Ok(())
+    }
+}
 
 /// A `Flush` that commits each batch synchronously, so that the event loop waits for the disk.
 #[derive(Debug)]

@@ -43,10 +43,11 @@ use std::time::Duration;
 use prometheus::proto::{self, LabelPair, Metric, MetricFamily, MetricType};
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, TextEncoder};
 use quorate_machine::NodeId;
+use quorate_runtime::Histogram;
 use quorate_runtime::journal::JournalStatistics;
 use quorate_runtime::net::{Counters, Refusal};
-use quorate_runtime::{Histogram, TypeCounts};
 
+use super::watch::{TypeCounts, Watch};
 use crate::served::Stored;
 
 /// The upper bounds of the buckets for command durations, in seconds. They range from the duration
@@ -155,6 +156,7 @@ pub(crate) struct Scrape<'a> {
     pub(crate) has_keys: bool,
     pub(crate) channels: usize,
     pub(crate) counters: &'a Counters,
+    pub(crate) watch: &'a Watch,
     pub(crate) batch_times: &'a Histogram,
     pub(crate) timer_lateness: &'a Histogram,
     /// `None` if the member has no disk.
@@ -172,7 +174,7 @@ impl Scrape<'_> {
         let mut families = Families(Vec::new());
         self.add_member(&mut families);
         self.add_state(&mut families);
-        add_messages(&mut families, self.counters);
+        add_messages(&mut families, self.counters, self.watch);
         add_datagrams(&mut families, self.counters);
         if let Some(journal) = &self.journal {
             add_journal(&mut families, journal);
@@ -265,7 +267,39 @@ impl Scrape<'_> {
     }
 }
 
-fn add_messages(families: &mut Families, counters: &Counters) {
+/// The counters of a member in one line, for its log.
+pub fn summary(counters: &Counters) -> String {
+    let dropped = Refusal::ALL.map(|refusal| (counters.dropped(refusal), refusal));
+    let mut line = format!(
+        "{} messages in, {} out, {} batches, {} commits, {} datagrams dropped",
+        counters.messages_in,
+        counters.messages_out,
+        counters.batches,
+        counters.commits,
+        dropped.iter().map(|(count, _)| count).sum::<u64>(),
+    );
+    for (number, (count, refusal)) in dropped.iter().filter(|(n, _)| *n > 0).enumerate() {
+        let separator = if number == 0 { ": " } else { ", " };
+        line += &format!("{separator}{count} {refusal}");
+    }
+    for (count, what) in [
+        (
+            counters.messages_lost,
+            "dropped for lack of room or as repetitions",
+        ),
+        (counters.messages_unaddressed, "for unknown addresses"),
+        (counters.messages_unsendable, "too long to send"),
+        (counters.messages_withheld, "too new for their receivers"),
+        (counters.messages_cut, "cut off on purpose"),
+    ] {
+        if count > 0 {
+            line += &format!(", {count} messages {what}");
+        }
+    }
+    line
+}
+
+fn add_messages(families: &mut Families, counters: &Counters, watch: &Watch) {
     let by_type = |counts: &TypeCounts| -> Vec<Metric> {
         let metric = |(name, count)| counter(&[("type", name)], count);
         counts.iter().map(metric).collect()
@@ -273,17 +307,17 @@ fn add_messages(families: &mut Families, counters: &Counters) {
     families.counters(
         "quorate_messages_received_total",
         "Messages passed to the machine.",
-        by_type(&counters.received),
+        by_type(&watch.received),
     );
     families.counters(
         "quorate_messages_sent_total",
         "Messages passed to the transport.",
-        by_type(&counters.sent),
+        by_type(&watch.sent),
     );
     families.counters(
         "quorate_events_total",
         "Events of the machine, such as replies, elections and decisions.",
-        by_type(&counters.events),
+        by_type(&watch.events),
     );
     let lost = |why, count| counter(&[("why", why)], count);
     families.counters(
@@ -293,6 +327,7 @@ fn add_messages(families: &mut Families, counters: &Counters) {
             lost("no room or repeated", counters.messages_lost),
             lost("unknown address", counters.messages_unaddressed),
             lost("too long", counters.messages_unsendable),
+            lost("too new for the receiver", counters.messages_withheld),
             lost("cut off on purpose", counters.messages_cut),
         ],
     );

@@ -1,6 +1,6 @@
 //! The recordings of `quorate serve --record`: their files, their reader and their replay.
 //!
-//! They have the format of [`quorate_runtime::recording`], with the member's settings and the
+//! They have the format of [`format`](mod@format), with the member's settings and the
 //! commands and answers of its clients.
 
 use std::collections::VecDeque;
@@ -11,12 +11,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_machine::{Coins, Machine, Output, State, Step};
 use quorate_runtime::files;
-use quorate_runtime::recording::{Entry as AnyEntry, MAGIC};
-pub use quorate_runtime::recording::{Header, Recorder};
 use serde::de::DeserializeOwned;
 
 use crate::served::{Answer, Command};
 use crate::settings::Settings;
+use format::{Entry as AnyEntry, MAGIC};
+
+pub mod format;
+
+pub use format::{Header, Recorder};
 
 /// The [call](Command::Call) that is recorded for a flush, which deletes every key.
 pub const FLUSH: &str = "FLUSHDB";

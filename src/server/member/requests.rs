@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::chaos::Chaos;
 use crate::ParseError;
 use crate::clock::StepGuard;
 use crate::member::Value;
 use crate::served::{Answer, Command, Served};
 use quorate_machine::{CallId, NodeId, State};
 use quorate_protocols::values::{bytes::Bytes, transaction::Batch};
-use quorate_runtime::net::Chaos;
 use std::sync::mpsc::SyncSender;
 
 /// The time after which a member without a client port gives a call up: under Maelstrom, and in

@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use quorate_machine::Durable;
-use quorate_runtime::journal::{JournalError, Problem, ReadLock};
+use quorate_runtime::journal::{self, JournalError, Problem};
 use quorate_runtime::{Identity, OpenedJournal, Start, files};
 
 use crate::operations::operator::OperatorError::{self, Invalid};
@@ -78,14 +78,11 @@ pub(crate) fn permit(data: &Path) -> io::Result<()> {
 
 /// True if the directory `data` holds a journal, or a part of one.
 pub(crate) fn has_journal(data: &Path) -> Result<bool, JournalError> {
-    match ReadLock::take(data) {
-        Ok((_, names)) => Ok(!names.is_empty()),
-        Err(Problem::Locked) => Ok(true),
-        Err(problem) => Err(JournalError {
-            path: data.into(),
-            problem,
-        }),
-    }
+    let names = journal::names(data).map_err(|error| JournalError {
+        path: data.into(),
+        problem: Problem::Unusable(error),
+    })?;
+    Ok(!names.is_empty())
 }
 
 /// Opens a member's journal, or creates it if `start` or a permit says so. Uses up the permit.

@@ -1,12 +1,12 @@
 //! Reads the journal of a member that does not run, without changing its directory.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, ErrorKind, Read, Seek, Write};
 use std::path::Path;
 
 use quorate_machine::Durable;
 use quorate_runtime::Identity;
-use quorate_runtime::journal::{FileName, Journal, JournalError, ReadLock, Storage};
+use quorate_runtime::journal::{self, FileName, Journal, JournalError, Problem, Storage};
 
 /// Reads the state in a journal, whose directory may be read-only.
 ///
@@ -14,12 +14,29 @@ use quorate_runtime::journal::{FileName, Journal, JournalError, ReadLock, Storag
 ///
 /// If there is no journal, or if it is in use, damaged or another node's.
 pub(super) fn read<D: Durable>(directory: &Path, identity: &Identity) -> Result<D, JournalError> {
-    let (_lock, names) = ReadLock::take(directory).map_err(|problem| JournalError {
+    let fails = |problem| JournalError {
         path: directory.into(),
         problem,
-    })?;
+    };
+    let _lock = lock(directory).map_err(fails)?;
+    let names = journal::names(directory).map_err(|error| fails(Problem::Unusable(error)))?;
     let storage = Untouched { directory, names };
     Ok(Journal::open_on(storage, directory.into(), identity)?.durable)
+}
+
+/// Keeps a member from opening the journal while the returned file is open. A copy that no member
+/// has opened has no lock file, and none is created.
+fn lock(directory: &Path) -> Result<Option<File>, Problem> {
+    let file = match File::open(directory.join("lock")) {
+        Ok(file) => file,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(Problem::Unusable(error)),
+    };
+    match file.try_lock_shared() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Err(Problem::Locked),
+        Err(TryLockError::Error(error)) => Err(Problem::Unusable(error)),
+    }
 }
 
 /// A directory that is only read. Opening a journal erases a torn record and removes the files that

@@ -13,11 +13,15 @@ use crate::settings::{Cluster, ConfigurationError, LocalMember};
 
 /// A machine that needs nothing but the settings to be made, as every built-in one does.
 pub trait FromSettings: Served {
-    /// The label of datagrams and journals. Raise its version whenever their encoding changes.
+    /// The label of datagrams and journals. A member refuses those with another label, so the label
+    /// of a released protocol never changes: see "Changing a format" in quorate's book.
     const VERSION: &'static str;
-    /// The revision of the message format. Raise it instead of the version if only the messages
-    /// change. Journals stay readable; members of two revisions ignore each other.
+    /// The latest revision of the messages. A revision adds messages to the one before it, and
+    /// [`Served::revision_of`] says which. Two members use the latest revision that both speak.
     const REVISION: u32 = 0;
+    /// The earliest revision of the messages that a member still speaks. When [`Self::REVISION`] is
+    /// raised, set this to the revision of the last release.
+    const OLDEST_REVISION: u32 = Self::REVISION;
     /// The settings on which all members must agree, beside the protocol.
     type ClusterParameters: Serialize;
 
@@ -43,7 +47,7 @@ pub trait FromSettings: Served {
     fn identity(cluster: &Cluster, node: NodeId) -> Identity {
         let parameters = Self::cluster_parameters(cluster);
         Identity {
-            revision: Self::REVISION,
+            revisions: Self::OLDEST_REVISION..=Self::REVISION,
             ..Identity::new(cluster.id, Self::VERSION, &parameters, node)
         }
     }

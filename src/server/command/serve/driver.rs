@@ -24,6 +24,7 @@ use super::reload::Reloads;
 use super::socket::MemberSocket;
 use crate::member::Member;
 use crate::member::requests::Request;
+use crate::member::summary;
 use crate::ports::redis::listener::Listener;
 use crate::served::Served;
 
@@ -106,7 +107,7 @@ impl<M: Served> Driver<M> {
         self.listener.deliver_replies();
         // The connections send their last answers.
         yield_now().await;
-        let counters = &self.member.event_loop().io().transport.counters;
+        let counters = summary(&self.member.event_loop().io().transport.counters);
         tracing::info!(node = %node, event = "stopped", "{node} stopped as requested: {counters}");
         Ok(())
     }
@@ -119,6 +120,11 @@ impl<M: Served> Driver<M> {
         let requests = requests.chain(self.listener.requests());
         if let Some(chaos) = member.run_batch(now, requests, || self.started.elapsed())? {
             tracing::warn!(node = %self.node, event = "chaos", "a client asked to {chaos}");
+            let transport = &mut member.event_loop_mut().io_mut().transport;
+            let faults = &mut transport.socket_mut().faults;
+            faults.inject(chaos);
+            let (to, from) = faults.cuts();
+            transport.cut(to, from);
         }
         if batches < member.event_loop().io().transport.counters.batches {
             member.record_batch_time(self.started.elapsed().saturating_sub(now));
@@ -164,9 +170,11 @@ impl<M: Served> Driver<M> {
     /// Lets the connections' tasks run until there is input, or until `due`, which counts from the
     /// member's start.
     async fn wait(&mut self, due: Option<Duration>) -> io::Result<()> {
+        let transport = &mut self.member.event_loop_mut().io_mut().transport;
+        let delayed = transport.socket_mut().send_delayed().unwrap_or(WAIT_MAX);
         if self.member.waits_for_disk() {
             // Only the disk can help: no input would be taken, and no timer would fire.
-            return self.alarm.wait(WAIT_MAX, None).await;
+            return self.alarm.wait(delayed, None).await;
         }
         let transport = &mut self.member.event_loop_mut().io_mut().transport;
         let longest = if transport.has_messages() || self.listener.has_requests() {
@@ -174,6 +182,7 @@ impl<M: Served> Driver<M> {
         } else {
             due.map_or(WAIT_MAX, |due| due.saturating_sub(self.started.elapsed()))
         };
+        let longest = longest.min(delayed);
         self.alarm.wait(longest, Some(transport.socket_mut())).await
     }
 

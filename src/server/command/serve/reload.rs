@@ -4,8 +4,8 @@
 //! The settings are read again on request (SIGHUP for `quorate serve`), and host names are resolved
 //! again every few seconds. Both happen on a thread of their own, as a name service may be slow.
 //!
-//! A new key or address ends the connections with a member that still runs with the old one. If
-//! that would leave no quorum, the new settings wait until that member stops or others return.
+//! A new key ends the connections with a member that still runs with the old one. If that
+//! would leave no quorum, the new settings wait until that member stops or others return.
 
 use std::io;
 use std::net::SocketAddr;
@@ -65,7 +65,7 @@ impl Reloads {
         let new = received.or(self.deferred.take())?;
         let old = &self.applied;
         let is_changed = |node: &NodeId| {
-            old.members.get(node) != new.members.get(node)
+            !new.members.contains_key(node)
                 || old.public_keys.get(node) != new.public_keys.get(node)
         };
         let others = old.members.keys().copied().filter(|it| *it != self.me);
@@ -80,13 +80,15 @@ impl Reloads {
                 );
             }
             // Part of the change is applied now: only the members that still answer keep their old
-            // address and key. A member that does not answer may have restarted with its new ones,
-            // and could otherwise never restore the quorum.
+            // key. A member that does not answer may have restarted with its new key, and
+            // could otherwise never restore the quorum.
             let mut partial = new.clone();
             for node in changed.iter().filter(|node| is_reachable(*node)) {
                 let address = old.members.get(&node).map(|it| (node, *it));
                 let key = old.public_keys.get(&node).map(|it| (node, *it));
-                partial.members.extend(address);
+                partial
+                    .members
+                    .extend(address.filter(|_| !new.members.contains_key(&node)));
                 partial.public_keys.extend(key);
             }
             self.deferred = Some(new);

@@ -3,9 +3,12 @@
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
 use quorate_runtime::net::{Socket, SystemSocket};
 use tokio::io::Interest;
+
+use super::faults::InjectedFaults;
 
 /// A UDP socket that is registered with the current tokio runtime.
 ///
@@ -17,6 +20,7 @@ pub(super) struct MemberSocket {
     socket: SystemSocket,
     /// A second descriptor of `socket`, used only to wait.
     registered: tokio::net::UdpSocket,
+    pub(super) faults: InjectedFaults,
 }
 
 impl MemberSocket {
@@ -24,7 +28,22 @@ impl MemberSocket {
         let second = socket.try_clone()?;
         let socket = SystemSocket::new(socket)?;
         let registered = tokio::net::UdpSocket::from_std(second)?;
-        Ok(Self { socket, registered })
+        Ok(Self {
+            socket,
+            registered,
+            faults: InjectedFaults::default(),
+        })
+    }
+
+    /// Sends the datagrams whose injected delay is over. Returns the time until the next is due.
+    pub(super) fn send_delayed(&mut self) -> Option<Duration> {
+        self.faults.wakes_at()?;
+        let now = Instant::now();
+        while let Some((datagram, to)) = self.faults.pop_due(now) {
+            // An error is ignored, because any datagram may be lost.
+            let _ = self.socket.send(&datagram, to);
+        }
+        Some(self.faults.wakes_at()?.saturating_duration_since(now))
     }
 
     /// Ready if a datagram may have arrived since a read last found none.
@@ -46,10 +65,19 @@ impl Socket for MemberSocket {
     }
 
     fn send(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
+        if self.faults.intercepts() {
+            self.faults.intercept(Instant::now(), datagram, to);
+            return Ok(());
+        }
         self.socket.send(datagram, to)
     }
 
     fn send_all(&mut self, datagrams: &[u8], length: usize, to: SocketAddr) -> io::Result<()> {
+        if self.faults.intercepts() {
+            return datagrams
+                .chunks(length)
+                .try_for_each(|it| self.send(it, to));
+        }
         self.socket.send_all(datagrams, length, to)
     }
 }

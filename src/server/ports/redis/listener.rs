@@ -54,6 +54,7 @@ use socket2::SockRef;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::task::spawn_local;
 
+use crate::member::Chaos;
 use crate::member::Value;
 use crate::member::metrics::CommandMetrics;
 use crate::member::requests::{Reply, Request, RequestKind};
@@ -73,7 +74,6 @@ use patience::Patience;
 use pipeline::Pending;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
-use quorate_runtime::net::Chaos;
 
 mod buffers;
 mod channel;

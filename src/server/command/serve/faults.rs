@@ -1,38 +1,12 @@
 //! Faults that a node injects into its own datagrams, for demonstrations and tests.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeSet;
 
-/// Faults to inject into a node's datagrams, for demonstrations and tests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Chaos {
-    /// Drops all traffic between the node and the given nodes, in both directions.
-    Cut(NodeSet),
-    /// Drops the traffic from the given nodes. The node can still send to them.
-    Deaf(NodeSet),
-    /// Drops this percentage of the datagrams that the node sends, at random.
-    Lose(u8),
-    /// Delays each datagram that the node sends by up to this many milliseconds.
-    Delay(u16),
-    /// Ends all injected faults.
-    Heal,
-}
-
-impl fmt::Display for Chaos {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cut(others) => write!(f, "cut {others}"),
-            Self::Deaf(others) => write!(f, "drop what arrives from {others}"),
-            Self::Lose(percent) => write!(f, "lose {percent} % of what is sent"),
-            Self::Delay(ms) => write!(f, "hold back what is sent for up to {ms} ms"),
-            Self::Heal => f.write_str("heal what was broken"),
-        }
-    }
-}
+use crate::member::Chaos;
 
 /// The injected faults that are currently in effect.
 #[derive(Debug, Default)]
@@ -43,7 +17,7 @@ pub(super) struct InjectedFaults {
     delay_ms: u16,
     /// The delayed datagrams with their destinations. The key is the time at which a datagram is
     /// due, and then a counter that preserves the order of sending.
-    held: BTreeMap<(Duration, u64), (Vec<u8>, SocketAddr)>,
+    held: BTreeMap<(Instant, u64), (Vec<u8>, SocketAddr)>,
     count: u64,
 }
 
@@ -63,12 +37,9 @@ impl InjectedFaults {
         }
     }
 
-    pub(super) fn drops_to(&self, to: NodeId) -> bool {
-        self.cut.contains(to)
-    }
-
-    pub(super) fn drops_from(&self, from: NodeId) -> bool {
-        self.cut.contains(from) || self.unheard.contains(from)
+    /// The members to which nothing is sent, and those from which nothing is received.
+    pub(super) fn cuts(&self) -> (NodeSet, NodeSet) {
+        (self.cut, self.cut.union(self.unheard))
     }
 
     /// True if datagrams have to be given to [`InjectedFaults::intercept`] instead of the socket.
@@ -77,9 +48,9 @@ impl InjectedFaults {
     }
 
     /// Drops or delays a datagram.
-    pub(super) fn intercept(&mut self, now: Duration, datagram: &[u8], to: SocketAddr) {
+    pub(super) fn intercept(&mut self, now: Instant, datagram: &[u8], to: SocketAddr) {
         self.count += 1;
-        let drawn = crate::random().unwrap_or(u64::MAX);
+        let drawn = getrandom::u64().unwrap_or(u64::MAX);
         if drawn % 100 < u64::from(self.lost_percent) {
             return;
         }
@@ -89,12 +60,12 @@ impl InjectedFaults {
     }
 
     /// The time at which the next delayed datagram leaves.
-    pub(super) fn wakes_at(&self) -> Option<Duration> {
+    pub(super) fn wakes_at(&self) -> Option<Instant> {
         self.held.first_key_value().map(|((due, _), _)| *due)
     }
 
     /// Takes a datagram whose delay is over.
-    pub(super) fn pop_due(&mut self, now: Duration) -> Option<(Vec<u8>, SocketAddr)> {
+    pub(super) fn pop_due(&mut self, now: Instant) -> Option<(Vec<u8>, SocketAddr)> {
         let first = self.held.first_entry().filter(|it| it.key().0 <= now)?;
         Some(first.remove())
     }

@@ -3,8 +3,8 @@
 //! A recording covers one boot of one node. A machine is deterministic apart from its random
 //! choices, whose outcomes are recorded too. So a replay can run the inputs through
 //! [`quorate_machine::Coins::step`] and compare the outputs. The recording also has the requests
-//! and replies of clients, with times, which form a history. This module writes recordings;
-//! `quorate_server::member::recording` reads and replays them.
+//! and replies of clients, with times, which form a history. This module writes recordings,
+//! and its parent reads and replays them.
 //!
 //! | bytes | content |
 //! |---|---|
@@ -26,11 +26,12 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use quorate_machine::{CallId, Input, Machine, Output};
+use quorate_runtime::{Observed, Observer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The first bytes of a recording, which end in the version of the format.
-pub const MAGIC: [u8; 8] = *b"qrtrec\0\x02";
+pub(super) const MAGIC: [u8; 8] = *b"qrtrec\0\x02";
 
 /// The first frame of a recording, which says how and when the node was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,51 +120,11 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Records the state that the node boots from, and the `outcomes` of the boot's choices.
-    ///
-    /// # Errors
-    ///
-    /// If the entry cannot be written.
-    pub fn boot<M: Machine>(&mut self, durable: M::Durable, outcomes: &[usize]) -> io::Result<()> {
-        self.choices::<M>(outcomes)?;
-        self.write(&Entry::<M>::Boot(durable))
-    }
-
-    /// Records the inputs of one batch, and the `outcomes` of its choices.
-    ///
-    /// # Errors
-    ///
-    /// If the entry cannot be written.
-    pub fn inputs<M: Machine>(
-        &mut self,
-        at: Duration,
-        inputs: Vec<Input<M>>,
-        outcomes: &[usize],
-    ) -> io::Result<()> {
-        if inputs.is_empty() {
-            return Ok(());
-        }
-        self.choices::<M>(outcomes)?;
-        let at_us = micros(at);
-        self.write(&Entry::<M>::Inputs { at_us, inputs })
-    }
-
     fn choices<M: Machine>(&mut self, outcomes: &[usize]) -> io::Result<()> {
         if outcomes.is_empty() {
             return Ok(());
         }
         self.write(&Entry::<M>::Choices(outcomes.to_vec()))
-    }
-
-    /// Records outputs that are about to leave the node.
-    ///
-    /// # Errors
-    ///
-    /// If the entry cannot be written.
-    pub fn outputs<M: Machine>(&mut self, at: Duration, outputs: &[Output<M>]) -> io::Result<()> {
-        let at_us = micros(at);
-        let outputs = outputs.to_vec();
-        self.write(&Entry::<M>::Outputs { at_us, outputs })
     }
 
     /// Records a client's command.
@@ -211,6 +172,38 @@ impl Recorder {
         head[..4].copy_from_slice(&length.to_le_bytes());
         head[4..].copy_from_slice(&crc32fast::hash(content).to_le_bytes());
         self.0.write_all(&frame)
+    }
+}
+
+impl<M: Machine> Observer<M> for Recorder {
+    fn needs_inputs(&self) -> bool {
+        true
+    }
+
+    fn observe(&mut self, observed: Observed<'_, M>) -> io::Result<()> {
+        match observed {
+            Observed::Boot { durable, outcomes } => {
+                self.choices::<M>(outcomes)?;
+                self.write(&Entry::<M>::Boot(durable))
+            }
+            // The message is recorded with the inputs of its batch.
+            Observed::Message(_) => Ok(()),
+            Observed::Inputs { inputs, .. } if inputs.is_empty() => Ok(()),
+            Observed::Inputs {
+                at,
+                inputs,
+                outcomes,
+            } => {
+                self.choices::<M>(outcomes)?;
+                let at_us = micros(at);
+                self.write(&Entry::<M>::Inputs { at_us, inputs })
+            }
+            Observed::Outputs { at, outputs } => {
+                let at_us = micros(at);
+                let outputs = outputs.to_vec();
+                self.write(&Entry::<M>::Outputs { at_us, outputs })
+            }
+        }
     }
 }
 
