@@ -649,6 +649,9 @@ impl<S: Storage> Journal<S> {
                 journal.append()?;
             } else {
                 journal.next_segment(|file, offset| write_record(file, number, changes, offset))?;
+                // A record this long is mostly a state that the node has received. A snapshot right
+                // now would write it all again while the node is catching up, and free nothing.
+                journal.snapshot_bytes = journal.snapshot_bytes.max(length as u64);
             }
             journal.commits = number;
             Ok(())

@@ -197,6 +197,16 @@ fn long_commits_and_snapshots_pass_through_short_buffers() {
 }
 
 #[test]
+fn a_received_state_is_not_written_again_until_the_journal_has_outgrown_it() {
+    let mut journal = Files::default().journal();
+    let state = long_commit();
+    commit(&mut journal, &state);
+    assert!(!journal.needs_snapshot());
+    (0..4).for_each(|_| commit(&mut journal, &state));
+    assert!(journal.needs_snapshot());
+}
+
+#[test]
 fn records_of_every_length_around_a_block_are_recovered() {
     for length in (1 << 18) - 40..(1 << 18) + 8 {
         let files = Files::default();

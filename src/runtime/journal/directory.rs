@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::{FileName, Problem, Storage};
 use crate::files;
 
-/// The number of bytes after which a long file is flushed while it is written, so that a commit
+/// The number of bytes after which a snapshot is flushed while it is written, so that a commit
 /// need not wait for a flush of the whole file.
 const UNFLUSHED_BYTES_MAX: usize = 1 << 22;
 
@@ -131,7 +131,11 @@ impl Storage for Directory {
     ) -> io::Result<()> {
         let path = self.path(name);
         files::write_atomically(&path, &path.with_extension("new"), |file| {
-            fill(&mut Flushing { file, unflushed: 0 })
+            match name {
+                FileName::Snapshot(_) => fill(&mut Flushing { file, unflushed: 0 }),
+                // The commit waits for the whole of a new segment, and one flush is the fastest.
+                FileName::Segment(_) => fill(file),
+            }
         })
     }
 
