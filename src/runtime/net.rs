@@ -64,7 +64,7 @@ mod transport;
 mod wire;
 
 pub use counters::Counters;
-pub use keys::{KeyError, PublicKey, SecretKey};
+pub use keys::{NotPublic, PublicKey, SecretKey};
 pub use quic::WIRE_VERSIONS;
 pub use refusal::Refusal;
 pub use roster::{Membership, Roster};
@@ -78,7 +78,6 @@ pub use wire::{DATAGRAM_BYTES_MAX, Form, MESSAGE_BYTES_MAX, Unsendable, Wire};
 // Public only for `quorate-server` and for the tests of this repository.
 #[doc(hidden)]
 pub use {
-    keys::{read_secret, write_secret},
     roster::Report,
     wire::{FRAME_BYTES, decode, is_plain, pack},
 };

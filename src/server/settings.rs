@@ -50,7 +50,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::ParseError;
-use advice::ForOperators;
 use connections::ConnectionLimits;
 use keys::{KeyError, Password, PublicKey, SecretKey};
 use placement::{Placement, PlacementError};
@@ -501,7 +500,7 @@ pub enum ConfigurationError {
     #[error("{0} (set `members`, `read_quorum` and `write_quorum`)")]
     Quorum(QuorumError),
     /// A key is missing or not valid.
-    #[error("{}", ForOperators(.0))]
+    #[error("{0}")]
     Key(KeyError),
     /// A file of passwords has more than two.
     #[error(
@@ -871,7 +870,8 @@ impl Settings {
             if !members.contains_key(&node) {
                 return Err(ConfigurationError::NotAMember(*id));
             }
-            let key: PublicKey = key.parse().map_err(ConfigurationError::Key)?;
+            let key = key.parse::<PublicKey>();
+            let key = key.map_err(|it| ConfigurationError::Key(KeyError::NotPublic(it.0)))?;
             if let Some((other, _)) = keys.iter().find(|(_, known)| **known == key) {
                 return Err(ConfigurationError::DuplicatePublicKey(*other, node));
             }

@@ -1,9 +1,7 @@
 //! The Ed25519 keys with which members authenticate each other.
 
 use std::fmt;
-use std::fs;
-use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::io;
 
 use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
 use ring::hmac;
@@ -23,41 +21,10 @@ pub struct SecretKey(SigningKey);
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PublicKey(VerifyingKey);
 
-/// The reason why a key cannot be used.
+/// The error for a text that is not a public key.
 #[derive(Debug, thiserror::Error)]
-pub enum KeyError {
-    /// The file cannot be read.
-    #[error("cannot read the secret {path}: {1}", path = .0.display())]
-    Unreadable(PathBuf, io::Error),
-    /// The file cannot be written. Nothing was changed.
-    #[error("cannot write the key {path}: {1}", path = .0.display())]
-    Unwritable(PathBuf, io::Error),
-    /// The file exists already, and was left unchanged.
-    #[error(
-        "{path} exists, and a key that is in use must not be replaced: name another file",
-        path = .0.display()
-    )]
-    Exists(PathBuf),
-    /// The file's permissions, given here, let users other than its owner access it.
-    #[error(
-        "others can read {path} (its permissions are {1:o}): chmod 600 it, and if someone may have \
-         read it, make another",
-        path = .0.display()
-    )]
-    Exposed(PathBuf, u32),
-    /// The file does not have the format that [`SecretKey::write`] produces.
-    #[error("{path} is no key: give a file that `SecretKey::write` wrote", path = .0.display())]
-    Malformed(PathBuf),
-    /// A password file has no password on its first line.
-    #[error("{path} has no password: write it on the first line", path = .0.display())]
-    Empty(PathBuf),
-    /// The operating system could not provide random numbers.
-    #[error("no random numbers: {0}")]
-    Random(io::Error),
-    /// The text is not a public key.
-    #[error("`{0}` is no public key: give the 64 hexadecimal digits that a `PublicKey` displays")]
-    NotPublic(String),
-}
+#[error("`{0}` is no public key: give the 64 hexadecimal digits that a `PublicKey` displays")]
+pub struct NotPublic(pub String);
 
 /// Prints only the public key, so that the secret cannot end up in a log.
 impl fmt::Debug for SecretKey {
@@ -72,16 +39,22 @@ impl SecretKey {
     /// # Errors
     ///
     /// If the operating system gives no random numbers.
-    pub fn generate() -> Result<Self, KeyError> {
+    pub fn generate() -> io::Result<Self> {
         let mut seed = Zeroizing::new([0; 32]);
         getrandom::fill(seed.as_mut_slice())
-            .map_err(|error| KeyError::Random(io::Error::other(format!("{error}"))))?;
+            .map_err(|error| io::Error::other(format!("{error}")))?;
         Ok(Self(SigningKey::from_bytes(&seed)))
     }
 
     /// The key with these 32 secret bytes (RFC 8032, §5.1.5).
     pub fn from_seed(seed: &[u8; 32]) -> Self {
         Self(SigningKey::from_bytes(seed))
+    }
+
+    /// The 32 secret bytes, from which [`Self::from_seed`] makes this key again. Store them where
+    /// nobody else can read them.
+    pub fn seed(&self) -> &[u8; 32] {
+        self.0.as_bytes()
     }
 
     /// Returns the fixed key that all members use for their sessions when they run without keys. It
@@ -116,86 +89,6 @@ impl SecretKey {
     pub(super) fn pkcs8(&self) -> Zeroizing<Vec<u8>> {
         Zeroizing::new([PKCS8_PREFIX, self.0.as_bytes()].concat())
     }
-
-    /// Generates a key, and writes it to a new file that only its owner can read.
-    ///
-    /// # Errors
-    ///
-    /// The errors of [`Self::generate`] and [`Self::write`].
-    pub fn create(path: &Path) -> Result<Self, KeyError> {
-        let secret = Self::generate()?;
-        secret.write(path)?;
-        Ok(secret)
-    }
-
-    /// Writes the key to a new file that only its owner can read, and flushes the file.
-    ///
-    /// # Errors
-    ///
-    /// If the file exists, or cannot be written. An existing file is left unchanged.
-    pub fn write(&self, path: &Path) -> Result<(), KeyError> {
-        let digits = Zeroizing::new(hex::encode(self.0.as_bytes()));
-        let text = Zeroizing::new(format!("secret = \"{}\"\n", *digits));
-        write_secret(path, &text)
-    }
-
-    /// Reads a key from its file.
-    ///
-    /// # Errors
-    ///
-    /// If the file cannot be read, does not contain a key, or is accessible to users other than its
-    /// owner.
-    pub fn read(path: &Path) -> Result<Self, KeyError> {
-        Self::decode(&read_secret(path)?).ok_or_else(|| KeyError::Malformed(path.into()))
-    }
-
-    /// The key in the text of a key's file, or `None` if the text is no key.
-    pub fn decode(text: &str) -> Option<Self> {
-        let digits = text.trim().strip_prefix("secret = \"")?.strip_suffix('"')?;
-        let mut seed = Zeroizing::new([0; 32]);
-        hex::decode_to_slice(digits, seed.as_mut_slice()).ok()?;
-        Some(Self::from_seed(&seed))
-    }
-}
-
-/// Writes and flushes a new file that only its owner can read.
-///
-/// # Errors
-///
-/// If the file exists, or cannot be written.
-pub fn write_secret(path: &Path, text: &str) -> Result<(), KeyError> {
-    let file = crate::files::private().create_new(true).open(path);
-    let written = file.and_then(|mut file| {
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    });
-    written.map_err(|error| {
-        if error.kind() == io::ErrorKind::AlreadyExists {
-            KeyError::Exists(path.into())
-        } else {
-            KeyError::Unwritable(path.into(), error)
-        }
-    })
-}
-
-/// Reads a file that holds a secret. On Unix, the file must be accessible only to its owner.
-///
-/// # Errors
-///
-/// If the file cannot be read, or others can read it.
-pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, KeyError> {
-    let unreadable = |error| KeyError::Unreadable(path.into(), error);
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::PermissionsExt as _;
-        let mode = fs::metadata(path).map_err(unreadable)?.permissions().mode() & 0o777;
-        if mode & 0o077 != 0 {
-            return Err(KeyError::Exposed(path.into(), mode));
-        }
-    }
-    fs::read_to_string(path)
-        .map(Zeroizing::new)
-        .map_err(unreadable)
 }
 
 /// Prints 64 hexadecimal digits.
@@ -232,9 +125,9 @@ impl Serialize for PublicKey {
 }
 
 impl std::str::FromStr for PublicKey {
-    type Err = KeyError;
+    type Err = NotPublic;
 
-    fn from_str(text: &str) -> Result<Self, KeyError> {
+    fn from_str(text: &str) -> Result<Self, NotPublic> {
         let mut bytes = [0; 32];
         let key = match hex::decode_to_slice(text, &mut bytes) {
             Ok(()) => VerifyingKey::from_bytes(&bytes).ok(),
@@ -243,6 +136,6 @@ impl std::str::FromStr for PublicKey {
         // A weak key (one of small order) has signatures that are valid for almost any message.
         let key = key.filter(|key| !key.is_weak());
         key.map(Self)
-            .ok_or_else(|| KeyError::NotPublic(text.chars().take(80).collect()))
+            .ok_or_else(|| NotPublic(text.chars().take(80).collect()))
     }
 }

@@ -30,7 +30,7 @@ use crate::ports::redis::remote::{Remote, display};
 use crate::served::own::ELSEWHERE;
 use crate::settings::advice::ForOperators;
 use crate::settings::credentials::Credentials;
-use crate::settings::keys::SecretKey;
+use crate::settings::keys::create_key;
 use crate::settings::profile::Profile;
 use crate::settings::tls::TlsFiles;
 use crate::settings::{Cluster, ConfigurationError, Member, PublicKeyOf, Settings};
@@ -282,9 +282,7 @@ impl Command {
             Self::Restore { member, directory } => {
                 run_copy(member, Direction::Restore(&directory), registry)
             }
-            Self::Keygen { file } => {
-                report(SecretKey::create(&file).map(|it| it.public().to_string()))
-            }
+            Self::Keygen { file } => report(create_key(&file).map(|it| it.to_string())),
         }
     }
 }

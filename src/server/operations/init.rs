@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use crate::operations::bootstrap;
 use crate::random;
-use crate::settings::keys::{KeyError, Password, SecretKey};
+use crate::settings::keys::{KeyError, Password, SecretKey, generate_key, write_key};
 use crate::settings::profile::{Data, Profile};
 use crate::settings::{ConfigurationError, Member, PublicKeyOf, Settings};
 use quorate_machine::NodeId;
@@ -195,7 +195,7 @@ pub fn write(
         .cluster(protocols)
         .map_err(InitError::Configuration)?;
     let secrets = cluster.members.keys().map(|node| {
-        let secret = SecretKey::generate().map_err(InitError::Key)?;
+        let secret = generate_key().map_err(InitError::Key)?;
         Ok((*node, secret))
     });
     let secrets: Vec<_> = secrets.collect::<Result<_, InitError>>()?;
@@ -228,9 +228,7 @@ fn write_member(
     shared: &Settings,
 ) -> Result<PathBuf, InitError> {
     let key = format!("{node}.key");
-    secret
-        .write(&directory.join(&key))
-        .map_err(InitError::Key)?;
+    write_key(&directory.join(&key), secret).map_err(InitError::Key)?;
     let settings = Settings {
         id: Some(node.0),
         data: Some(node.to_string().into()),
@@ -304,7 +302,7 @@ pub(crate) fn extend(
         .cluster(protocols)
         .map_err(InitError::Configuration)?;
     let id = cluster.members.keys().last().map_or(0, |node| node.0 + 1);
-    let secret = SecretKey::generate().map_err(InitError::Key)?;
+    let secret = generate_key().map_err(InitError::Key)?;
     for (_, settings) in &mut all {
         let key = secret.public().to_string();
         settings
@@ -350,7 +348,7 @@ pub(crate) fn rekey(
     protocols: &[Profile],
 ) -> Result<String, InitError> {
     let mut all = read_all(directory, host)?;
-    let secret = SecretKey::generate().map_err(InitError::Key)?;
+    let secret = generate_key().map_err(InitError::Key)?;
     let key = secret.public().to_string();
     let file = format!("n{id}.{}.key", &key[..8]);
     for (_, settings) in &mut all {
@@ -378,9 +376,7 @@ pub(crate) fn rekey(
             return Err(InitError::Configuration(error));
         }
     }
-    secret
-        .write(&directory.join(&file))
-        .map_err(InitError::Key)?;
+    write_key(&directory.join(&file), &secret).map_err(InitError::Key)?;
     all.iter()
         .try_for_each(|(path, settings)| write_settings(path, settings))?;
     Ok(format!(

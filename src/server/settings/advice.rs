@@ -6,7 +6,6 @@
 use std::fmt::{self, Display};
 
 use quorate_runtime::journal::{JournalError, Problem};
-use quorate_runtime::net::KeyError;
 
 /// The advice for a journal that is missing, incomplete or damaged.
 const REPLACE: &str = "put the original back, or replace the member (\"A lost disk\" in \
@@ -75,39 +74,6 @@ impl Display for ForOperators<'_, JournalError> {
             | Problem::Unusable(_)
             | Problem::Unwritable(_)
             | Problem::Failed => self.0.fmt(f),
-        }
-    }
-}
-
-impl Display for ForOperators<'_, KeyError> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            KeyError::Unreadable(path, error) => write!(
-                f,
-                "cannot read the key or password {}: {error} (`quorate keygen` makes keys)",
-                path.display()
-            ),
-            KeyError::Malformed(path) => write!(
-                f,
-                "{} is no key: give a file that `quorate keygen` wrote",
-                path.display()
-            ),
-            KeyError::NotPublic(text) => write!(
-                f,
-                "`{text}` is no public key: give the 64 hexadecimal digits that `quorate keygen` \
-                 printed"
-            ),
-            KeyError::Exposed(path, mode) => write!(
-                f,
-                "others can read or write {} (its permissions are {mode:o}): chmod 600 it, or in \
-                 Kubernetes set `defaultMode: 0440` and an `fsGroup`; if someone may have read it, \
-                 make another",
-                path.display()
-            ),
-            KeyError::Unwritable(..)
-            | KeyError::Exists(_)
-            | KeyError::Empty(_)
-            | KeyError::Random(_) => self.0.fmt(f),
         }
     }
 }

@@ -4,12 +4,73 @@
 //! are in the settings. The transport uses the keys to authenticate members, whatever the protocol.
 
 use std::fmt;
-use std::path::Path;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
 
-use quorate_runtime::net::write_secret;
-pub use quorate_runtime::net::{KeyError, PublicKey, SecretKey};
+use quorate_runtime::files;
+pub use quorate_runtime::net::{PublicKey, SecretKey};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
+
+/// The reason why a key or a password cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    /// The file cannot be read.
+    #[error(
+        "cannot read the key or password {path}: {1} (`quorate keygen` makes keys)",
+        path = .0.display()
+    )]
+    Unreadable(PathBuf, io::Error),
+    /// The file cannot be written. Nothing was changed.
+    #[error("cannot write the key {path}: {1}", path = .0.display())]
+    Unwritable(PathBuf, io::Error),
+    /// The file exists already, and was left unchanged.
+    #[error(
+        "{path} exists, and a key that is in use must not be replaced: name another file",
+        path = .0.display()
+    )]
+    Exists(PathBuf),
+    /// The file's permissions, given here, let other users access it.
+    #[error(
+        "others can read or write {path} (its permissions are {1:o}): chmod 600 it, or in \
+         Kubernetes set `defaultMode: 0440` and an `fsGroup`; if someone may have read it, make \
+         another",
+        path = .0.display()
+    )]
+    Exposed(PathBuf, u32),
+    /// The file does not have the format that [`write_key`] produces.
+    #[error("{path} is no key: give a file that `quorate keygen` wrote", path = .0.display())]
+    Malformed(PathBuf),
+    /// A password file has no password on its first line.
+    #[error("{path} has no password: write it on the first line", path = .0.display())]
+    Empty(PathBuf),
+    /// The operating system could not provide random numbers.
+    #[error("no random numbers: {0}")]
+    Random(io::Error),
+    /// The text is not a public key.
+    #[error("`{0}` is no public key: give the 64 hexadecimal digits that `quorate keygen` printed")]
+    NotPublic(String),
+}
+
+/// Writes and flushes a new file that only its owner can read.
+///
+/// # Errors
+///
+/// If the file exists, or cannot be written.
+fn write_secret(path: &Path, text: &str) -> Result<(), KeyError> {
+    let file = files::private().create_new(true).open(path);
+    let written = file.and_then(|mut file| {
+        file.write_all(text.as_bytes())?;
+        file.sync_all()
+    });
+    written.map_err(|error| {
+        if error.kind() == io::ErrorKind::AlreadyExists {
+            KeyError::Exists(path.into())
+        } else {
+            KeyError::Unwritable(path.into(), error)
+        }
+    })
+}
 
 /// Reads a file that holds a secret.
 ///
@@ -32,8 +93,42 @@ pub(crate) fn read_secret(path: &Path) -> Result<Zeroizing<String>, KeyError> {
 }
 
 /// Reads a member's secret key from a file that other users cannot read.
-pub(crate) fn read_key(path: &Path) -> Result<SecretKey, KeyError> {
-    SecretKey::decode(&read_secret(path)?).ok_or_else(|| KeyError::Malformed(path.into()))
+///
+/// # Errors
+///
+/// If the file cannot be read, does not contain a key, or is accessible to other users.
+pub fn read_key(path: &Path) -> Result<SecretKey, KeyError> {
+    let text = read_secret(path)?;
+    let malformed = || KeyError::Malformed(path.into());
+    let quoted = text.trim().strip_prefix("secret = \"");
+    let digits = quoted.and_then(|it| it.strip_suffix('"'));
+    let mut seed = Zeroizing::new([0; 32]);
+    hex::decode_to_slice(digits.ok_or_else(malformed)?, seed.as_mut_slice())
+        .map_err(|_| malformed())?;
+    Ok(SecretKey::from_seed(&seed))
+}
+
+/// Writes a secret key to a new file that only its owner can read, and flushes the file.
+///
+/// # Errors
+///
+/// If the file exists, or cannot be written. An existing file is left unchanged.
+pub fn write_key(path: &Path, secret: &SecretKey) -> Result<(), KeyError> {
+    let digits = Zeroizing::new(hex::encode(secret.seed()));
+    let text = Zeroizing::new(format!("secret = \"{}\"\n", *digits));
+    write_secret(path, &text)
+}
+
+/// Generates a secret key.
+pub(crate) fn generate_key() -> Result<SecretKey, KeyError> {
+    SecretKey::generate().map_err(KeyError::Random)
+}
+
+/// Generates a key, writes it to a new file, and returns its public half.
+pub(crate) fn create_key(path: &Path) -> Result<PublicKey, KeyError> {
+    let secret = generate_key()?;
+    write_key(path, &secret)?;
+    Ok(secret.public())
 }
 
 /// A password with which TCP clients authenticate. It is never printed.

@@ -18,7 +18,7 @@ use quorate_server::member::Value;
 use quorate_server::served::FromSettings as _;
 use quorate_server::served::pbft::KeyRing;
 use quorate_server::served::pbft::watermarks;
-use quorate_server::settings::keys::SecretKey;
+use quorate_server::settings::keys::{SecretKey, read_key};
 use quorate_simulator::recordings::{Protocols, check_history, replay};
 
 use super::Machine;
@@ -35,7 +35,7 @@ fn key_file(members: &Members, id: usize) -> PathBuf {
 }
 
 fn secret(members: &Members, id: usize) -> SecretKey {
-    SecretKey::read(&key_file(members, id)).unwrap()
+    read_key(&key_file(members, id)).unwrap()
 }
 
 /// Increments a counter at members 1 to 3 in turn, and returns the sums.

@@ -11,7 +11,7 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::values::kv::Reply;
 use quorate_server::served::pbft::KeyRing;
-use quorate_server::settings::keys::{KeyError, PublicKey, SecretKey};
+use quorate_server::settings::keys::{KeyError, PublicKey, SecretKey, read_key, write_key};
 use tempfile::TempDir;
 
 use super::{
@@ -23,26 +23,30 @@ fn a_secret_key_is_kept_in_a_file_that_only_its_owner_reads() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("n0.key");
     let secret = SecretKey::generate().unwrap();
-    secret.write(&path).unwrap();
-    assert_eq!(SecretKey::read(&path).unwrap().public(), secret.public());
-    assert!(matches!(secret.write(&path), Err(KeyError::Exists(_))));
+    write_key(&path, &secret).unwrap();
+    assert_eq!(read_key(&path).unwrap().public(), secret.public());
+    assert!(matches!(
+        write_key(&path, &secret),
+        Err(KeyError::Exists(_))
+    ));
     let digits = &fs::read_to_string(&path).unwrap()[10..74];
     assert!(!format!("{secret:?}").contains(digits));
 
     let permissions = fs::metadata(&path).unwrap().permissions();
     assert_eq!(permissions.mode() & 0o777, 0o600);
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
-    let error = SecretKey::read(&path).unwrap_err();
-    assert!(matches!(error, KeyError::Exposed(_, 0o640)), "{error}");
+    fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+    let error = read_key(&path).unwrap_err();
+    assert!(matches!(error, KeyError::Exposed(_, 0o644)), "{error}");
     assert!(error.to_string().contains("chmod 600"), "{error}");
     fs::set_permissions(&path, permissions).unwrap();
 
     for wrong in ["", "secret = \"00\"", "secret = 7", "public = \"x\"", "\0"] {
         fs::write(&path, wrong).unwrap();
-        let error = SecretKey::read(&path).unwrap_err();
+        let error = read_key(&path).unwrap_err();
         assert!(matches!(error, KeyError::Malformed(_)), "{wrong}: {error}");
     }
-    let missing = SecretKey::read(&directory.path().join("none")).unwrap_err();
+    let missing = read_key(&directory.path().join("none")).unwrap_err();
     assert!(missing.to_string().contains("cannot read"), "{missing}");
 }
 
