@@ -35,7 +35,7 @@ mod clock_guard;
 mod departure;
 pub mod inline_disk;
 pub(crate) mod metrics;
-mod notes;
+pub mod notes;
 pub mod pace;
 mod projection;
 pub mod recording;

@@ -16,6 +16,7 @@ mod counters;
 mod database;
 mod deadlines;
 mod demo;
+mod formats;
 mod fuzz;
 mod hot_keys;
 mod in_process;

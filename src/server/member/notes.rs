@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// A note. The order of the variants is part of the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Note {
+pub enum Note {
     /// A probe of the receiver's clock, or the answer to one.
     Clock(wall_clock::Message),
     /// The sender's standing.
@@ -16,7 +16,7 @@ pub(super) enum Note {
 
 /// A member's account of its own standing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Report {
+pub struct Report {
     /// The sender's [goal](crate::served::Progress::goal), or 0 if the protocol has none.
     pub(super) goal: u64,
     /// The members on which the sender counts. It is among them if it has caught up, and is not
