@@ -73,6 +73,8 @@ pub struct Member<M: Served, F, S> {
     held: Vec<Held>,
     /// The members that the settings list, if the caller has [said so](Member::set_listed).
     listed: NodeSet,
+    /// The reason why clients cannot use this member's port, if there is one.
+    port_fault: Option<String>,
     standing: Standing,
     /// `Some` once the member was asked to stop.
     departure: Option<Departure>,
@@ -179,6 +181,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             clock_guard: None,
             held: Vec::new(),
             listed: NodeSet::EMPTY,
+            port_fault: None,
             standing: Standing::new(node, has_progress),
             departure: None,
         })
@@ -210,6 +213,12 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// Sets the members that the settings list. They are told of this member's standing.
     pub(crate) fn set_listed(&mut self, listed: NodeSet) {
         self.listed = listed;
+    }
+
+    /// Sets the reason why clients cannot use this member's port. With one, the member is not
+    /// ready, which halts a rolling restart. The other members still count on it.
+    pub(crate) fn set_port_fault(&mut self, fault: Option<String>) {
+        self.port_fault = fault;
     }
 
     /// Begins to stop, unless that has begun: see [`departure`]. Keep running batches until
@@ -620,6 +629,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             Some(exclusion.to_string())
         } else if self.departure.is_some() {
             Some(format!("{} is stopping", self.event_loop.node_id()))
+        } else if self.port_fault.is_some() {
+            self.port_fault.clone()
         } else if self.can_serve() {
             self.standing.lag(&self.facts()?)
         } else {

@@ -98,6 +98,21 @@ fn a_client_without_the_password_is_refused() {
 }
 
 #[test]
+fn a_client_without_the_password_gets_only_a_few_short_replies() {
+    let mut members = Members::prepare("register", 1, "");
+    let file = members.directory.path().join("password");
+    fs::write(&file, "open-sesame\n").unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+    members.serve(0, &format!("--password={}", file.display()));
+    let mut client = stream(&members);
+    // The member takes all of this in one read, so it closes the connection without a reset.
+    client.write_all(&b"a \xff\n".repeat(200)).unwrap();
+    let mut replies = String::new();
+    client.read_to_string(&mut replies).unwrap();
+    assert_eq!(replies, "-NOAUTH Authentication required.\r\n".repeat(64));
+}
+
+#[test]
 fn members_serve_with_lost_and_late_datagrams_and_a_wrong_clock() {
     let members = Members::start("database", 3, "--chaos");
     for id in 0..3 {

@@ -137,6 +137,25 @@ fn one_disk_of_pbft_becomes_a_new_cluster_that_keeps_old_members_out() {
     survives("pbft", 4);
 }
 
+/// The election is so far off that nobody becomes ready.
+#[test]
+fn no_disk_is_salvaged_while_a_quorum_runs_that_is_not_ready() {
+    let options = "--timeout=election_ms=600000 --timeout=quorum_check_ms=1200000";
+    let mut members = Members::start("raft", 3, options);
+    members.kill(1);
+    eventually("a link", || members.info(0, "reachable") == "{n0, n2}");
+    assert_ne!(members.info(0, "ready"), "yes");
+    eventually("a refusal", || {
+        let (status, why) = operate(&members, "salvage rescued");
+        // On a busy machine the others may answer too late to object.
+        let _ = fs::remove_file(members.directory.path().join("rescued"));
+        status == 2 && why.contains("reaches a quorum")
+    });
+    members.kill(2);
+    eventually("its loss", || members.info(0, "reachable") == "{n0}");
+    succeeds(&members, "salvage rescued");
+}
+
 #[test]
 fn other_protocols_are_sent_to_the_guide() {
     let members = Members::prepare("store", 3, "");

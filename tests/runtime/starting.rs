@@ -146,7 +146,11 @@ fn a_member_on_another_host_needs_a_permit_for_its_first_start() {
     let members = Members::configured(directory, settings, "");
     let (address, clients) = free_addresses(1).unwrap()[0];
     let here = format!("--member=0={address},{clients}");
-    let _member = Waiting::start(&members, 0, &here, "run `quorate bootstrap`");
+    let advice = format!(
+        "run `quorate bootstrap --data {}`",
+        journal(&members, 0).display()
+    );
+    let _member = Waiting::start(&members, 0, &here, &advice);
     assert_eq!(bootstrap(&members, 0, "").0, 0);
     await_port(clients);
     let (status, why) = bootstrap(&members, 0, "--replacing");

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use quorate_machine::NodeId;
 use quorate_protocols::clients::service::Tenant;
 use quorate_server::caller::{Caller, Policy};
-use quorate_server::command::loopback::Host;
+use quorate_server::command::loopback::{Host, free_addresses};
 use quorate_server::ports::redis::remote::{Remote, RemoteError};
 use quorate_server::served::BuiltIn;
 use quorate_server::settings::credentials::Credentials;
@@ -22,7 +22,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::members::{LONG_DEADLINE, Members, TIMEOUT, ask, eventually, run};
+use crate::members::{LONG_DEADLINE, Members, TIMEOUT, ask, eventually, http, run};
 use crate::operations::{get, operate, put, run_guide, succeeds};
 
 const SERVER: &str = "[tls]\nca = 'ca.crt'\ncertificate = 'member.crt'\nkey = 'member.pem'\n";
@@ -233,7 +233,10 @@ fn a_client_that_does_not_fit_the_port_is_told_why() {
 
     let without = Members::start("register", 1, "");
     let ca = file(&members, "ca.crt");
-    let (status, output) = operate(&without, &format!("export x --tls-ca={}", ca.display()));
+    let (status, output) = operate(
+        &without,
+        &format!("export x --timeout=0 --tls-ca={}", ca.display()),
+    );
     assert_ne!(status, 0);
     assert_contains(output, "the port does not use TLS");
 }
@@ -335,6 +338,66 @@ fn a_bad_file_is_named_and_leaves_the_old_ones_in_use() {
     eventually("an error", || {
         members.log(0).contains("certificate_invalid")
     });
+}
+
+/// Gives n0 alone the files `own.crt` and `own.pem`, which name another host.
+fn misname_n0(members: &Members) {
+    issue(members, "own", "ca", "other");
+    let text = fs::read_to_string(&members.settings[0]).unwrap();
+    fs::write(&members.settings[0], text.replace("'member.", "'own.")).unwrap();
+}
+
+#[test]
+fn a_member_with_an_invalid_certificate_is_counted_but_not_ready() {
+    let mut members = prepare("raft", 3, "", SERVER);
+    misname_n0(&members);
+    let admin = free_addresses(1).unwrap()[0].1;
+    members.serve(0, &format!("--admin={admin}"));
+    members.serve(1, "");
+    eventually("a quorum with n0", || members.info(1, "ready") == "yes");
+    let response = http(admin, "GET /readyz");
+    assert_contains(&response, " 503 ");
+    assert_contains(&response, "clients would reject");
+    issue(&members, "own", "ca", "localhost");
+    assert_contains(reload(&mut members, 0), "event=reloaded");
+    eventually("readiness", || {
+        http(admin, "GET /readyz").contains("200 OK")
+    });
+}
+
+#[test]
+fn an_export_passes_over_a_member_with_an_invalid_certificate() {
+    let mut members = prepare("register", 3, "", SERVER);
+    misname_n0(&members);
+    members.serve_all("");
+    eventually("a write", || members.ask(1, "SET colour green") == "OK");
+    succeeds(&members, "export all.jsonl");
+    let export = fs::read_to_string(members.directory.path().join("all.jsonl"));
+    assert_contains(export.unwrap(), "green");
+}
+
+#[test]
+fn a_member_that_cannot_be_asked_is_not_taken_for_down() {
+    let mut members = prepare("raft", 3, "", SERVER);
+    members.serve(0, "");
+    let all_refuse = |reason: &str| {
+        for command in ["bootstrap", "restore copy", "salvage rescued"] {
+            // On a busy machine n0 may answer too late, and then does count as down.
+            eventually(&format!("{command}: {reason}"), || {
+                let (status, why) = operate(&members, command);
+                status == 2 && why.contains("n0 runs but cannot be asked") && why.contains(reason)
+            });
+        }
+    };
+    let password = file(&members, "operators.password");
+    write_secret(&password, "wrong\n");
+    all_refuse("WRONGPASS");
+    authority(&members, "ca");
+    all_refuse("no TLS with");
+    fs::remove_file(&password).unwrap();
+    all_refuse("operators.password");
+    members.kill(0);
+    succeeds(&members, "bootstrap");
 }
 
 #[test]

@@ -7,7 +7,7 @@
 //! alone. To back up a running cluster, use `quorate export`.
 
 use crate::operations::bootstrap::has_journal;
-use crate::operations::operator::survey;
+use crate::operations::operator::{OperatorError, survey};
 use crate::served::{Factory, Served};
 use crate::settings::advice::ForOperators;
 use crate::settings::{Cluster, ConfigurationError, Settings};
@@ -32,6 +32,9 @@ pub(crate) enum BackupError {
         path = .0.display()
     )]
     Exists(PathBuf),
+    /// A running member cannot be asked. Nothing was restored.
+    #[error("{0}")]
+    Survey(OperatorError),
     /// A running member would reject the restored journal. Nothing was restored.
     #[error(
         "{other} runs and has met another journal of {node}, so it would reject this one, and \
@@ -61,7 +64,7 @@ pub(crate) enum Direction<'a> {
 /// # Errors
 ///
 /// If the journal is damaged, is in use or belongs to another member, if the copy cannot be
-/// written, or if a running member would reject the restored journal.
+/// written, or if a running member would reject the restored journal or cannot be asked.
 pub(crate) fn copy<M: Served>(
     factory: &Factory<M>,
     settings: &Settings,
@@ -75,7 +78,8 @@ pub(crate) fn copy<M: Served>(
         // A running member that knows a journal of `node` would reject the restored one. Members
         // that were restored before this one have new rosters, which know no journal of `node`. So
         // they do not prevent its restore.
-        let mut running = survey(cluster, node).into_iter();
+        let running = survey(cluster, node).map_err(BackupError::Survey)?;
+        let mut running = running.into_iter();
         if let Some((other, _)) = running.find(|(_, info)| info.nodes("known").contains(node)) {
             return Err(BackupError::Alone { node, other });
         }

@@ -39,7 +39,7 @@ pub(crate) enum Occasion {
 /// # Errors
 ///
 /// If the settings are not valid, the member has a journal, or its directory cannot be written.
-/// For a new member, also if a running member has met it before.
+/// For a new member, also if a running member has met it before, or cannot be asked.
 pub(crate) fn bootstrap(
     settings: &Settings,
     protocols: &[Profile],
@@ -55,7 +55,7 @@ pub(crate) fn bootstrap(
         )));
     }
     if occasion == Occasion::New {
-        let mut running = survey(&cluster, node).into_iter();
+        let mut running = survey(&cluster, node)?.into_iter();
         if let Some((other, _)) = running.find(|(_, info)| info.group("known").contains(node)) {
             return Err(Invalid(format!(
                 "{node} is not new, because {other} has met it, and nothing was changed: see \"A \

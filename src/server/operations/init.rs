@@ -394,7 +394,10 @@ pub(crate) fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
     };
     let permit = if plan.is_exposed() {
         let commands = for_each("bootstrap");
-        format!("Copy them to the hosts, and permit each first start there, once:\n{commands}")
+        format!(
+            "Copy them to the hosts, and permit each first start there, once. If `serve` gets \
+             --data,\nas in the systemd unit, give `bootstrap` the same:\n{commands}"
+        )
     } else {
         String::new()
     };

@@ -4,6 +4,7 @@
 //! procedure keeps no state of its own, so it can be run again after an interruption.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use quorate_protocols::values::group::Group;
 use crate::member::Value;
 use crate::ports::redis::remote::{Remote, RemoteError, display};
 use crate::settings::Cluster;
+use crate::settings::credentials::Credentials;
 use crate::settings::profile::{MemberChanges, Replication};
 use crate::settings::timeouts::command_timeout;
 
@@ -84,12 +86,22 @@ impl Info {
     }
 }
 
-/// Asks all members except `absent` for their status, and returns the replies that arrive within a
-/// second. In a larger cluster, only the first 64 members are asked.
-pub(crate) fn survey(cluster: &Cluster, absent: NodeId) -> Vec<(NodeId, Info)> {
-    let ask = |node| {
-        let mut remote = Remote::operator(cluster, node, SURVEY_TIMEOUT).ok()?;
-        Some((node, Info(display(&remote.ask(&["INFO"]).ok()?))))
+/// Asks all members except `absent` for their status, and returns the replies of those that are not
+/// down. In a larger cluster, only the first 64 members are asked.
+///
+/// # Errors
+///
+/// If a member runs but cannot be asked, for example because of a certificate or a password.
+pub(crate) fn survey(
+    cluster: &Cluster,
+    absent: NodeId,
+) -> Result<Vec<(NodeId, Info)>, OperatorError> {
+    let ask = |node: NodeId| match status_unless_down(cluster, node) {
+        Ok(info) => info.map(|info| Ok((node, info))),
+        Err(why) => Some(Err(Invalid(format!(
+            "{node} runs but cannot be asked, and nothing was changed: correct the passwords or \
+             certificates, here or at {node}, or stop {node} ({why})"
+        )))),
     };
     let others = cluster.clients.keys().filter(|it| **it != absent).take(64);
     thread::scope(|scope| {
@@ -99,6 +111,36 @@ pub(crate) fn survey(cluster: &Cluster, absent: NodeId) -> Vec<(NodeId, Info)> {
             .filter_map(|it| it.join().expect("asking does not panic"))
             .collect()
     })
+}
+
+/// The status of a member, or `None` if it is down: it accepts no TCP connection, or is silent for
+/// a second.
+fn status_unless_down(cluster: &Cluster, node: NodeId) -> Result<Option<Info>, String> {
+    // A cluster may have a password for clients only, and that is enough for `INFO`.
+    let credentials = if cluster.operator_password.is_some() {
+        Credentials::read(&cluster.for_operators())
+    } else {
+        Credentials::read(cluster)
+    };
+    let reply = credentials.map(|credentials| {
+        Remote::open(cluster, &credentials, node, SURVEY_TIMEOUT)?.ask(&["INFO"])
+    });
+    let why = match reply {
+        Ok(Ok(Value::Error(why))) => return Err(why),
+        Ok(Ok(info)) => return Ok(Some(Info(display(&info)))),
+        Ok(Err(RemoteError::Unreachable(_, error) | RemoteError::Lost(error)))
+            if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) =>
+        {
+            return Ok(None);
+        }
+        Ok(Err(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    };
+    // A bare connection needs no credentials. It also fails if the member has just ended.
+    match Remote::connect(cluster.clients[&node], SURVEY_TIMEOUT) {
+        Ok(_) => Err(why),
+        Err(_) => Ok(None),
+    }
 }
 
 /// Connections to the members of a cluster, with the operators' password.
@@ -406,10 +448,11 @@ impl<'a> Operator<'a> {
     ) -> Result<Value, OperatorError> {
         let failed = |error| match error {
             RemoteError::Refused(why) => Invalid(format!("{node}: {why}")),
-            RemoteError::Tls(..) => Invalid(format!("{node}: {error}")),
-            RemoteError::Unreachable(..) | RemoteError::Lost(_) | RemoteError::Malformed(_) => {
-                Unavailable(format!("{node}: {error}"))
-            }
+            // A bad certificate may be this member's alone, so the others are worth trying.
+            RemoteError::Tls(..)
+            | RemoteError::Unreachable(..)
+            | RemoteError::Lost(_)
+            | RemoteError::Malformed(_) => Unavailable(format!("{node}: {error}")),
         };
         // A member that runs answers within the timeout, unless one long step holds it up.
         let timeout = 2 * command_timeout(&self.cluster.timeouts);

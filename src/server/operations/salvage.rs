@@ -9,22 +9,24 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
 
 use crate::operations::export::{self, Stored};
 use crate::operations::operator::OperatorError::{self, Invalid};
-use crate::operations::operator::survey;
+use crate::operations::operator::{Info, survey};
 use crate::operations::read_only;
 use crate::served::{Factory, Salvaged, Served, imported};
 use crate::settings::advice::ForOperators;
+use crate::settings::profile::Replication;
 use crate::settings::{Cluster, Settings};
 
 /// Writes the keys on the disk of the member with these settings to a new file. Returns a summary.
 ///
 /// # Errors
 ///
-/// If the cluster still serves, the member runs, its journal is damaged, or the file exists or
-/// cannot be written. No file is then created.
+/// If the cluster still has a quorum, a running member cannot be asked, the member runs, its
+/// journal is damaged, or the file exists or cannot be written. No file is then created.
 pub(crate) fn salvage<M: Served>(
     factory: &Factory<M>,
     settings: &Settings,
@@ -43,12 +45,13 @@ pub(crate) fn salvage<M: Served>(
     export::check_is_new(path)?;
     // If the old cluster still has a quorum, two clusters would serve the same keys, and the new
     // one would lack acknowledged writes.
-    let mut running = survey(cluster, local.node).into_iter();
-    if let Some((other, _)) = running.find(|(_, info)| info.get("ready") == Some("yes")) {
-        return Err(Invalid(format!(
-            "{other} is ready, so the cluster still has a quorum: use `quorate export` or \
-             `quorate replace`, which lose nothing"
-        )));
+    for (other, info) in survey(cluster, local.node)? {
+        if info.get("ready") == Some("yes") || reaches_quorum(cluster, &info, local.node) {
+            return Err(Invalid(format!(
+                "{other} reaches a quorum, so the cluster is not lost: once it is ready, use \
+                 `quorate export` or `quorate replace`, which lose nothing"
+            )));
+        }
     }
     let durable = read_only::read(&local.data, &factory.identity(cluster, local.node));
     let salvaged = transactions.salvage(durable.map_err(|error| invalid(ForOperators(&error)))?);
@@ -63,6 +66,20 @@ pub(crate) fn salvage<M: Served>(
         salvaged.position,
         path.display()
     ))
+}
+
+/// True if the member that sent `info` reaches a quorum without `absent`. Such a member may still
+/// not be ready, during an election or while another one catches up.
+fn reaches_quorum(cluster: &Cluster, info: &Info, absent: NodeId) -> bool {
+    let (voters, byzantine_max) = if cluster.protocol.replication == Replication::Byzantine {
+        let replicas: NodeSet = cluster.group().ids().iter().copied().collect();
+        (replicas, replicas.len().saturating_sub(1) / 3)
+    } else {
+        (info.nodes("voters"), 0)
+    };
+    let reached = info.nodes("reachable").difference(absent.into());
+    // Any two quorums share more members than may be Byzantine.
+    voters.len() + byzantine_max < 2 * voters.intersection(reached).len()
 }
 
 fn invalid(error: impl ToString) -> OperatorError {

@@ -26,8 +26,8 @@ impl Display for ForOperators<'_, JournalError> {
         match &self.0.problem {
             Problem::Missing => write!(
                 f,
-                "there is no journal in {path}: if this member never ran, run `quorate bootstrap` \
-                 with its settings; if it did, {REPLACE}"
+                "there is no journal in {path}: if this member never ran, run `quorate bootstrap \
+                 --data {path}` with its settings; if it did, {REPLACE}"
             ),
             Problem::MissingFile => {
                 write!(f, "the file {path} of the journal is missing: {REPLACE}")

@@ -87,6 +87,8 @@ impl<M: Served> Driver<M> {
             }
             if obstacle_due <= now {
                 obstacle_due = now + OBSTACLE_INTERVAL;
+                self.member
+                    .set_port_fault(self.listener.certificate_fault());
                 self.listener.set_obstacle(self.member.unreadiness());
             }
             self.run_batch()?;

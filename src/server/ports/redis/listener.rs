@@ -53,6 +53,7 @@ use std::time::{Duration, Instant};
 use socket2::SockRef;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::task::spawn_local;
+use tokio::time::timeout_at;
 
 use crate::member::Chaos;
 use crate::member::Value;
@@ -114,6 +115,11 @@ const WRONG_PASSWORD_DELAY: Duration = Duration::from_millis(200);
 const WRONG_PASSWORDS_MAX: u32 = 3;
 /// The time that a client has to send the password.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of commands after which a connection without the password is closed. Their replies
+/// fit into [`OWN_BYTES`], so such a connection never borrows from the pool of replies.
+const ANONYMOUS_COMMANDS_MAX: usize = 64;
+/// The reply to a command before the password.
+const NO_PASSWORD: &str = "NOAUTH Authentication required.";
 /// The reply to a connection for which there is no room. Its command is not executed.
 pub(crate) const FULL: &str = "ERR max number of clients reached";
 
@@ -238,6 +244,12 @@ impl Listener {
         self.shared.has_keyspace.set(has_keyspace);
     }
 
+    /// The reason why clients would reject the member's certificate, if there is one.
+    pub(crate) fn certificate_fault(&self) -> Option<String> {
+        let admission = locked(&self.shared.settings.admission);
+        admission.rejection.as_ref().map(ToString::to_string)
+    }
+
     /// Sets the reason why the member is not ready. The errors of commands then name it.
     pub(crate) fn set_obstacle(&self, obstacle: Option<String>) {
         self.shared.obstacle.replace(obstacle);
@@ -329,6 +341,7 @@ impl Connection {
         let deadline = self
             .needs_password()
             .then(|| Instant::now() + AUTHENTICATION_TIMEOUT);
+        let mut anonymous_commands = 0;
         while !self.is_closing {
             let request = self.link.request();
             let since = self.link.arrived;
@@ -359,9 +372,19 @@ impl Connection {
             self.pipeline
                 .plans
                 .push_back(Pending { plan, label, since });
+            if self.role == Role::Anonymous {
+                anonymous_commands += 1;
+                self.is_closing |= ANONYMOUS_COMMANDS_MAX <= anonymous_commands;
+            }
         }
         self.settle().await;
-        self.link.finish().await;
+        match deadline.filter(|_| self.role == Role::Anonymous) {
+            // The replies that the client has not taken by then are dropped.
+            Some(deadline) => timeout_at(deadline.into(), self.link.finish())
+                .await
+                .unwrap_or(()),
+            None => self.link.finish().await,
+        }
         if self.role != Role::Anonymous {
             self.end_session();
         }
@@ -454,6 +477,7 @@ impl Connection {
                     .await
             }
             (_, Some(texts)) => self.handle(name, &texts).await,
+            (_, None) if self.role == Role::Anonymous && name != "AUTH" => error(NO_PASSWORD),
             (_, None) if self.names().any(|it| it == name) => error(&format!(
                 "REFUSED {name} takes short UTF-8 text here: only raft and pbft store any bytes"
             )),
@@ -467,7 +491,7 @@ impl Connection {
             ("QUIT", _) => self.close(done()),
             ("AUTH", [password] | [_, password]) => self.authenticate(password).await,
             ("HELLO", options) => self.hello(options).await,
-            _ if self.role == Role::Anonymous => error("NOAUTH Authentication required."),
+            _ if self.role == Role::Anonymous => error(NO_PASSWORD),
             ("MEMBERS" | "TRANSFER" | "EXPORT" | "FENCE" | "FETCH" | "CHAOS", _)
                 if self.role != Role::Operator =>
             {
