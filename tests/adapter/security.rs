@@ -160,6 +160,97 @@ fn a_replayed_opening_is_not_answered_again() {
     assert!(network.packets.is_empty());
 }
 
+/// Starts n0, and returns the first packets of 200 handshakes that it begins while n1 is down.
+fn record_tickets(network: &mut Network) -> Vec<Vec<u8>> {
+    network.start_with_keys(0);
+    let record = |_| {
+        network.node(0).end_sessions(|_| true);
+        let opening = network.intercept(0, 1, "lost").pop().unwrap();
+        network.node(0).end_sessions(|_| true);
+        network.run(ms(10));
+        opening
+    };
+    (0..200).map(record).collect()
+}
+
+#[test]
+fn a_recorded_ticket_is_answered_at_most_once() {
+    let mut network = Network::new(2, 1);
+    let tickets = record_tickets(&mut network);
+    network.start_with_keys(1);
+    for expected in [tickets.len(), 0] {
+        let is_answered = |ticket: &&Vec<u8>| {
+            network.run(5 * SECOND);
+            network.packets.clear();
+            network.inject(9, 1, ticket);
+            !network.packets.is_empty()
+        };
+        assert_eq!(tickets.iter().filter(is_answered).count(), expected);
+    }
+}
+
+#[test]
+fn recorded_tickets_do_not_shut_out_the_process_that_made_them_or_a_later_one() {
+    for (has_moved, longest) in [(true, ms(50)), (false, 2 * SECOND)] {
+        let mut network = Network::new(2, 1);
+        let tickets = record_tickets(&mut network);
+        network.start_with_keys(1);
+        let mut at = 0;
+        if has_moved {
+            network.stop(0);
+            let moved = network.transport_with_key(&identity(0), secret(0));
+            at = 5;
+            network.start(at, moved);
+        }
+        // The attacker takes each answer as soon as it is free, and wastes no ticket.
+        let mut tickets = tickets.iter().peekable();
+        let mut replay = |network: &mut Network| {
+            let refused = |it: &mut Network| it.node(1).counters.dropped(Refusal::TooMany);
+            let before = refused(network);
+            while let Some(ticket) = tickets.peek() {
+                network.inject(9, 1, ticket);
+                if refused(network) > before {
+                    break;
+                }
+                tickets.next();
+            }
+        };
+        network.send(at, 1, "hello");
+        let deadline = network.now + longest;
+        while network.now < deadline {
+            replay(&mut network);
+            network.run(ms(2));
+        }
+        assert_eq!(network.messages(), ["hello"], "has_moved: {has_moved}");
+    }
+}
+
+#[test]
+fn recorded_tickets_do_not_displace_a_handshake_in_progress() {
+    let mut network = Network::new(2, 1);
+    let tickets = record_tickets(&mut network);
+    (0..2).for_each(|id| network.start_with_keys(id));
+    network.send(0, 1, "hello");
+    network.run(ms(7));
+    for ticket in &tickets {
+        network.inject(9, 1, ticket);
+    }
+    network.run(ms(50));
+    assert_eq!(network.messages(), ["hello"]);
+}
+
+#[test]
+fn a_recorded_ticket_does_not_spend_the_one_that_was_sent_with_it_to_another_address() {
+    let mut network = Network::new(2, 1);
+    let tickets = record_tickets(&mut network);
+    network.start_with_keys(1);
+    for (number, is_answered) in [(2, true), (1, true), (0, false)] {
+        network.packets.clear();
+        network.inject(9, 1, &tickets[number]);
+        assert_eq!(!network.packets.is_empty(), is_answered, "{number}");
+    }
+}
+
 #[test]
 fn the_datagrams_of_older_versions_are_refused_as_such() {
     let mut network = Network::pair(1);

@@ -4,14 +4,16 @@
 //! begin one, any limit on handshakes would let a stranger crowd the members out. So the first
 //! packet of a handshake must carry a [`Ticket`] as its token (RFC 9000, §17.2.2), and the ticket's
 //! HMAC as its connection id. The key of the HMAC is the X25519 secret of the two members' keys,
-//! which nobody else can compute. Any other packet costs one HMAC, leaves no state, and gets no
-//! answer. Unlike QUIC's own address validation, this also stops a stranger with many real
-//! addresses, and takes no further round trip.
+//! which nobody else can compute. Unlike QUIC's own address validation, this also stops a stranger
+//! with many real addresses, and takes no further round trip. Other packets leave no state. They
+//! cost an HMAC or two and get no answer, unless they bear a connection id that this member once
+//! issued: those go to QUIC, which may answer with an error or a reset, but begins no handshake.
 //!
-//! A ticket only earns a handshake, in which the member still has to prove its key. Tickets are
-//! not secret, so each is answered only once.
+//! A ticket only earns a handshake, in which the member still has to prove its key. It is not
+//! secret and does not cover the TLS hello, so whoever sees it can spend it. But it is worth at
+//! most one answer in each life of its receiver, and none once later tickets of its process arrive.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -24,10 +26,13 @@ use super::keys::{PublicKey, SecretKey};
 use super::refusal::Refusal;
 use crate::Identity;
 
-/// The maximum number of handshakes per second that are answered for one member.
+/// The maximum number of handshakes per second that are answered for one member. The second half is
+/// kept for processes that have had no answer in that second, so that the recorded tickets of an
+/// earlier process cannot shut out the one that runs.
 const ANSWERS_PER_SECOND_MAX: usize = 16;
-/// The number of answered tickets that are remembered for each member.
-const ANSWERED_MAX: usize = 64;
+/// The number of processes of one member that are remembered. Beyond it, an arbitrary one is
+/// forgotten, and its tickets can be answered again.
+const PROCESSES_MAX: usize = 1024;
 const TAG_BYTES: usize = 16;
 
 /// Random bytes that tell one start of a member from all others.
@@ -36,11 +41,11 @@ pub(super) type Process = [u8; 8];
 /// The facts on which both sides must agree, in postcard. Members read this before they have agreed
 /// on a version, so a later version may only append fields.
 #[derive(Serialize, Deserialize)]
-struct Ticket {
+pub(super) struct Ticket {
     cluster: u64,
     has_keys: bool,
     parameters_digest: u32,
-    client: NodeId,
+    pub(super) client: NodeId,
     server: NodeId,
     /// The client's process, and the number of tickets that it has made before this one.
     nonce: (Process, u64),
@@ -57,8 +62,16 @@ pub(super) struct Keys {
 #[derive(Debug)]
 struct Pair {
     key: hmac::Key,
-    /// The times and the connection ids of the answered tickets, the latest first.
-    answered: VecDeque<(Duration, ConnectionId)>,
+    /// The times of the answers in the last second, each with the process that it went to.
+    answers: Vec<(Duration, Process)>,
+    spent: BTreeMap<Process, Spent>,
+}
+
+/// The numbers of one process's tickets that get no answer any more.
+#[derive(Debug, Default)]
+struct Spent {
+    below: u64,
+    answered: Vec<u64>,
 }
 
 /// The members of the cluster, and the tickets that this node makes and answers.
@@ -112,9 +125,12 @@ impl Gate {
     fn tag(&mut self, other: NodeId, ticket: &[u8]) -> Option<ConnectionId> {
         if !self.pairs.contains_key(&other) {
             let key = self.key_of(other)?;
-            let key = self.secret().shared_with(&key);
-            let answered = VecDeque::new();
-            self.pairs.insert(other, Pair { key, answered });
+            let pair = Pair {
+                key: self.secret().shared_with(&key),
+                answers: Vec::new(),
+                spent: BTreeMap::new(),
+            };
+            self.pairs.insert(other, pair);
         }
         let tag = hmac::sign(&self.pairs[&other].key, ticket);
         Some(ConnectionId::new(&tag.as_ref()[..TAG_BYTES]))
@@ -139,8 +155,8 @@ impl Gate {
         Some((self.tag(to, &token)?, token))
     }
 
-    /// Returns the member that made the ticket in `token`.
-    pub(super) fn check(&mut self, id: ConnectionId, token: &[u8]) -> Result<NodeId, Refusal> {
+    /// Returns the ticket in `token`, if a member has made it for this node.
+    pub(super) fn check(&mut self, id: ConnectionId, token: &[u8]) -> Result<Ticket, Refusal> {
         let ticket: Ticket = postcard::from_bytes(token).map_err(|_| Refusal::WrongMagic)?;
         let own = &self.identity;
         if ticket.cluster != own.cluster {
@@ -162,33 +178,38 @@ impl Gate {
         // All bytes are compared, so that the time does not tell how many of them are right.
         let differences = tag.iter().zip(id.iter()).fold(0, |all, (a, b)| all | a ^ b);
         let is_authentic = differences == 0 && id.len() == TAG_BYTES;
-        is_authentic
-            .then_some(ticket.client)
-            .ok_or(Refusal::WrongKey)
+        is_authentic.then_some(ticket).ok_or(Refusal::WrongKey)
     }
 
-    /// Refuses a checked ticket that was answered before, or that follows too many others.
-    pub(super) fn limit(
-        &self,
-        from: NodeId,
-        id: ConnectionId,
-        now: Duration,
-    ) -> Result<(), Refusal> {
-        let answered = &self.pairs[&from].answered;
-        if answered.iter().any(|(_, other)| *other == id) {
+    /// Refuses a checked ticket that is spent, or that follows too many others.
+    pub(super) fn limit(&mut self, ticket: &Ticket, now: Duration) -> Result<(), Refusal> {
+        let (process, number) = ticket.nonce;
+        let pair = self.pairs.get_mut(&ticket.client);
+        let Pair { answers, spent, .. } = pair.ok_or(Refusal::UnknownSender)?;
+        if spent.len() >= PROCESSES_MAX && !spent.contains_key(&process) {
+            spent.pop_first();
+        }
+        // Even a ticket that must wait spends the older ones, which may be what it waits for. Only
+        // the one just before it stays valid, because a member calls two addresses at once.
+        let spent = spent.entry(process).or_default();
+        spent.below = spent.below.max(number.saturating_sub(1));
+        spent.answered.retain(|it| *it >= spent.below);
+        if number < spent.below || spent.answered.contains(&number) {
             return Err(Refusal::NoSession);
         }
-        match answered.get(ANSWERS_PER_SECOND_MAX - 1) {
-            Some((at, _)) if now < *at + Duration::from_secs(1) => Err(Refusal::TooMany),
-            Some(_) | None => Ok(()),
-        }
+        answers.retain(|(at, _)| now < *at + Duration::from_secs(1));
+        let has_had_answer = answers.iter().any(|(_, to)| *to == process);
+        let limit = ANSWERS_PER_SECOND_MAX / if has_had_answer { 2 } else { 1 };
+        let has_room = answers.len() < limit;
+        has_room.then_some(()).ok_or(Refusal::TooMany)
     }
 
-    /// Notes that a checked ticket was answered.
-    pub(super) fn note_answer(&mut self, from: NodeId, id: ConnectionId, now: Duration) {
-        if let Some(Pair { answered, .. }) = self.pairs.get_mut(&from) {
-            answered.truncate(ANSWERED_MAX - 1);
-            answered.push_front((now, id));
+    /// Notes that a ticket was answered, after [`Gate::limit`] has allowed it.
+    pub(super) fn note_answer(&mut self, ticket: &Ticket, now: Duration) {
+        let (process, number) = ticket.nonce;
+        if let Some(pair) = self.pairs.get_mut(&ticket.client) {
+            pair.answers.push((now, process));
+            pair.spent.entry(process).or_default().answered.push(number);
         }
     }
 }

@@ -134,6 +134,11 @@ impl Session {
         }
     }
 
+    /// True if this is an unfinished handshake that this side has begun.
+    pub(super) fn is_dial(&self) -> bool {
+        !self.is_established && self.connection.side().is_client()
+    }
+
     /// True if the session is established, and the other side acknowledges what it is sent.
     pub(super) fn is_live(&self, now: Duration) -> bool {
         let patience = STALL + 4 * self.connection.rtt();

@@ -24,13 +24,13 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use quinn_proto::{
-    Connection, ConnectionEvent, ConnectionHandle, ConnectionId, DatagramEvent, EndpointEvent,
-    Event, Incoming, StreamEvent, Transmit, VarInt,
+    Connection, ConnectionEvent, ConnectionHandle, DatagramEvent, EndpointEvent, Event, Incoming,
+    StreamEvent, Transmit, VarInt,
 };
 use quorate_machine::{NodeId, NodeSet};
 use ring::digest::{SHA256, digest};
 
-use super::gate::{Gate, Process};
+use super::gate::{Gate, Process, Ticket};
 use super::quic::{self, IDLE_MAX, Quic};
 use super::refusal::Refusal;
 use super::roster::Roster;
@@ -44,7 +44,7 @@ use crate::Identity;
 pub const PEERS_MAX: usize = 128;
 
 /// The maximum number of established sessions with one member. The same limit applies separately to
-/// the handshakes that each side has begun.
+/// the handshakes that this node has begun with it. The [`Gate`] limits the opposite ones.
 const SESSIONS_MAX: usize = 4;
 /// The time after which a new handshake is begun beside an unfinished one, because QUIC's own
 /// retries back off exponentially.
@@ -246,10 +246,11 @@ impl Sessions {
         let is_handshake = packet.first().is_some_and(|first| first & LONG_HEADER != 0);
         let mut ticket = None;
         if is_handshake && let Some((id, token)) = self.quic().opening(packet) {
-            ticket = Some((self.gate.check(id, token)?, id));
-        }
-        if ticket.is_some_and(|(from, _)| self.cut_from.contains(from)) {
-            return Ok(());
+            let checked = self.gate.check(id, token)?;
+            if self.cut_from.contains(checked.client) {
+                return Ok(());
+            }
+            ticket = Some(checked);
         }
         let instant = self.epoch + self.now;
         let mut response = Vec::new();
@@ -366,41 +367,38 @@ impl Sessions {
             let begun = quic.endpoint.connect(instant, config, address, "quorate");
             // An error means that the address is unusable, as that of a name that does not resolve.
             if let Ok((handle, connection)) = begun {
+                self.make_room(SESSIONS_MAX, |it| it.peer == to && it.is_dial());
                 self.add(to, handle, connection);
             }
         }
     }
 
-    /// Answers a handshake, given the maker and the connection id of its checked ticket.
-    fn accept(
-        &mut self,
-        ticket: Option<(NodeId, ConnectionId)>,
-        incoming: Incoming,
-    ) -> Result<(), Refusal> {
+    /// Answers a handshake, given its checked ticket.
+    fn accept(&mut self, ticket: Option<Ticket>, incoming: Incoming) -> Result<(), Refusal> {
         let now = self.now;
         // A late packet of a handshake that has ended looks like a new one without a ticket.
         let ticket = ticket.ok_or(Refusal::NoSession);
-        let allowed = ticket.and_then(|(from, id)| self.gate.limit(from, id, now).and(ticket));
+        let allowed = ticket.and_then(|it| self.gate.limit(&it, now).and(Ok(it)));
         let instant = self.epoch + now;
         let endpoint = &mut self.quic().endpoint;
-        let Ok((from, id)) = allowed else {
+        let Ok(ticket) = allowed else {
             endpoint.ignore(incoming);
             return allowed.map(drop);
         };
         let mut response = Vec::new();
         match endpoint.accept(incoming, instant, &mut response, None) {
             Ok((handle, connection)) => {
-                self.gate.note_answer(from, id, now);
+                self.gate.note_answer(&ticket, now);
                 self.make_room(PEERS_MAX, |it| {
                     !it.is_established && it.connection.side().is_server()
                 });
-                self.add(from, handle, connection);
+                self.add(ticket.client, handle, connection);
                 self.process(handle)
             }
             Err(error) => {
                 // A damaged packet gets no answer, and its ticket stays valid for the next copy.
                 let sent = error.response.ok_or(Refusal::NoSession)?;
-                self.gate.note_answer(from, id, now);
+                self.gate.note_answer(&ticket, now);
                 self.outputs.push(&sent, response);
                 Err(quic::refusal(&error.cause).unwrap_or(Refusal::NoSession))
             }
@@ -408,10 +406,6 @@ impl Sessions {
     }
 
     fn add(&mut self, peer: NodeId, handle: ConnectionHandle, connection: Connection) {
-        let side = connection.side();
-        let is_alike =
-            |it: &Session| it.peer == peer && !it.is_established && it.connection.side() == side;
-        self.make_room(SESSIONS_MAX, is_alike);
         let admission = self.roster.as_ref().map(|roster| roster.admission(peer));
         let session = Session::new(peer, connection, admission.unwrap_or_default(), self.now);
         self.all.insert(handle, session);
@@ -522,8 +516,7 @@ impl Sessions {
         }
         // This node's other handshakes with the member are abandoned, because a second session
         // would only make a transfer begin its slow start again.
-        let is_dial = |it: &Session| !it.is_established && it.connection.side().is_client();
-        for dial in self.select(|it| it.peer == node && is_dial(it)) {
+        for dial in self.select(|it| it.peer == node && it.is_dial()) {
             if dial != handle {
                 self.close(dial);
             }
