@@ -18,13 +18,15 @@
 //!
 //! Whoever proves a member's key is that member, from any address and port. An address only says
 //! where to call, so two members stay connected as long as either knows where the other is. Only a
-//! member can begin a handshake: a stranger's packet costs one HMAC, and gets no answer.
+//! member can begin a handshake: a stranger's packet costs little, and leaves no state.
 //!
 //! # Versions
 //!
 //! A handshake picks the latest of the [`WIRE_VERSIONS`] and of the protocol's
 //! [revisions](crate::Identity::revisions) that both sides speak. If there is none, both count
 //! [`Refusal::WrongVersion`]. A message of a later revision is withheld: see [`Class::revision`].
+//! A plain datagram names its sender's oldest revision. A receiver that does not speak that one
+//! counts [`Refusal::WrongParameters`], and hears the sender only once they have a session.
 //!
 //! # Order
 //!

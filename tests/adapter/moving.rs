@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use quorate_machine::NodeId;
+use quorate_machine::{NodeId, NodeSet};
 use quorate_runtime::Start;
 use quorate_runtime::net::Refusal;
 use tempfile::TempDir;
@@ -159,6 +159,21 @@ fn a_second_process_with_another_journal_does_not_displace_the_member() {
     network.stop(1);
     network.run(4 * SECOND);
     assert!(network.node(0).roster().unwrap().rejects(NodeId(1)));
+}
+
+#[test]
+fn a_member_that_stalls_beside_a_process_with_another_journal_is_rejected_until_it_returns() {
+    let mut cluster = Cluster::new(2);
+    cluster.start(1, 5, "new", Start::Bootstrap);
+    let network = &mut cluster.network;
+    assert_hears_only(network, 1, 5);
+    let n0: NodeSet = [NodeId(0)].into_iter().collect();
+    network.node(1).cut(n0, n0);
+    network.run(4 * SECOND);
+    assert!(network.node(0).roster().unwrap().rejects(NodeId(1)));
+    network.node(1).cut(NodeSet::EMPTY, NodeSet::EMPTY);
+    network.run(2 * SECOND);
+    assert_hears_only(network, 1, 5);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use quorate_machine::NodeId;
 use quorate_runtime::Identity;
 use quorate_runtime::net::{Class, Refusal};
 
-use crate::network::{Network, SECOND, identity, secret};
+use crate::network::{Network, SECOND, identity, secret, text};
 
 fn pair(revisions: [RangeInclusive<u32>; 2], has_keys: bool) -> Network {
     let mut network = Network::new(2, 1);
@@ -64,5 +64,23 @@ fn both_members_report_that_they_have_no_revision_in_common() {
             let other = crate::network::address(1 - id);
             assert_eq!(logged, [(Refusal::WrongVersion, other)]);
         }
+    }
+}
+
+#[test]
+fn without_keys_members_with_no_revision_in_common_refuse_plain_datagrams_too() {
+    let mut network = pair([1..=2, 3..=4], false);
+    // Short messages are sent both before and after the handshake for a long one has failed.
+    for length in [10, 2000, 10] {
+        for from in [0, 1] {
+            network.send(from, 1 - from, &text(1, length));
+        }
+        network.run(SECOND);
+    }
+    assert_eq!(network.messages(), [""; 0]);
+    for id in 0..2 {
+        let counters = &network.node(id).counters;
+        assert_eq!(counters.dropped(Refusal::WrongParameters), 2);
+        assert!(counters.dropped(Refusal::WrongVersion) > 0);
     }
 }
