@@ -22,7 +22,6 @@ pub const DEPLOY_COMMANDS: &[&str] = &[
     "restore",
     "simulate-cluster",
     "nemesis",
-    "replay",
     "check-history",
 ];
 

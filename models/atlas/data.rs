@@ -36,7 +36,3 @@ pub(crate) fn items(value: &Value) -> &[Value] {
 pub(crate) fn is_in_name(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
-
-pub(crate) fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;")
-}

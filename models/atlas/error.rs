@@ -53,7 +53,7 @@ pub enum RenderError {
     /// A note explains a step that its trace does not have.
     #[error("notes.toml: {world} has no such step any more: {note}")]
     UnknownStep {
-        /// The name of the trace's world, as JSON.
+        /// The path of the trace in the site, without the extension.
         world: String,
         /// The note, as JSON.
         note: String,

@@ -1,5 +1,5 @@
 //! The atlas: a static site rendered from the JSON that `quorate_checker::export` writes. This
-//! crate depends on neither the checker nor the protocols.
+//! crate depends on neither the checker nor the protocols. `quorate-drawing` draws the runs.
 //!
 //! Render the pages into the folder that holds the exported JSON:
 //!
@@ -14,16 +14,17 @@ use std::path::Path;
 use minijinja::value::Serde;
 use minijinja::{Environment, context};
 use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
+use quorate_drawing::{Counterexample, html};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 mod data;
 mod error;
+mod notes;
 mod outline;
 mod source;
-mod state;
-mod steps;
 
-use data::{escape, is_in_name, items, read, text, write};
+use data::{is_in_name, items, read, text, write};
 pub use error::RenderError;
 use error::Result;
 use source::Sources;
@@ -78,13 +79,15 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
         let shared = minijinja::Value::from(Serde(&protocol));
         for (place, (entry, trace)) in items(&protocol["traces"]).iter().zip(traces).enumerate() {
             let id = text(&entry["id"]);
-            let run = steps::run(&trace, items(&notes["traces"][id]["steps"]))?;
+            let run = Counterexample::deserialize(&trace)
+                .map_err(|error| RenderError::parse(out.join(format!("{id}.json")), error))?;
             let code = sources.seeded_bug(text(&entry["name"]));
             let context = context! {
                 protocol => shared.clone(),
                 place,
                 trace => Serde(trace),
-                run => Serde(run),
+                drawing => html::drawing(&run, &notes::annotations(&notes, id, &run)?),
+                deviation => run.first_deviation().map(|step| step.id.clone()),
                 code => Serde(code),
             };
             page(&format!("{id}.html"), "trace.html", context)?;
@@ -107,11 +110,17 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
         page("bugs.html", "bugs.html", all.clone())?;
         page("resolvers.html", "resolvers.html", all)?;
     }
-    for (name, content) in files!("atlas.css", "atlas.js") {
-        write(&out.join(name), content)?;
-    }
+    write_styles_and_scripts(out)?;
     check_citations(&notes, &bugs, &ids)?;
     Ok(ids.len())
+}
+
+fn write_styles_and_scripts(out: &Path) -> Result<()> {
+    let of_drawing = [("drawing.css", html::STYLE), ("drawing.js", html::SCRIPT)];
+    let mut all = of_drawing
+        .into_iter()
+        .chain(files!("atlas.css", "atlas.js"));
+    all.try_for_each(|(name, content)| write(&out.join(name), content))
 }
 
 /// Checks that every trace that a note or a real bug cites is among `ids`.
@@ -191,15 +200,6 @@ fn templates() -> Result<Environment<'static>> {
     templates.add_filter("sentence", |text: &str| {
         let mut letters = text.chars();
         letters.next().unwrap_or(' ').to_uppercase().to_string() + letters.as_str()
-    });
-    // A message or an event, with the name of its variant in bold.
-    templates.add_filter("value", move |text: &str| {
-        let end = text.find(|letter| !is_in_name(letter));
-        let (name, rest) = text.split_at(end.unwrap_or(text.len()));
-        safe(format!(
-            "<code><b>{name}</b><span>{}</span></code>",
-            escape(rest)
-        ))
     });
     templates.add_filter("thousands", |number: u64| {
         let digits = number.to_string();

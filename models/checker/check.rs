@@ -412,9 +412,13 @@ impl Check {
 
     /// Searches `world`. Returns the violated property and a path to the violation, if there is
     /// one.
-    pub(crate) fn violation(&self, world: &AnyWorld) -> Option<(&'static str, Vec<Action>)> {
+    pub(crate) fn violation(
+        &self,
+        world: &AnyWorld,
+        watch: &mut Watch<'_>,
+    ) -> Option<(&'static str, Vec<Action>)> {
         let options = self.options(Settings::default().options);
-        counterexample(world, &search(world, options, &mut ignore_progress))
+        counterexample(world, &search(world, options, watch))
     }
 
     /// Searches the world, and compares the result with the expected one. `protocol` is the name
@@ -527,8 +531,8 @@ impl Check {
         let unreached = sometimes
             .iter()
             .filter(|it| is_complete && it.steps.is_none());
-        let trace = violation
-            .and_then(|(property, path)| Trace::new(protocol, world, property, path, source));
+        let trace =
+            violation.map(|(property, path)| Trace::new(protocol, world, property, path, source));
         let (trace, counterexample) = trace.map(|it| (it.text, it.data)).unzip();
         let mut mismatch = self.mismatch(&outcome, steps, compared);
         if mismatch.is_none() && compared != Compared::Nothing {
@@ -754,7 +758,12 @@ impl Check {
     pub fn script(&self) -> Result<Option<Script>, CheckError> {
         let world = self.world();
         world.validate()?;
-        guarded(|| Some(script(&world, &self.violation(&world)?.1)))
+        guarded(|| {
+            Some(script(
+                &world,
+                &self.violation(&world, &mut ignore_progress)?.1,
+            ))
+        })
     }
 }
 
@@ -830,7 +839,8 @@ fn describe_failure(
     counterexample: &Counterexample,
 ) -> String {
     let mut words = String::new();
-    if let Some(failure) = counterexample.failure_in_recovery() {
+    let recovery = counterexample.recovery.as_ref();
+    if let Some(failure) = recovery.and_then(|it| it.failure.as_ref()) {
         let mut properties = world.properties().iter();
         if properties.any(|it| Some(it.name) == refuted && it.kind == Kind::Always) {
             words += " in a recovery";
@@ -840,7 +850,7 @@ fn describe_failure(
             words += &format!(", because {failure}");
         }
     }
-    if let Some(location) = counterexample.panic_location() {
+    if let Some(location) = &counterexample.panic_location {
         words += &format!("; the panic is at {location}");
     }
     words

@@ -14,6 +14,7 @@ mod printing;
 mod progress;
 mod random_walk;
 mod reductions;
+mod saved;
 mod selection;
 mod trace;
 
@@ -22,21 +23,23 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser as _};
+use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _, Parser as _};
 use signal_hook::consts::SIGPIPE;
 use signal_hook::flag;
 
 use crate::check::{Check, Suite};
 use crate::oracles::random_walk::Walks;
 use crate::report::export::{ExportError, export, render, schema};
-use crate::report::trace::{quoted, set_program};
+use crate::report::origin::{quoted, set_program};
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
-use arguments::{Arguments, CheckArguments, Command, Target, with_examples};
+use arguments::{Arguments, CheckArguments, Command, ReplayArguments, Target, with_examples};
 #[doc(hidden)]
 pub use check::{hosts::set_network, order::cheapest_first};
 #[doc(hidden)]
 pub use printing::thousands;
+#[doc(hidden)]
+pub use saved::{is_trace, replay};
 pub use selection::{SelectError, UnknownName, find, find_check, select};
 use selection::{chosen, require_distinct_names};
 
@@ -56,6 +59,15 @@ pub fn program() -> &'static str {
 
 /// Returns the argument parser that [`main`] uses, so that a program can add commands of its own.
 pub fn parser(registry: &[Suite]) -> clap::Command {
+    let example = format!("Example: {} replay FILE.txt", program());
+    let replay = ReplayArguments::augment_args(clap::Command::new("replay"));
+    parser_without_replay(registry).subcommand(replay.after_help(example).display_order(2))
+}
+
+/// The [`parser`] for a program that has its own command `replay`, and passes traces on to
+/// [`replay`].
+#[doc(hidden)]
+pub fn parser_without_replay(registry: &[Suite]) -> clap::Command {
     let parser = Arguments::command().name(program()).bin_name(program());
     let parser = with_examples(parser, program(), registry);
     let [only] = registry else {
@@ -85,10 +97,19 @@ pub fn execute(registry: &[Suite], matches: &ArgMatches, atlas: Option<Atlas>) -
     // Rust ignores SIGPIPE, so `println!` would panic in `cargo model list | head`. End quietly
     // instead when the reader closes the pipe.
     let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
-    let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
     let check_all = || Command::Check(CheckArguments::parse_from([program()]));
     let atlas = atlas.unwrap_or(atlas_by_program);
-    let done = guarded(|| run(registry, arguments.command.unwrap_or_else(check_all), atlas));
+    let done = guarded(|| {
+        if let Some(("replay", matches)) = matches.subcommand() {
+            let arguments = ReplayArguments::from_arg_matches(matches);
+            return replay(
+                registry,
+                &arguments.unwrap_or_else(|error| error.exit()).files,
+            );
+        }
+        let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
+        run(registry, arguments.command.unwrap_or_else(check_all), atlas)
+    });
     done.unwrap_or_else(|error| Err(error.into()))
         .unwrap_or_else(|problem| {
             eprintln!("{}: {problem}", program());
@@ -130,11 +151,17 @@ fn run(registry: &[Suite], command: Command, atlas: Atlas) -> Result<ExitCode, S
         Command::List { protocol, format } => list::list(registry, protocol, format),
         Command::Check(arguments) => check::check(registry, &arguments),
         Command::Trace {
+            protocol, format, ..
+        } if is_trace(protocol.as_ref()) => trace::of_file(registry, protocol.as_ref(), format),
+        Command::Trace {
             protocol,
             world,
             property,
             format,
-        } => trace::trace(select(registry, &protocol, Some(world))?, property, format),
+        } => trace::trace(select(registry, &protocol, world)?, property, format),
+        Command::Explore { target, address } if is_trace(target.protocol.as_ref()) => {
+            explore::of_file(registry, target.protocol.as_ref(), address)
+        }
         Command::Explore { target, address } => explore::explore(selected(target)?, address),
         Command::RandomWalk {
             target,

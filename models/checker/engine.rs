@@ -69,7 +69,7 @@ pub use crate::world::value::variant;
 pub use coverage::TransitionCount;
 pub use outcome::{
     Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
-    SubsumptionBug, Verdict, Watch, collision,
+    SubsumptionBug, Verdict, Violation, Watch, collision,
 };
 use properties::cycles;
 pub use properties::dropped::check_dropped;
@@ -138,7 +138,7 @@ pub fn example(world: &AnyWorld, property: &str) -> Option<Vec<Action>> {
         cycles::lasso(&mut Space::new(world), at)
     } else {
         Search::new(world, Options::default(), 1)
-            .trace(at, None)
+            .trace(at, None, &mut || false)
             .expect(READABLE)
     };
     Some(actions(world, &path?))

@@ -80,6 +80,6 @@ pub use report::{export, record};
 pub use report::{growth, replay};
 pub use world::network::Network;
 pub use world::{
-    action, bounded, calls, causality, ghost, prefix, property, recovery, refinement, scope, state,
-    timed, value, variant,
+    action, bounded, calls, causality, explanation, ghost, picture, prefix, property, recovery,
+    refinement, scope, state, timed, value, variant,
 };

@@ -18,6 +18,7 @@ pub use crate::world::action::Cut;
 pub use crate::world::calls::{LINEARIZABLE, MachineOf, RETURNS, WorldOf};
 pub use crate::world::ghost::{Ghost, NoGhost};
 pub use crate::world::network::Network;
+pub use crate::world::picture::{Picture, Tile};
 pub use crate::world::refinement::REFINES;
 pub use crate::world::scope::{observed, of_clients, of_nodes};
 pub use crate::world::state::Envelope;

@@ -28,8 +28,10 @@
 mod builder;
 pub mod calls;
 pub mod causality;
+pub mod explanation;
 mod forger;
 pub mod ghost;
+pub mod picture;
 pub mod prefix;
 pub mod property;
 pub mod refinement;
@@ -40,6 +42,7 @@ pub(crate) mod transition_kind;
 // Wrappers that give a machine a bound, a clock or a seeded bug.
 pub mod bounded;
 mod extent;
+mod playground;
 pub mod timed;
 pub mod variant;
 

@@ -147,7 +147,28 @@ impl<A: Abstraction> Refinement<A> {
         }
     }
 
-    fn judge_instance(&self, abstraction: &A, step: &Step<'_, A::Machine>) -> Result<(), String> {
+    /// Judges a step in every instance. With `names`, also collects the names of its actions.
+    fn judge_step(&self, step: &Step<'_, A::Machine>, mut names: Names<'_>) -> Result<(), String> {
+        if !step.byzantine.is_empty() && !A::MODELS_LIES {
+            return Err(format!(
+                "{}.spec assumes that no node lies, but {} may; if that is on purpose, say so with \
+                 `outside_specification`",
+                self.specification(),
+                step.byzantine
+            ));
+        }
+        let instances = (self.instances)(step);
+        instances
+            .iter()
+            .try_for_each(|it| self.judge_instance(it, step, names.as_deref_mut()))
+    }
+
+    fn judge_instance(
+        &self,
+        abstraction: &A,
+        step: &Step<'_, A::Machine>,
+        names: Names<'_>,
+    ) -> Result<(), String> {
         let instance = self.referee.instance(abstraction, step)?;
         let view_of = |state: &StateRef<'_, A::Machine>| {
             let mut view = View::new(instance.system);
@@ -164,7 +185,12 @@ impl<A: Abstraction> Refinement<A> {
         if step.may_crash {
             let (durable, volatile) = (step.after.durable, None);
             let mut crashed = view_of(&StateRef { durable, volatile });
-            crash = instance.check(&mut after, &mut crashed, &|_| {});
+            crash = instance.check(
+                &mut after,
+                &mut crashed,
+                &|_| {},
+                names.is_some().then_some(&mut Vec::new()),
+            );
         }
         if let Some((from, message)) = step.received {
             abstraction.message(from, step.node, message, &mut before);
@@ -175,7 +201,12 @@ impl<A: Abstraction> Refinement<A> {
         for event in &step.events {
             abstraction.event(event, step, &mut after);
         }
-        instance.check(&mut before, &mut after, &|it| abstraction.suggest(step, it))?;
+        instance.check(
+            &mut before,
+            &mut after,
+            &|it| abstraction.suggest(step, it),
+            names,
+        )?;
         crash.map_err(|reason| format!("if it crashes now, {reason}"))
     }
 }
@@ -186,20 +217,20 @@ impl<A: Abstraction> Judge<A::Machine> for Refinement<A> {
     }
 
     fn judge(&self, step: &Step<'_, A::Machine>) -> Result<(), String> {
-        if !step.byzantine.is_empty() && !A::MODELS_LIES {
-            return Err(format!(
-                "{}.spec assumes that no node lies, but {} may; if that is on purpose, say so with \
-                 `outside_specification`",
-                self.specification(),
-                step.byzantine
-            ));
-        }
-        let instances = (self.instances)(step);
-        instances
-            .iter()
-            .try_for_each(|it| self.judge_instance(it, step))
+        self.judge_step(step, None)
+    }
+
+    fn explain(&self, step: &Step<'_, A::Machine>) -> Result<Vec<String>, String> {
+        let mut names = Vec::new();
+        self.judge_step(step, Some(&mut names))?;
+        names.dedup();
+        Ok(names)
     }
 }
+
+/// The list that receives the names of a step's actions, if a trace wants them. Such a step is
+/// explained anew, and does not count as evidence that its actions are ever taken.
+type Names<'a> = Option<&'a mut Vec<String>>;
 
 struct Both<J, K> {
     name: String,
@@ -214,6 +245,10 @@ impl<M: Machine, J: Judge<M>, K: Judge<M>> Judge<M> for Both<J, K> {
     fn judge(&self, step: &Step<'_, M>) -> Result<(), String> {
         self.judges.0.judge(step)?;
         self.judges.1.judge(step)
+    }
+
+    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
+        Ok([self.judges.0.explain(step)?, self.judges.1.explain(step)?].concat())
     }
 }
 
@@ -313,6 +348,7 @@ impl Instance<'_> {
         before: &mut View<'_>,
         after: &mut View<'_>,
         suggest: &dyn Fn(&mut Suggestions<'_>),
+        names: Names<'_>,
     ) -> Result<(), String> {
         before.finish()?;
         after.finish()?;
@@ -322,12 +358,16 @@ impl Instance<'_> {
         let key = FixedState::default().hash_one((self.identity, before.tables(), after.tables()));
         let shared = &self.referee.explained;
         let explained = || shared.lock().unwrap_or_else(PoisonError::into_inner);
-        if explained().contains(&key) {
+        if names.is_none() && explained().contains(&key) {
             return Ok(());
         }
         let mut suggestions = Suggestions::new(self.system, self.node);
         suggest(&mut suggestions);
-        self.explain(before, after, &suggestions.finish()?)?;
+        let suggested = suggestions.finish()?;
+        if names.is_some() {
+            return self.explain(before, after, &suggested, names);
+        }
+        self.explain(before, after, &suggested, None)?;
         let mut explained = explained();
         if explained.len() == EXPLAINED_MAX {
             explained.clear();
@@ -341,14 +381,33 @@ impl Instance<'_> {
         before: &View<'_>,
         after: &View<'_>,
         suggested: &[view::Call],
+        names: Names<'_>,
     ) -> Result<(), String> {
         let source = &self.referee.specification.source;
         let mut evaluator = self.evaluator(&[before, after]);
         diagnosis::check_axioms(source, self.program, &mut evaluator)?;
         let mut search = Search::new(self.program, &mut evaluator, self.node, after.tables());
         let verdict = search.explain(before.tables(), suggested);
-        let verdict =
-            verdict.map_err(|dead_end| diagnosis::describe(source, &mut search, &dead_end));
+        let verdict = match (verdict, names) {
+            (Ok(end), Some(names)) => {
+                let actions = search.needed_actions(before.tables(), &end, |_| true);
+                names.extend(
+                    actions
+                        .iter()
+                        .map(|it| self.system.actions[*it].name.clone()),
+                );
+                Ok(())
+            }
+            (Ok(end), None) => {
+                let actions = &self.program.actions;
+                let is_new = |action: usize| !actions[action].is_taken();
+                for action in search.needed_actions(before.tables(), &end, is_new) {
+                    actions[action].mark_taken();
+                }
+                Ok(())
+            }
+            (Err(dead_end), _) => Err(diagnosis::describe(source, &mut search, &dead_end)),
+        };
         // A name that the abstraction does not know is the cause of any other failure.
         evaluator.finish().and(verdict)
     }

@@ -13,7 +13,7 @@ use crate::trace_replay::{self, NodeArguments};
 use crate::{nemesis, recordings};
 use clap::{Arg, Args, Subcommand};
 use quorate_checker::check;
-use quorate_checker::cli::{program, select};
+use quorate_checker::cli::{is_trace, program, select};
 use quorate_server::command::protocol_parser;
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
@@ -55,8 +55,9 @@ pub enum Command {
     #[command(after_help = "Example, where `cargo build` has built the members:\n  \
                       cargo simulator nemesis raft --minutes 10")]
     Nemesis(NemesisArguments),
-    /// Replay recordings, and check that the machines give the recorded outputs. With --live,
-    /// replay counterexamples of the model checker with real processes.
+    /// Replay recordings, and check that the machines give the recorded outputs. Replay saved
+    /// counterexamples of the model checker, FILE.txt, and say whether they still fail. With
+    /// --live, replay counterexamples with real processes.
     #[command(after_help = "Examples:\n  cargo simulator replay n0.recording\n  \
                       cargo simulator replay --live tests/traces/register/no-write-back.txt")]
     Replay {
@@ -261,6 +262,9 @@ fn run(
             files
                 .iter()
                 .try_for_each(|trace| replay_trace(registry, trace))?;
+        }
+        Command::Replay { files, live: false } if files.iter().all(|it| is_trace(it)) => {
+            return quorate_checker::cli::replay(registry, &files);
         }
         Command::Replay { files, live: false } => {
             for file in files {

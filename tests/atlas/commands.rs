@@ -1,68 +1,76 @@
-//! Commands of `cargo model` that only a process can show: the Explorer, and the record of runs.
+//! Commands of `cargo model` that only a process can show: saved counterexamples, and the record
+//! of runs.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output};
 
 use quorate_checker::record;
+use quorate_models::ROOT;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{between, browse, model};
+use super::model;
 
-/// A process that is killed when it is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = (self.0.kill(), self.0.wait());
-    }
-}
-
-/// The address that `explore` prints for a seeded bug, and the page that a browser shows there.
-fn explore(protocol: &str, bug: &str) -> (String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
-    command.args(["explore", protocol, "--bug", bug]);
-    command.args(["--address", "127.0.0.1:0"]);
-    let mut explorer = Running(command.stdout(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap()).lines();
-    let line = lines.nth(1).unwrap().unwrap();
-    let address = line.split(' ').next().unwrap().to_owned();
-    let page = String::from_utf8(browse(&address).stdout).unwrap();
-    (address, page)
+/// The standard output of a command that must have this exit status.
+fn printed(arguments: &str, status: i32) -> String {
+    let output = model(arguments);
+    assert_eq!(output.status.code(), Some(status), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]
-#[ignore = "needs Chromium"]
-fn the_explorer_names_the_world_and_links_to_its_violation_in_a_browser() {
-    for (protocol, bug, property, last_step) in [
+fn a_saved_counterexample_is_printed_and_replayed() {
+    let folder = tempfile::tempdir().unwrap();
+    let save = folder.path().display();
+    printed(
+        &format!("check register --bug no-write-back --save {save}"),
+        0,
+    );
+    let file = format!("{save}/register/no-write-back.txt");
+    let saved = fs::read_to_string(&file).unwrap();
+    let steps = |trace: &str| trace.split_once("\n 1  ").unwrap().1.to_owned();
+    assert_eq!(steps(&printed(&format!("trace {file}"), 0)), steps(&saved));
+    assert!(printed(&format!("replay {file}"), 1).contains("still fails"));
+
+    // The correct register stands for the mended code. Its reader writes back before it answers.
+    let mended = saved.replacen("register/no-write-back", "register/two-gets", 1);
+    fs::write(&file, mended).unwrap();
+    let verdict = printed(&format!("replay {file}"), 0);
+    assert!(verdict.contains("passes") && verdict.contains("another effect is step"));
+    fs::write(
+        &file,
+        saved.replace(" receives from n", " receives from n1"),
+    )
+    .unwrap();
+    assert!(printed(&format!("replay {file}"), 3).contains("differs"));
+}
+
+#[test]
+fn a_file_that_is_no_trace_gets_advice() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("file.txt");
+    let trace = fs::read_to_string(format!("{ROOT}/tests/traces/register/no-write-back.txt"));
+    let trace = trace.unwrap();
+    for (text, advice) in [
+        (None, "cannot read"),
+        (Some("notes".to_owned()), "no saved counterexample"),
         (
-            "raft",
-            "figure-8-counted",
-            "Always Leader Completeness",
-            "receives from",
+            Some(trace.replacen("no-write-back", "gone", 1)),
+            "register/gone, which",
         ),
-        ("backoff", "fair-but-not-random", "Eventually ", "n0"),
+        (
+            Some(trace.replacen("# \"", "# \"old ", 1)),
+            "if it was renamed",
+        ),
     ] {
-        let (address, page) = explore(protocol, bug);
-        assert!(page.contains(&format!(">{protocol}/{bug}: ")), "{page}");
-        assert!(
-            !page.contains("Searching") && !page.contains("Reference"),
-            "{page}"
-        );
-        let (_, verdict) = page.split_once("Counterexample found").expect(&page);
-        let link = between(verdict, "href=\"", '"').next().unwrap();
-        assert!(
-            link.starts_with("#/steps/0") && address.ends_with(link),
-            "{link}"
-        );
-        assert!(verdict.contains(&format!(">{property}")), "{page}");
-        // The page is at the end of the trace, and has drawn it.
-        assert!(
-            verdict.contains("<svg") && verdict.contains(last_step),
-            "{page}"
-        );
+        text.inspect(|text| fs::write(&file, text).unwrap());
+        for command in ["replay", "trace", "explore --address 127.0.0.1:0"] {
+            let output = model(&format!("{command} {}", file.display()));
+            let errors = String::from_utf8(output.stderr).unwrap();
+            assert!(errors.contains(advice), "{command}: {errors}");
+            assert_eq!(output.status.code(), Some(2));
+        }
     }
 }
 

@@ -1,10 +1,11 @@
 //! The JSON of the checker against its schema, and the atlas that is made of it.
 
+mod browser;
 mod commands;
+mod explorer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::LazyLock;
@@ -12,6 +13,8 @@ use std::sync::LazyLock;
 use quorate_checker::export::{export, schema};
 use quorate_models::{ROOT, matrix, registry};
 use serde_json::Value;
+
+use browser::Browser;
 
 static SITE: LazyLock<PathBuf> = LazyLock::new(|| {
     quorate_checker::trace::set_program("cargo model");
@@ -187,6 +190,23 @@ fn the_page_of_every_protocol_states_its_guarantees() {
     }
 }
 
+/// Rendering fails if a narration names no seeded bug, or a step that its trace lacks.
+#[test]
+fn the_first_page_leads_with_the_narrated_traces() {
+    let html = fs::read_to_string(SITE.join("index.html")).unwrap();
+    let (_, rest) = html.split_once("<h2>Bugs with a name").unwrap();
+    let (named, _) = rest.split_once("<h2>Protocols").unwrap();
+    let links: Vec<&str> = between(named, "<li><a href=\"", '"').collect();
+    assert!(links.len() >= 40, "{links:?}");
+    for link in links {
+        let page = fs::read_to_string(SITE.join(link)).unwrap();
+        assert!(
+            page.contains("Known as") && page.contains("class=note"),
+            "{link}"
+        );
+    }
+}
+
 /// Rendering fails if a real bug names no seeded bug.
 #[test]
 fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
@@ -226,7 +246,7 @@ fn any_world_has_an_atlas_which_overwrites_nothing_else() {
         assert_eq!(quorate_atlas::render(&out, None).unwrap(), 1);
     }
     let page = fs::read_to_string(out.join("---a--b-/---a--b-.html")).unwrap();
-    assert!(page.contains("“&lt;i&gt;” is violated") && page.contains("step-1"));
+    assert!(page.contains("\"&lt;i>\" is violated") && page.contains("step-1"));
     assert!(
         export(&all, None, folder.path())
             .unwrap_err()
@@ -251,47 +271,8 @@ fn pages_step_search_and_fit_a_phone_in_a_browser() {
     let frames: String = pages.split(' ').map(frame).collect();
     let folder = tempfile::tempdir().unwrap();
     let page = folder.path().join("reader.html");
-    fs::write(
-        &page,
-        format!("<script>{}</script>{frames}", include_str!("reader.js")),
-    )
-    .unwrap();
-    let output = browse(&page.to_string_lossy());
-    let log = String::from_utf8(output.stderr).unwrap();
-    let console: Vec<_> = log
-        .lines()
-        .filter(|line| line.contains(":CONSOLE") && line.contains("file://"))
-        .collect();
-    assert!(
-        matches!(console[..], [only] if only.contains("\"passed\"")),
-        "{console:#?}"
-    );
-}
-
-/// Opens a page in a headless browser. Its output is the document, and its errors are the console.
-fn browse(page: &str) -> Output {
-    let profile = tempfile::tempdir().unwrap();
-    let named = std::env::var("CHROMIUM");
-    let mut browser = Command::new(named.as_deref().unwrap_or("chromium"));
-    browser.args([
-        "--headless",
-        "--disable-gpu",
-        "--no-first-run",
-        "--disable-background-networking",
-        "--disable-component-update",
-        "--allow-file-access-from-files",
-        "--enable-logging=stderr",
-        "--dump-dom",
-    ]);
-    // The Explorer fetches its states after the page has loaded.
-    browser.args(
-        page.starts_with("http")
-            .then_some("--virtual-time-budget=4000"),
-    );
-    browser.args((profile.path().metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
-    browser.arg(format!("--user-data-dir={}", profile.path().display()));
-    browser
-        .arg(page)
-        .output()
-        .expect("Chromium is on the path, or CHROMIUM names a browser")
+    fs::write(&page, frames).unwrap();
+    let mut browser = Browser::start();
+    browser.open(&format!("file://{}", page.display()));
+    browser.run(include_str!("reader.js"));
 }

@@ -1,42 +1,38 @@
-// Uses the pages in the frames as a reader does. "passed" must be the only line in the console.
-onload = () => {
-  const expect = (truth, what) => { if (!truth) throw new Error(what); };
-  const pages = Array.from(frames, frame => frame.document), [trace, start] = pages;
-  const texts = (page, selector) => [...page.querySelectorAll(selector)].filter(one => one.checkVisibility()).map(one => one.innerText).join("|");
-  const press = (page, key) => page.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
-  const holders = () => texts(trace, ".node").split("|").map(node => node.match(/value: "(.)"/)?.[1] ?? "-").join("");
+// Uses the pages of the atlas in the frames as a reader does. See browser.rs.
+const pages = Array.from(frames, frame => frame.document), [trace, start] = pages;
+const texts = (page, selector) => [...page.querySelectorAll(selector)].filter(one => one.checkVisibility()).map(one => one.innerText).join("|");
+const press = (page, key) => page.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
+const holders = () => texts(trace, ".node").split("|").map(node => node.match(/value: "(.)"/)?.[1] ?? "-").join("");
 
-  press(trace, "ArrowRight");
-  expect(trace.location.hash === "#step-p1", "a key steps into the prefix");
-  trace.querySelector("#step-8").click();
-  expect(holders() === "ABA", "after a click on step 8, A is on a majority");
-  expect(/^c0#1 Put[^|]*@t1$/.test(texts(trace, ".acts ins")), "the new entry is marked, and nothing else");
-  press(trace, "ArrowLeft");
-  expect(holders() === "AB-", "a step back takes it away");
-  trace.querySelector("#forward").click();
-  expect(texts(trace, "#said").startsWith("n2 receives from n0: AppendEntries"), "a step is announced");
-  expect(!texts(trace, ".node").includes("snapshot"), "constant fields are hidden");
-  trace.querySelector("#all").click();
-  expect(texts(trace, ".node").includes("snapshot"), "until they are asked for");
-  expect(texts(trace, ".own").includes("CountsOlderTerms") && !texts(trace, "#code").includes("HalfElects"), "the code is this bug's");
+press(trace, "ArrowRight");
+expect(trace.location.hash === "#step-p1", "a key steps into the prefix");
+trace.querySelector("#step-8").click();
+expect(holders() === "ABA", "after a click on step 8, A is on a majority");
+expect(/^c0#1 Put[^|]*@t1$/.test(texts(trace, ".node.acts ins")), "the new entry is marked, and nothing else");
+press(trace, "ArrowLeft");
+expect(holders() === "AB-", "a step back takes it away");
+trace.querySelector("#forward").click();
+expect(texts(trace, "#said").startsWith("n2 receives from n0: AppendEntries"), "a step is announced");
+expect(!texts(trace, ".node").includes("snapshot"), "constant fields are hidden");
+trace.querySelector("#all").click();
+expect(texts(trace, ".node").includes("snapshot"), "until they are asked for");
+expect(texts(trace, ".own").includes("CountsOlderTerms") && !texts(trace, "#code").includes("HalfElects"), "the code is this bug's");
 
-  const search = words => {
-    Object.assign(start.querySelector("#query"), { value: words }).dispatchEvent(new Event("input"));
-    return [...start.querySelectorAll("#results a")].map(link => link.getAttribute("href"));
-  };
-  expect(search("Figure 8")[0] === "raft/figure-8-counted.html", "Figure 8 is found");
-  expect(search("stale read").slice(0, 5).includes("raft/reads-unconfirmed.html"), "a symptom is found");
-  expect(search("hashicorp/raft 695").join() === "raft/never-steps-down.html", "a real bug is found");
-  expect(search("hashicorp/raft 69").length === 0, "and no other number");
-
-  for (const page of pages) {
-    page.querySelectorAll(".step").forEach(() => press(page, "ArrowRight"));
-    const { scrollWidth, clientWidth } = page.documentElement, diagram = page.querySelector(".diagram")?.getBoundingClientRect();
-    expect(page.querySelector("h1") && scrollWidth <= clientWidth, `${page.title} fits a phone`);
-    for (const label of page.querySelectorAll(".step > p")) {
-      const { left, right } = label.getBoundingClientRect();
-      expect(diagram.left <= left && right <= diagram.right && label.scrollWidth <= label.clientWidth + 1, `${label.innerText} is whole`);
-    }
-  }
-  console.log("passed");
+const search = words => {
+  Object.assign(start.querySelector("#query"), { value: words }).dispatchEvent(new Event("input"));
+  return [...start.querySelectorAll("#results a")].map(link => link.getAttribute("href"));
 };
+expect(search("Figure 8")[0] === "raft/figure-8-counted.html", "Figure 8 is found");
+expect(search("stale read").slice(0, 5).includes("raft/reads-unconfirmed.html"), "a symptom is found");
+expect(search("hashicorp/raft 695").join() === "raft/never-steps-down.html", "a real bug is found");
+expect(search("hashicorp/raft 69").length === 0, "and no other number");
+
+for (const page of pages) {
+  page.querySelectorAll(".step").forEach(() => press(page, "ArrowRight"));
+  const { scrollWidth, clientWidth } = page.documentElement, diagram = page.querySelector(".diagram")?.getBoundingClientRect();
+  expect(page.querySelector("h1") && scrollWidth <= clientWidth, `${page.title} fits a phone`);
+  for (const label of page.querySelectorAll(".step > p:not([hidden])")) {
+    const { left, right } = label.getBoundingClientRect();
+    expect(diagram.left <= left && right <= diagram.right && label.scrollWidth <= label.clientWidth + 1, `${label.innerText} is whole`);
+  }
+}

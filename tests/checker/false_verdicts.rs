@@ -208,7 +208,7 @@ fn safety_is_judged_along_a_recovery() {
             "{mismatch}"
         );
         let trace = report.trace.unwrap();
-        assert!(trace.contains("All faults end here"), "{trace}");
+        assert!(trace.contains("No further fault happens"), "{trace}");
         assert!(trace.contains("emits") && trace.contains('7'), "{trace}");
     }
     let exempt = check(held_back(Register::Guesses).only_within_bounds(LINEARIZABLE));
@@ -383,7 +383,7 @@ fn a_violation_that_the_search_can_reach_gets_its_own_trace() {
         write_and_read(Register::AcknowledgesRetry).timers_fire_if("no timers", |_, ()| false);
     let report = world.report().unwrap();
     assert_eq!(report.refuted, Some(LINEARIZABLE));
-    assert!(!report.trace.unwrap().contains("All faults end here"));
+    assert!(!report.trace.unwrap().contains("No further fault happens"));
     // Even a search that keeps going does not blame progress.
     assert_eq!(violated(&world, Options::default()).1, [LINEARIZABLE]);
 }

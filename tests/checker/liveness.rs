@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use quorate_checker::action::{Action, Cut};
-use quorate_checker::counterexample::Counterexample;
 use quorate_checker::engine::{Options, Outcome, Verdict, example, ignore_progress, search};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::property::Kind;
 use quorate_checker::scope::of_clients;
 use quorate_checker::state::{WorldState, nobody_waits};
+use quorate_checker::stored::{self, Ending};
 use quorate_checker::trace::{self, Source, replay};
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::World;
@@ -400,10 +400,18 @@ fn a_livelock_violates_the_goal() {
     assert_eq!(outcome.verdict, Verdict::Refuted { property: PASSES });
     let path = outcome.trace.expect("a violation has a trace");
     let page = trace::page("corridor", &world, PASSES, &path, Source::Search);
-    assert!(page.contains("From here on, again and again:"), "{page}");
-    assert!(page.contains("That is where step"), "{page}");
-    let replayed = Counterexample::replay("corridor", &world, PASSES, &page);
-    assert_eq!(serde_json::json!(replayed)["cycle"], 7);
-    let changed = page.replacen("n0", "n1", 1);
-    assert!(Counterexample::replay("corridor", &world, PASSES, &changed).is_none());
+    assert!(page.contains("repeat forever.\n\n 7  "), "{page}");
+    assert!(page.contains("the state before step 7 again"), "{page}");
+    let replayed = stored::replay("corridor", &world, &page).unwrap();
+    assert_eq!(replayed.ending, Ending::Fails);
+    assert_eq!(replayed.run.cycle, Some(7));
+    let other_effects = page.replace("'s state: ", "'s state: counter: 0 -> 0; ");
+    let replayed = stored::replay("corridor", &world, &other_effects).unwrap();
+    assert_eq!(
+        (replayed.ending, replayed.first_change),
+        (Ending::Fails, Some(1))
+    );
+    let changed = page.replacen(" 1  n0", " 1  n7", 1);
+    let replayed = stored::replay("corridor", &world, &changed).unwrap();
+    assert!(matches!(replayed.ending, Ending::Differs { step: 1, .. }));
 }

@@ -21,4 +21,5 @@ mod storage;
 mod stored;
 mod subsumption;
 mod symmetry;
+mod traces;
 mod world;

@@ -327,7 +327,7 @@ fn a_seeded_bug_needs_no_number_of_steps() {
     let violates = |property, echo| run(Check::violates(property, move || world(echo)));
     let caught = violates(RETURNS_ONCE, Echo::RepliesTwice).unwrap();
     assert_eq!(caught.mismatch, None);
-    assert_eq!(caught.counterexample.unwrap().steps(), 5);
+    assert_eq!(caught.counterexample.unwrap().steps.len(), 5);
     let missed = violates(RETURNS_ONCE, Echo::Correct).unwrap();
     assert!(missed.mismatch.unwrap().contains("which holds"));
     let misspelled = violates("returns once", Echo::RepliesTwice).unwrap_err();
@@ -348,7 +348,7 @@ fn a_world_that_holds_has_traces_to_its_replies_and_to_each_sometimes() {
         "{run}"
     );
     let example = check.trace_to("echo", "() [call 1] gets a reply").unwrap();
-    assert_eq!(example.unwrap().data.steps(), 5);
+    assert_eq!(example.unwrap().data.steps.len(), 5);
     assert!(check.trace_to("echo", RETURNS_ONCE).unwrap().is_none());
 }
 

@@ -1,12 +1,14 @@
 //! The results of a check that a repository stores: its counts, and the text of its trace.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use quorate_checker::action::Action;
 use quorate_checker::calls::Calls;
 use quorate_checker::check::{Counts, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
 use quorate_checker::state::Snapshot;
-use quorate_checker::stored::{follow, parse};
+use quorate_checker::stored::{Ending, follow, parse, replay};
 use quorate_checker::trace::{Source, page};
 use quorate_checker::variant::Variant;
 use quorate_checker::world::AnyWorld;
@@ -100,6 +102,61 @@ fn a_stored_trace_is_dropped_once_it_is_no_counterexample() {
     for damaged in [first_step, "", "\n 1  "] {
         assert_eq!(follow(&world(false).into(), ONE_AT_MOST, damaged), None);
     }
+}
+
+#[test]
+fn a_replay_says_whether_the_run_still_fails() {
+    let broken = world(false).into();
+    let [(_, text), _] = both_orders(&broken);
+    let replayed = |world: &AnyWorld, text: &str| {
+        let replayed = replay("tokens", world, text).unwrap();
+        (replayed.ending, replayed.first_change)
+    };
+    assert_eq!(replayed(&broken, &text), (Ending::Fails, None));
+    let renamed = text.replace("Token { round: 1 }", "Lease { term: 1 }");
+    assert_eq!(replayed(&broken, &renamed), (Ending::Fails, Some(1)));
+    assert_eq!(
+        replayed(&broken, &text.replace('\n', "\r\n")),
+        (Ending::Fails, None)
+    );
+    let renumbered = text.replace("\n 2  ", "\n 7  ");
+    assert_eq!(replayed(&broken, &renumbered), (Ending::Fails, None));
+    let mended = world(true).into();
+    assert_eq!(replayed(&mended, &text), (Ending::Passes, Some(1)));
+    let sentence = "n2 receives from n1: Token { round: 1 }".to_owned();
+    let other = text.replace("n2 receives from n0", "n2 receives from n1");
+    assert_eq!(
+        replayed(&broken, &other),
+        (Ending::Differs { step: 2, sentence }, None)
+    );
+}
+
+#[test]
+fn a_saved_counterexample_is_a_test_that_fails_until_the_bug_is_mended() {
+    let [(_, text), _] = both_orders(&world(false).into());
+    let failure = |world: WorldOf<Tokens>, text: &str| {
+        let test = AssertUnwindSafe(|| world.assert_replay_passes(text));
+        catch_unwind(test)
+            .err()
+            .map(|panic| *panic.downcast::<String>().unwrap())
+    };
+    assert!(
+        failure(world(false), &text)
+            .unwrap()
+            .contains("still fails")
+    );
+    assert_eq!(failure(world(true), &text), None);
+    let foreign = text.replace("n1 receives", "n5 receives");
+    assert!(
+        failure(world(true), &foreign)
+            .unwrap()
+            .contains("tests nothing")
+    );
+    assert!(
+        failure(world(true), "")
+            .unwrap()
+            .contains("no saved counterexample")
+    );
 }
 
 #[test]

@@ -243,6 +243,27 @@ fn a_violation_is_reported_even_if_the_search_for_its_trace_is_stopped() {
 }
 
 #[test]
+fn a_violation_is_announced_and_keeps_a_trace_if_the_search_for_a_shortest_one_is_stopped() {
+    let check = Check::holds(|| paxos(2, 3, Proposers::Bug));
+    let settings = Settings {
+        options: subsuming(),
+        ..Settings::default()
+    };
+    let mut announced = Vec::new();
+    let mut watch = |progress: &Progress| {
+        announced.extend(progress.violation.map(|it| (it.property, it.has_trace)));
+        if announced.len() < 2 {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    };
+    let report = check.run("paxos", &settings, &mut watch).unwrap();
+    assert_eq!(announced, [(AGREEMENT, false), (AGREEMENT, true)]);
+    assert!(report.trace.unwrap().contains("others may be shorter"));
+}
+
+#[test]
 fn keeping_going_in_a_large_world_loses_no_violation_of_its_first_states() {
     let world = || {
         let world = two_phase(7).only(&[]).always("nobody commits", |state| {
@@ -295,7 +316,7 @@ fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
     );
     let trace = report.trace.expect("the bug is found");
     assert!(trace.contains("others may be shorter"), "{trace}");
-    assert_eq!(report.counterexample.map(|it| it.steps()), Some(16));
+    assert_eq!(report.counterexample.map(|it| it.steps.len()), Some(16));
 }
 
 #[test]

@@ -201,13 +201,18 @@ It runs on ordered links with a budget of 1 reset.
       n0 sends n1: 2
  4  n1 receives from n0: 2
 ";
-    assert!(text.contains(steps), "{text}");
+    let lines = text.split_inclusive('\n');
+    let without_states: String = lines.filter(|line| !line.contains("'s state: ")).collect();
+    assert!(without_states.contains(steps), "{text}");
     let path = stored::parse("stream", &world(), "no gap", text).unwrap();
     assert_eq!(replay::script(&world(), &path).lines.len(), 2 + 4);
     assert!(stored::parse("stream", &world().network(RELIABLE), "no gap", text).is_none());
     let data = json!(report);
     assert_eq!(data["network"], json!({ "kind": "ordered", "resets": 1 }));
-    assert_eq!(data["counterexample"]["network"], data["network"]);
+    assert_eq!(
+        data["counterexample"]["network"],
+        "ordered links with a budget of 1 reset"
+    );
     assert_eq!(data["counterexample"]["steps"][1]["kind"], "reset");
 }
 

@@ -3,59 +3,18 @@
 const one = (selector, within = document) => within.querySelector(selector);
 const all = (selector, within = document) => [...within.querySelectorAll(selector)];
 document.documentElement.classList.add("js");
-if (one(".run")) stepper();
+if (one(".run")) stepThrough(one(".run"));
 if (one("#query")) search();
 
-function stepper() {
-  const steps = all(".step"), nodes = all(".node"), first = all(".node .state");
-  // A field that never changes has its value only in the first states, which keeps the page small.
-  const constants = all(".node p.q");
-  for (const field of all(".step p.q").filter(field => field.childNodes.length === 1)) {
-    field.replaceWith(constants.find(it => it.firstChild.isEqualNode(field.firstChild)).cloneNode(true));
-  }
-  let at = -1;
-  function show(to) {
-    at = Math.max(-1, Math.min(to, steps.length - 1));
-    const step = steps[at], states = [...first];
-    steps.forEach((other, place) => {
-      other.ariaCurrent = place === at ? "step" : null;
-      const state = one(":scope > .state", other);
-      if (state && place <= at) states[state.dataset.node] = state;
-    });
-    nodes.forEach((node, place) => {
-      const state = states[place];
-      node.classList.toggle("acts", state.parentNode === step);
-      one("small", node).textContent = { up: "", down: "down", byzantine: "Byzantine" }[state.dataset.status ?? "up"];
-      one(".state", node).replaceWith(state.cloneNode(true));
-    });
-    one("#place").textContent = step ? `After step ${step.id.slice(5)}` : "At the start";
-    one("#said").textContent = step ? all(".label, .event, summary, .note", step).map(part => part.textContent).join(". ") : "";
-    one("#history").textContent = step?.dataset.history ?? "";
-    one("#back").ariaDisabled = at < 0;
-    one("#forward").ariaDisabled = at === steps.length - 1;
-    const acts = one(".acts"), list = one(".nodes");
-    if (acts) list.scrollTop = Math.min(acts.offsetTop, acts.offsetTop + acts.offsetHeight - list.clientHeight);
-  }
-  function go(to) {
-    show(to);
-    history.replaceState(null, "", at < 0 ? location.pathname : `#${steps[at].id}`);
-    if (one(".run").getBoundingClientRect().top > 0) one(".run").scrollIntoView();
-    if (at === steps.length - 1) one(".verdict").scrollIntoView({ block: "nearest" });
-    steps[at]?.scrollIntoView({ block: "nearest" });
-  }
-  function follow() {
-    const named = steps.findIndex(step => `#${step.id}` === location.hash);
-    show(named < 0 && location.hash ? at : named);
-  }
-  one("#back").onclick = () => go(at - 1);
-  one("#forward").onclick = () => go(at + 1);
-  steps.forEach((step, place) => step.onclick = () => getSelection().isCollapsed && go(place));
-  addEventListener("keydown", event => {
-    const by = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
-    if (!by || event.altKey || event.ctrlKey || event.metaKey || event.shiftKey) return;
-    event.preventDefault();
-    go(at + by);
+function stepThrough(run) {
+  const { ids, show } = stepper(run, id => {
+    history.replaceState(null, "", id === null ? location.pathname : `#step-${id}`);
+    if (run.getBoundingClientRect().top > 0) run.scrollIntoView();
   });
+  function follow() {
+    const named = ids.find(id => `#step-${id}` === location.hash);
+    if (named || !location.hash) show(named ?? null);
+  }
   addEventListener("hashchange", follow);
   follow();
 }

@@ -3,6 +3,7 @@
 use super::{Check, Report, Settings};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
+use crate::report::stored::{self, Ending};
 use crate::world::AnyWorld;
 
 /// # In a test
@@ -49,6 +50,41 @@ impl AnyWorld {
         let world = self.clone();
         let report = self.passed(&Check::violates(property, move || world.clone()));
         println!("{}", report.trace.unwrap_or_default());
+    }
+
+    /// Takes the steps of a saved counterexample, and fails the test if they violate a property.
+    /// Nothing is searched, so this keeps a mended bug mended at almost no cost. `text` is the
+    /// content of a file that `check` or the Explorer has saved.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # macro_rules! include_str { ($file:literal) => { "" } }
+    /// # fn example<P: Protocol>(world: WorldOf<P>) {
+    /// world.assert_replay_passes(include_str!("lost-write.txt"));
+    /// # }
+    /// ```
+    ///
+    /// The test also passes if a later step has become impossible, which is how most fixes work. A
+    /// message that has only got a new name or field is [still followed](stored::follow).
+    ///
+    /// # Panics
+    ///
+    /// With the trace, if a property is violated. Also if `text` is no trace of this world: if it
+    /// names an unknown property, or if not even its first step is possible.
+    #[track_caller]
+    pub fn assert_replay_passes(&self, text: &str) {
+        let name = self.name();
+        let replayed = match stored::replay(name, self, text) {
+            Ok(replayed) => replayed,
+            Err(error) => panic!("{name}: {error}"),
+        };
+        match replayed.ending {
+            Ending::Fails => panic!("{name}: {replayed}\n\n{}", replayed.page()),
+            Ending::Differs { step: 1, .. } => {
+                panic!("{name}: {replayed} So it tests nothing: is it a trace of this world?")
+            }
+            Ending::Passes | Ending::Differs { .. } => println!("{name}: {replayed}"),
+        }
     }
 
     /// Searches the world, and returns the report whether or not its properties hold. A test should

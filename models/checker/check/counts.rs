@@ -131,7 +131,7 @@ impl Check {
         )?;
         let counts = match (&report.counterexample, report.cores) {
             (Some(counterexample), _) => Counts::Trace {
-                steps: counterexample.steps(),
+                steps: counterexample.steps.len(),
             },
             (None, Some(cores)) => Counts::Subsumed {
                 cores,

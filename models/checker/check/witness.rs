@@ -5,13 +5,15 @@
 
 use std::sync::Arc;
 
+use quorate_drawing::text;
+
 use super::{Check, Settings};
-use crate::engine::{Options, example, ignore_progress, search};
+use crate::engine::{Options, Watch, example, ignore_progress, search};
 use crate::error::CheckError;
 use crate::oracles::brute_force;
 use crate::reductions::symmetry;
-use crate::report::counterexample::Counterexample;
-use crate::report::trace::{self, Source};
+use crate::report::counterexample::{Counterexample, describe};
+use crate::report::trace::Source;
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
@@ -42,11 +44,10 @@ impl Trace {
         property: &str,
         path: &[Action],
         source: Source,
-    ) -> Option<Self> {
-        Some(Self {
-            text: trace::page(protocol, world, property, path, source),
-            data: Counterexample::new(protocol, world, property, path, source)?,
-        })
+    ) -> Self {
+        let data = describe(protocol, world, Some(property), path, source);
+        let text = text::page(&data);
+        Self { text, data }
     }
 }
 
@@ -63,10 +64,28 @@ impl Check {
     ///
     /// As [`Check::run`].
     pub fn trace(&self, protocol: &str) -> Result<Option<Trace>, CheckError> {
+        self.watched_trace(protocol, &mut ignore_progress)
+    }
+
+    /// As [`Check::trace`], but `watch` sees the search for a counterexample, and may stop it.
+    pub(crate) fn watched_trace(
+        &self,
+        protocol: &str,
+        watch: &mut Watch<'_>,
+    ) -> Result<Option<Trace>, CheckError> {
         if self.may_have_counterexample() {
-            let report = self.run(protocol, &Settings::default(), &mut ignore_progress)?;
+            let mut was_stopped = false;
+            let report = self.run(protocol, &Settings::default(), &mut |progress| {
+                let flow = watch(progress);
+                was_stopped |= flow.is_break();
+                flow
+            })?;
             if let Some((text, data)) = report.trace.zip(report.counterexample) {
                 return Ok(Some(Trace { text, data }));
+            }
+            // A good run would suggest that the world has no counterexample.
+            if was_stopped {
+                return Ok(None);
             }
         }
         let world = self.world();
@@ -86,7 +105,13 @@ impl Check {
         world.validate()?;
         guarded(|| {
             let path = symmetry::violating_path(&world, property, &example(&world, property)?);
-            Trace::new(protocol, &world, property, &path, Source::Property)
+            Some(Trace::new(
+                protocol,
+                &world,
+                property,
+                &path,
+                Source::Property,
+            ))
         })
     }
 }
@@ -111,7 +136,7 @@ fn good_run(protocol: &str, world: &AnyWorld) -> Option<Trace> {
         world = world.without_fusion();
     }
     let path = example(&world, name)?;
-    Trace::new(protocol, &world, name, &path, Source::Search)
+    Some(Trace::new(protocol, &world, name, &path, Source::Search))
 }
 
 /// Returns the strongest reachable goal of the form "all calls have returned, and at least *n* of

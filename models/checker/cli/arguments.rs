@@ -7,7 +7,7 @@ use clap::builder::RangedU64ValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::check::{Check, Engine, Suite};
-use crate::report::trace::quoted;
+use crate::report::origin::quoted;
 
 /// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded
 /// bugs violate them.
@@ -34,10 +34,10 @@ pub(super) enum Command {
     /// Print a counterexample, which is a shortest one unless the output says otherwise. For a
     /// world whose properties hold, print a run in which all calls return.
     Trace {
-        /// The name of a protocol, as `list` prints it.
+        /// The name of a protocol, as `list` prints it; or a saved counterexample, FILE.txt.
         protocol: String,
-        /// The world or the seeded bug.
-        world: String,
+        /// The world or the seeded bug [default: the first world]
+        world: Option<String>,
         /// Print a trace that violates this property or, for a `sometimes` property, that reaches
         /// it.
         #[arg(long, value_name = "NAME")]
@@ -54,7 +54,9 @@ pub(super) enum Command {
     },
     /// Print the JSON Schema of the output of --format json.
     Schema,
-    /// Open stateright's Explorer, at the counterexample if there is one.
+    /// Open stateright's Explorer, at the counterexample if there is one. A world that holds opens
+    /// as a playground, with crashes and cuts at will. In place of the protocol you can name a
+    /// saved counterexample, FILE.txt.
     Explore {
         #[command(flatten)]
         target: Target,
@@ -106,6 +108,15 @@ pub(super) enum Command {
         #[arg(value_parser = RangedU64ValueParser::<usize>::from(100..))]
         states: usize,
     },
+}
+
+/// Take the steps of saved counterexamples on the present code, without a search. The exit status
+/// is 1 if one still violates a property, 3 if a step has become impossible, and otherwise 0.
+#[derive(Args)]
+pub(super) struct ReplayArguments {
+    /// Files that `check`, `random-walk` or the Explorer has saved.
+    #[arg(required = true)]
+    pub(super) files: Vec<PathBuf>,
 }
 
 /// One world or seeded bug.
@@ -174,6 +185,10 @@ pub(super) struct CheckArguments {
     /// Needs a Git checkout without uncommitted changes, apart from that file.
     #[arg(long, value_name = "FILE", conflicts_with = "engine")]
     pub(super) record: Option<PathBuf>,
+    /// Save each counterexample in this folder, as PROTOCOL/WORLD.txt [default:
+    /// target/counterexamples]
+    #[arg(long, value_name = "DIR")]
+    pub(super) save: Option<PathBuf>,
     /// Print how often each kind of action changed something.
     #[arg(long)]
     pub(super) coverage: bool,

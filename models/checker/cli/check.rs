@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use super::arguments::{CheckArguments, Format};
 use super::interrupt::stop_on_interrupt;
 use super::printing::no_verdict;
+use super::saved::{print_next_commands, save};
 use super::selection::{chosen, named_or};
 use crate::check::{Check, Depth, Engine, Expected, Settings, Suite};
 use crate::engine::{Options, Subsumption, Workers};
@@ -67,6 +68,17 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
                 if is_text {
                     print_heading(protocol, report.expected, &mut heading);
                     print_row(&report, arguments.coverage);
+                }
+                if let Some(trace) = &report.trace {
+                    let file = save(
+                        arguments.save.as_deref(),
+                        protocol.name,
+                        &report.world,
+                        trace,
+                    );
+                    if let Some(file) = file.filter(|_| is_text && report.mismatch.is_some()) {
+                        print_next_commands(&file);
+                    }
                 }
                 totals.add(&report);
                 reports.push(report);

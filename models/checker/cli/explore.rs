@@ -1,39 +1,71 @@
 //! The command `explore`: a world in stateright's Explorer.
 
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 use std::process::ExitCode;
 
+use super::{progress, saved};
 use crate::check::{Check, Suite};
-use crate::report::explorer::{Explorer, Violation};
-use crate::report::trace;
+use crate::report::explorer::{Explorer, Session};
+use crate::world::AnyWorld;
 
 pub(super) fn explore(
     (protocol, check): (&Suite, &Check),
     address: SocketAddr,
 ) -> Result<ExitCode, String> {
-    let cannot_listen =
-        |error| format!("cannot listen at {address}: {error}; choose another --address");
-    let listener = TcpListener::bind(address).map_err(cannot_listen)?;
-    // With port 0 the system has chosen one.
-    let address = listener.local_addr().map_err(cannot_listen)?;
+    let listener = listen(address)?;
     let world = check.world();
-    let violation = check
-        .may_have_counterexample()
-        .then(|| check.violation(&world))
-        .flatten();
-    let violation = violation.map(|(property, path)| Violation {
-        property,
-        link: trace::link(&world, &path),
-    });
-    let steps = violation.as_ref().map(|it| format!("#/steps/{}", it.link));
-    let title = format!("{}/{}: {}", protocol.name, world.name(), world.summary());
-    let explorer = Explorer::start(listener, title.clone(), world, violation)
-        .map_err(|error| format!("cannot start the Explorer: {error}"))?;
-    println!("{title}");
-    println!(
-        "http://{address}/{} (Ctrl-C to stop)",
-        steps.unwrap_or_default()
+    let mut violation = None;
+    if check.may_have_counterexample() {
+        let search = progress::watched(check, |watch| check.violation(&world, watch))?;
+        if search.was_stopped && search.found.is_none() {
+            eprintln!("The search was stopped before it had a counterexample.");
+        }
+        violation = search.found;
+    }
+    let session = match violation {
+        Some((property, path)) => Session::new(protocol.name, world, &path, Some(property)),
+        None => Session::new(protocol.name, world.playground(), &[], None),
+    };
+    serve(listener, session)
+}
+
+pub(super) fn of_file(
+    registry: &[Suite],
+    file: &Path,
+    address: SocketAddr,
+) -> Result<ExitCode, String> {
+    let listener = listen(address)?;
+    let (check, replayed) = saved::open(registry, file)?;
+    saved::warn_of_changes(&replayed);
+    let run = &replayed.run;
+    let mut world = check.world();
+    if run.world.ends_with(AnyWorld::PLAYGROUND) {
+        world = world.playground();
+    }
+    let property = run.property.as_ref().map(|it| it.name.as_str());
+    serve(
+        listener,
+        Session::new(&run.protocol, world, &replayed.path, property),
+    )
+}
+
+fn listen(address: SocketAddr) -> Result<TcpListener, String> {
+    TcpListener::bind(address)
+        .map_err(|error| format!("cannot listen at {address}: {error}; choose another --address"))
+}
+
+fn serve(listener: TcpListener, session: Session) -> Result<ExitCode, String> {
+    let cannot_start = |error| format!("cannot start the Explorer: {error}");
+    // With port 0 the system has chosen one.
+    let address = listener.local_addr().map_err(cannot_start)?;
+    let lines = format!(
+        "{}\nhttp://{address}/#/steps/{} (Ctrl-C to stop)",
+        session.title(),
+        session.link()
     );
+    let explorer = Explorer::start(listener, session).map_err(cannot_start)?;
+    println!("{lines}");
     explorer.serve();
     Ok(ExitCode::SUCCESS)
 }

@@ -1,8 +1,9 @@
 //! The formatting that several commands share.
 
+use quorate_drawing::text::wrap;
+
 use crate::check::{Check, Suite};
 use crate::error::CheckError;
-use crate::report::trace::wrap;
 
 /// Prints a label and a text beside it, within 100 columns.
 pub(super) fn print_wrapped(label: &str, text: &str) {

@@ -1,12 +1,14 @@
 //! Shows the progress of a search or of random walks on standard error.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
+use super::interrupt::{stop_on_interrupt, unless};
 use super::printing::thousands;
-use crate::check::{Expected, Size};
-use crate::engine::Progress;
+use crate::check::{Check, Expected, Size};
+use crate::engine::{Progress, Violation, Watch};
 use crate::rules::watchdog::resident_megabytes;
 
 /// The time before the first line of progress is printed, if standard error is not a terminal.
@@ -42,6 +44,9 @@ pub(super) struct Display<'a> {
     due: Duration,
     /// The search's elapsed time at the last call of `update`.
     last: Option<Duration>,
+    /// True if a violation is no news, as for a seeded bug, until finding its trace takes a while.
+    expects_violation: bool,
+    announced: Option<Violation>,
 }
 
 impl<'a> Display<'a> {
@@ -59,7 +64,32 @@ impl<'a> Display<'a> {
             total,
             due: Duration::ZERO,
             last: None,
+            expects_violation: matches!(expected, Expected::Violates { .. }),
+            announced: None,
         }
+    }
+
+    /// Says at once that a property is violated, since the search for a trace may take minutes.
+    pub(super) fn announce(&mut self, progress: &Progress) {
+        let is_news = |it: &Violation| {
+            self.announced
+                .is_none_or(|last| it.has_trace && !last.has_trace)
+        };
+        let Some(violation) = progress.violation.filter(is_news) else {
+            return;
+        };
+        if self.expects_violation && progress.elapsed < FIRST_LINE {
+            return;
+        }
+        self.announced = Some(violation);
+        let next = if violation.has_trace {
+            "A trace is found. Looking for a shortest one; Ctrl-C prints the present one"
+        } else {
+            "Looking for a trace"
+        };
+        let Self { world, bar, .. } = self;
+        let property = violation.property;
+        bar.suspend(|| eprintln!("    {world}: {property:?} is violated. {next}."));
     }
 
     pub(super) fn update(&mut self, progress: &Progress) {
@@ -103,6 +133,31 @@ impl<'a> Display<'a> {
         self.bar.set_length(searched(total.unwrap_or(usize::MAX)));
         self.bar.set_position(searched(progress.unique));
     }
+}
+
+/// The result of [`watched`].
+pub(super) struct Watched<T> {
+    pub(super) found: T,
+    /// True if the user has pressed Ctrl-C.
+    pub(super) was_stopped: bool,
+}
+
+/// Runs one `search` of a check, with its progress shown. Ctrl-C stops the search, and after the
+/// search it ends the process.
+pub(super) fn watched<T>(
+    check: &Check,
+    search: impl FnOnce(&mut Watch<'_>) -> T,
+) -> Result<Watched<T>, String> {
+    let stopped = stop_on_interrupt()?;
+    let bar = shared_bar();
+    let mut display = Display::new(&bar, check.name(), check.expected);
+    let found = search(&mut |progress| {
+        display.announce(progress);
+        display.update(progress);
+        unless(&stopped)
+    });
+    let was_stopped = stopped.swap(true, Ordering::Relaxed);
+    Ok(Watched { found, was_stopped })
 }
 
 /// The bar that the searches of one command take turns to use. The bar shows nothing until a search

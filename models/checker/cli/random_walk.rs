@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use super::arguments::Format;
 use super::interrupt::{stop_on_interrupt, unless};
 use super::progress;
+use super::saved::{print_next_commands, save};
 use crate::check::{Check, Suite};
 use crate::oracles::random_walk::Walks;
 use crate::report::export::{WalkReport, json};
@@ -23,6 +24,9 @@ pub(super) fn walk(
     };
     let (found, trace) = check.walk(protocol.name, walks, &mut watch);
     drop(bar);
+    let file = trace
+        .as_ref()
+        .and_then(|it| save(None, protocol.name, &name, it));
     if format == Format::Json {
         let report = WalkReport::new(protocol.name, check, walks.seed, &found);
         println!("{}", json(&report));
@@ -40,6 +44,7 @@ pub(super) fn walk(
     }
     if let Some(trace) = trace {
         println!("\n{}", trace.trim_end());
+        file.inspect(|file| print_next_commands(file));
         return Ok(ExitCode::from(1));
     }
     println!("no property was violated, which proves nothing");

@@ -186,6 +186,18 @@ pub struct Progress {
     pub megabytes_elsewhere: Option<u64>,
     /// Time since the start.
     pub elapsed: Duration,
+    /// Set when a violation is found, before the search for its trace begins. Set again if a first
+    /// trace is known, while the search for a shortest one goes on.
+    pub violation: Option<Violation>,
+}
+
+/// A violation whose trace is still being looked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The name of the property.
+    pub property: &'static str,
+    /// True if some trace is known, which is the result if the search is stopped now.
+    pub has_trace: bool,
 }
 
 /// A callback that receives the progress of a search, and may stop the search.

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use super::outcome::{
     Obstacle, Options, Outcome, PERMUTATIONS_MAX, Progress, SMALL, Stop, Subsumption, Verdict,
-    Watch,
+    Violation, Watch,
 };
 use super::properties::cycles;
 use super::search::Search;
@@ -39,6 +39,7 @@ pub(crate) fn run(
         workers,
         watch,
         was_stopped: false,
+        has_trace: false,
     };
     let mut outcome = stages.choose()?;
     outcome.elapsed = started.elapsed();
@@ -52,6 +53,8 @@ struct Stages<'a, 'b> {
     watch: &'a mut Watch<'b>,
     /// True once `watch` has stopped a search.
     was_stopped: bool,
+    /// True once some trace to a violation is known.
+    has_trace: bool,
 }
 
 impl Stages<'_, '_> {
@@ -119,7 +122,7 @@ impl Stages<'_, '_> {
     }
 
     fn all_states_because(&mut self, obstacle: Option<Obstacle>) -> Result<Outcome, SearchError> {
-        let mut outcome = breadth_first(self.world, self.options, self.workers, self.watch)?;
+        let mut outcome = breadth_first(self.world, self.options, self.workers, self.watch, false)?;
         outcome.obstacle = obstacle.or(outcome.obstacle);
         Ok(outcome)
     }
@@ -141,7 +144,7 @@ impl Stages<'_, '_> {
             self.was_stopped |= flow.is_break();
             flow
         };
-        breadth_first(self.world, options, &workers, &mut watch)
+        breadth_first(self.world, options, &workers, &mut watch, self.has_trace)
     }
 
     fn by_subsumption(&mut self) -> Result<Outcome, SearchError> {
@@ -151,17 +154,12 @@ impl Stages<'_, '_> {
     }
 
     /// Adds a trace to the outcome of a search by subsumption that found a violation of the
-    /// property with the index `property`. The trace is a shortest one if a breadth-first search
-    /// finds a violation within `TRACE_STATES_MAX` states.
+    /// property with the index `property`. Some trace is found first, so that a user who stops the
+    /// search gets that one. A breadth-first search then looks for a shortest one, within
+    /// `TRACE_STATES_MAX` states.
     fn add_trace(&mut self, mut outcome: Outcome, property: usize) -> Result<Outcome, SearchError> {
         let world = self.world;
-        let first = self.first_states(TRACE_STATES_MAX, Stop::AtUnexpectedViolation)?;
-        if self.is_settled(&first) {
-            return Ok(first);
-        }
-        if violated(&first).is_some() {
-            return Ok(with_violations_of(first, outcome));
-        }
+        let _ = announce(self.watch, &outcome, property, false);
         let mut search = Search::new(world, self.options, 1);
         let Some(path) = search.long_trace(property, self.watch)? else {
             if search.tally.is_halted {
@@ -173,11 +171,42 @@ impl Stages<'_, '_> {
             let all = self.all_states_because(None)?;
             return Ok(unless_refutation_is_lost(all, outcome));
         };
+        drop(search);
+        self.has_trace = true;
+        let _ = announce(self.watch, &outcome, property, true);
+        let first = self.first_states(TRACE_STATES_MAX, Stop::AtUnexpectedViolation)?;
+        if first.trace.is_some() && self.is_settled(&first) {
+            return Ok(first);
+        }
+        if first.trace.is_some() {
+            return Ok(with_violations_of(first, outcome));
+        }
         outcome.findings[property].steps = Some(path.len());
         outcome.trace = Some(actions(world, &path));
         outcome.is_trace_shortest = false;
         Ok(outcome)
     }
+}
+
+/// Tells `watch` that the search with this `outcome` has found the property with the index
+/// `property` violated.
+fn announce(
+    watch: &mut Watch<'_>,
+    outcome: &Outcome,
+    property: usize,
+    has_trace: bool,
+) -> ControlFlow<()> {
+    watch(&Progress {
+        unique: outcome.unique,
+        resumed: 0,
+        depth: outcome.depth,
+        megabytes_elsewhere: None,
+        elapsed: outcome.elapsed,
+        violation: Some(Violation {
+            property: outcome.findings[property].property,
+            has_trace,
+        }),
+    })
 }
 
 /// The outcome of a search by subsumption, with the violations and the trace that a breadth-first
@@ -211,12 +240,14 @@ pub(super) fn violated(outcome: &Outcome) -> Option<usize> {
     findings.position(|finding| finding.property == property && finding.steps.is_some())
 }
 
-/// Visits every state level by level, whatever `options` says about subsumption.
+/// Visits every state level by level, whatever `options` says about subsumption. If the caller
+/// `has_trace` already, `watch` may also stop the search for a better one.
 fn breadth_first(
     world: &AnyWorld,
     mut options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
+    has_trace: bool,
 ) -> Result<Outcome, SearchError> {
     options.subsumption = Subsumption::Never;
     let started = Instant::now();
@@ -235,13 +266,22 @@ fn breadth_first(
         .filter(|_| !options.without_trace);
     let mut outcome = tally.outcome(properties, started.elapsed(), search.bytes());
     if let Some((steps, at)) = violation {
-        let path = match lassos.swap_remove(at) {
-            Some(lasso) => lasso,
-            // A fused step stands for several actions, so its level is not the length of the trace.
-            None => search
-                .trace(at, search.space.takes_single_steps().then_some(steps))?
-                .unwrap_or_else(|| not_replayable(world)),
+        let _ = announce(watch, &outcome, at, has_trace);
+        let mut was_stopped = false;
+        let mut is_stopped = || {
+            was_stopped = has_trace && announce(watch, &outcome, at, true).is_break();
+            was_stopped
         };
+        // A fused step stands for several actions, so its level is not the length of the trace.
+        let length = search.space.takes_single_steps().then_some(steps);
+        let path = match lassos.swap_remove(at) {
+            Some(lasso) => Some(lasso),
+            None => search.trace(at, length, &mut is_stopped)?,
+        };
+        if was_stopped {
+            return Ok(outcome);
+        }
+        let path = path.unwrap_or_else(|| not_replayable(world));
         outcome.findings[at].steps = Some(path.len());
         outcome.trace = Some(actions(world, &path));
     }

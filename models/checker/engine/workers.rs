@@ -356,6 +356,7 @@ impl Worker<'_, '_> {
                     depth: all.depth + 1,
                     megabytes_elsewhere: team.processes.as_ref().map(|_| status.megabytes),
                     elapsed: started.elapsed(),
+                    violation: None,
                 };
                 watch(&progress).is_break() || options.states_max.is_some_and(|most| most <= unique)
             })?;

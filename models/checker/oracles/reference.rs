@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use stateright::{Checker as _, Expectation, HasDiscoveries, Model, Path, Property};
 
 use crate::engine::{Progress, Verdict, Watch};
-use crate::report::diagram;
-use crate::report::trace;
+use crate::report::counterexample::effects;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::property::Kind;
@@ -99,12 +98,8 @@ impl Model for Reference {
     }
 
     fn format_step(&self, last: &WorldState, action: Action) -> Option<String> {
-        let next = self.world.apply(last, &action)?;
-        Some(trace::difference(last, &next))
-    }
-
-    fn as_svg(&self, path: Path<WorldState, Action>) -> Option<String> {
-        Some(diagram::svg(&self.world, &path.into_vec()))
+        self.world.apply(last, &action)?;
+        Some(effects(&self.world, last, &action).join("\n"))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -168,6 +163,7 @@ pub(crate) fn search(
             megabytes_elsewhere: None,
             unique: checker.unique_state_count(),
             resumed: 0,
+            violation: None,
             depth: checker.max_depth(),
             elapsed: started.elapsed(),
         };

@@ -1,171 +1,175 @@
-//! Counterexamples as data, for tools and for the atlas. The doc comments of the fields
-//! become the descriptions of the JSON Schema.
+//! Describes a path through a world as a [`Counterexample`], which the terminal, the Explorer and
+//! the atlas all show.
 
-use serde::Serialize;
+mod findings;
+mod folding;
+mod step;
 
-use crate::report::step::Step;
-use crate::report::stored;
-use crate::report::trace::{self, Source};
+pub use quorate_drawing::Counterexample;
+use quorate_drawing::{PropertyKind, Recovery, Step};
+
+use crate::report::narration::failure;
+use crate::report::origin::{Source, command};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::network::Network;
-use crate::world::node::Printed;
 use crate::world::property::{Kind, Property};
-use crate::world::recovery::{self, Recorded};
-use crate::world::state::{AnyNode, WorldState};
+use crate::world::recovery::{self, Log};
+use crate::world::state::WorldState;
+use step::Describer;
+pub(crate) use step::effects;
 
-/// A run that violates a property, or reaches a `sometimes` property, with the effect of each step.
-/// The run starts in the state `nodes`, and takes the steps of `prefix`, `steps` and `recovery`, in
-/// that order. The fields are private; serialize the value to read them.
-#[derive(Clone, Debug, Serialize)]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
-pub struct Counterexample {
-    /// The name of the protocol.
-    protocol: String,
-    /// The name of the world or of the seeded bug.
-    world: String,
-    /// A description of the world in one sentence.
-    summary: String,
-    /// The property that is violated or reached.
-    property: Named,
-    /// True if `steps` is a shortest path from the end of `prefix` to a violation, or into a cycle
-    /// that violates the property.
-    shortest: bool,
-    /// The shell command that finds the run again. Null for a run that a random walk found.
-    command: Option<String>,
-    /// The world's assumption in words, if it has one. Runs that break it were not searched.
-    assumption: Option<String>,
-    /// The network, which decides what may happen to messages.
-    network: Network,
-    /// The capacity of a link, if the world declares one. On ordered links it counts messages. On a
-    /// network that delivers at most once, it counts the copies of each distinct message.
-    link_capacity: Option<u32>,
-    /// The nodes after their first boot.
-    nodes: Vec<Printed>,
-    /// The scripted steps after which the search begins.
-    prefix: Vec<Step>,
-    /// The steps that the search found.
-    steps: Vec<Step>,
-    /// For `eventually`: the step, counted from 1, from which the steps repeat forever. Null if
-    /// the run stops instead.
-    cycle: Option<usize>,
-    /// For `recovers`: the run that follows `steps` once faults end, and that does not reach the
-    /// goal.
-    recovery: Option<Recorded>,
-    /// The file, line and column of the panic with which `steps` end, if they end with one.
-    #[serde(skip)]
-    panic_location: Option<String>,
+/// Describes a `path` from the world's initial state. If the world has a property with the name
+/// `property`, the path violates it or, for a `sometimes` property, reaches it. `protocol` is the
+/// name under which the world is registered.
+pub fn describe(
+    protocol: &str,
+    world: &AnyWorld,
+    property: Option<&str>,
+    path: &[Action],
+    source: Source,
+) -> Counterexample {
+    let mut properties = world.properties().iter();
+    let property = properties.find(|it| Some(it.name) == property);
+    let mut describer = Describer::new(world);
+    let booted = world.booted();
+    let mut state = booted.clone();
+    let prefix = follow(&mut describer, &mut state, "p", &world.begin().1);
+    let initial = state.clone();
+    let steps = follow(&mut describer, &mut state, "", path);
+    let is_eventually = property.is_some_and(|it| it.kind == Kind::Eventually);
+    let cycle = is_eventually.then(|| cycle(world, initial, path)).flatten();
+    let log = property.and_then(|it| recovery::log(world, &state, it));
+    let last = log.as_ref().map_or(&state, |log| &log.last);
+    // A failure in a node's first boot belongs to no step.
+    let mut findings = Vec::from_iter(booted.environment.failure.as_deref().map(failure));
+    if let Some(property) = property {
+        findings.extend(findings::of(world, property, last, log.as_ref(), cycle));
+    }
+    let is_current = log.as_ref().is_none_or(|log| log.has_history);
+    let history = is_current.then_some(&last.environment.ghost);
+    let failed = last.environment.failure.as_ref();
+    Counterexample {
+        protocol: protocol.to_owned(),
+        world: world.name.clone(),
+        summary: world.summary.clone(),
+        property: property.map(named),
+        headline: headline(property, path.len(), source, cycle.is_some()),
+        shortest: matches!(source, Source::Search | Source::Property),
+        command: property.and_then(|it| command(protocol, world.name(), it.name, source)),
+        assumption: world.assumption.as_ref().map(|it| it.words.to_owned()),
+        network: world.describe_network(),
+        specification: world.explained_specification().map(str::to_owned),
+        nodes: world.print_nodes(&booted),
+        prefix,
+        steps,
+        cycle,
+        findings,
+        history: history
+            .map(|ghost| format!("{ghost:?}"))
+            .unwrap_or_default(),
+        panic_location: failed.and_then(|it| it.location.clone()),
+        recovery: log
+            .as_ref()
+            .map(|log| describe_recovery(&mut describer, log)),
+    }
 }
 
-/// The name and the kind of a property.
-#[derive(Clone, Debug, Serialize)]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
-pub(crate) struct Named {
-    /// The name, which is unique within the world.
-    name: &'static str,
-    /// The kind, which says in which states or runs the property must hold.
-    kind: PropertyKind,
-}
-
-#[derive(Clone, Copy, Debug, Serialize)]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-enum PropertyKind {
-    /// True in every state.
-    Always,
-    /// True in some state.
-    Sometimes,
-    /// Reached from every state, once all faults end.
-    Recovers,
-    /// Reached on every fair run.
-    Eventually,
-}
-
-impl Named {
-    pub(crate) fn new(property: &Property) -> Self {
-        let kind = match property.kind {
+pub(crate) fn named(property: &Property) -> quorate_drawing::Property {
+    quorate_drawing::Property {
+        name: property.name.to_owned(),
+        kind: match property.kind {
             Kind::Always => PropertyKind::Always,
             Kind::Sometimes => PropertyKind::Sometimes,
             Kind::Recovers { .. } => PropertyKind::Recovers,
             Kind::Eventually => PropertyKind::Eventually,
-        };
-        let name = property.name;
-        Self { name, kind }
+        },
     }
 }
 
-impl Counterexample {
-    /// Describes the panic or the violated invariant that ended the run in the field `recovery`, if
-    /// there was one.
-    pub(crate) fn failure_in_recovery(&self) -> Option<&str> {
-        self.recovery.as_ref()?.failure.as_deref()
+/// Applies the actions of `path` to `state`, and describes each. The ids of the steps are their
+/// numbers after the `letter`.
+fn follow(
+    describer: &mut Describer<'_>,
+    state: &mut WorldState,
+    letter: &str,
+    path: &[Action],
+) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for (number, action) in (1..).zip(path) {
+        let (step, next) = describer.step(state, action);
+        let id = format!("{letter}{number}");
+        steps.push(Step { id, ..step });
+        *state = next;
     }
-
-    /// The file, line and column of the panic that ends the run or its recovery, if one does.
-    pub(crate) fn panic_location(&self) -> Option<&str> {
-        let in_recovery = || self.recovery.as_ref()?.panic_location.as_deref();
-        self.panic_location.as_deref().or_else(in_recovery)
-    }
-
-    /// The number of steps that the search found, without those in the fields `prefix` and
-    /// `recovery`.
-    pub fn steps(&self) -> usize {
-        self.steps.len()
-    }
-
-    /// Builds the data that [`trace::page`] prints as text. Returns `None` if the world has no such
-    /// property.
-    pub fn new(
-        protocol: &str,
-        world: &AnyWorld,
-        property: &str,
-        path: &[Action],
-        source: Source,
-    ) -> Option<Self> {
-        let property = world.properties().iter().find(|p| p.name == property)?;
-        let mut state = world.booted();
-        let shortest = source != Source::Walk;
-        Some(Self {
-            protocol: protocol.to_owned(),
-            world: world.name.clone(),
-            summary: world.summary.clone(),
-            property: Named::new(property),
-            shortest,
-            network: world.faults.network,
-            link_capacity: world.faults.link_capacity,
-            command: trace::command(protocol, world.name(), property.name, source),
-            assumption: world.assumption.as_ref().map(|it| it.words.to_owned()),
-            nodes: state.nodes.iter().map(AnyNode::print).collect(),
-            prefix: follow(world, &mut state, &world.begin().1),
-            steps: follow(world, &mut state, path),
-            cycle: trace::cycle(&trace::replay(world, path))
-                .filter(|_| property.kind == Kind::Eventually),
-            recovery: recovery::record(world, &state, property),
-            panic_location: state
-                .environment
-                .failure
-                .as_ref()
-                .and_then(|it| it.location.clone()),
-        })
-    }
-
-    /// Rebuilds a counterexample from the text of a stored trace. Returns `None` if the text does
-    /// not match this world: see [`stored::parse`].
-    pub fn replay(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Self> {
-        let path = stored::parse(protocol, world, property, text)?;
-        Self::new(protocol, world, property, &path, Source::Search)
-    }
+    steps
 }
 
-/// Applies the actions of `path` to `state`, and returns a description of each step.
-fn follow(world: &AnyWorld, state: &mut WorldState, path: &[Action]) -> Vec<Step> {
-    let steps = path.iter().map(|action| {
-        let mut step = Step::new(world, state, action);
-        if let Some(next) = world.apply(state, action) {
-            *state = next;
+/// If the last state of a path also occurs earlier, returns the number of the step, counted from 1,
+/// with which that cycle begins.
+fn cycle(world: &AnyWorld, initial: WorldState, path: &[Action]) -> Option<usize> {
+    let mut states = vec![initial];
+    for action in path {
+        states.push(world.apply(states.last()?, action)?);
+    }
+    let (end, before) = states.split_last()?;
+    Some(before.iter().position(|state| state == end)? + 1)
+}
+
+fn headline(property: Option<&Property>, steps: usize, source: Source, has_cycle: bool) -> String {
+    let count = match steps {
+        1 => "1 step".to_owned(),
+        count => format!("{count} steps"),
+    };
+    let Some(property) = property else {
+        return format!("A run of {count}");
+    };
+    let outcome = match property.kind {
+        Kind::Always => "violated",
+        Kind::Sometimes => "reached",
+        Kind::Recovers { within } if !property.lasting_cuts().is_empty() => {
+            &format!("violated: while a cut lasts, not {within}")
         }
-        step.history = Some(format!("{:?}", state.environment.ghost));
-        step
-    });
-    steps.collect()
+        Kind::Recovers { within } => &format!("violated: once all faults end, not {within}"),
+        Kind::Eventually => "violated by a fair run",
+    };
+    let least = match source {
+        Source::Search | Source::Property if has_cycle => ", no way into such a cycle is shorter",
+        Source::Search | Source::Property => ", none is shorter",
+        Source::Walk => ", all of them needed, but others may be shorter",
+        Source::Given => "",
+    };
+    // The steps of a progress property only lead to the state in which its schedule begins.
+    let is_progress = matches!(property.kind, Kind::Recovers { .. });
+    let lead = if is_progress {
+        "from the end of a path of "
+    } else {
+        ""
+    };
+    format!("\"{}\" is {outcome}; {lead}{count}{least}", property.name)
+}
+
+fn describe_recovery(describer: &mut Describer<'_>, log: &Log) -> Recovery {
+    let running = if log.down.is_empty() {
+        "Every node runs".to_owned()
+    } else {
+        format!("{} stays down, and the other nodes run", log.down)
+    };
+    let faults = match &log.cut {
+        Some(cut) => format!("From here on, {cut}. {running}, and every other message arrives."),
+        None => format!("No further fault happens. {running}, and every message arrives."),
+    };
+    let fate = match (log.delivers, log.loses_some) {
+        (false, _) => "are lost",
+        (true, true) => "arrive, except where a crash or the cut breaks their link",
+        (true, false) => "arrive",
+    };
+    Recovery {
+        conditions: format!("{faults} The messages sent before this point {fate}."),
+        delivers: log.delivers,
+        down: log.down.iter().map(|node| node.0).collect(),
+        cut: log.cut.as_ref().map(ToString::to_string),
+        steps: folding::steps(describer, log),
+        end: log.end.clone(),
+        failure: log.failure.clone(),
+    }
 }

@@ -14,7 +14,8 @@ use crate::check::{Check, Depth, Expected, Reductions, Report, Settings, Suite};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
 use crate::oracles::random_walk::Walked;
-use crate::report::counterexample::{Counterexample, Named};
+use crate::report::counterexample::{Counterexample, describe, named};
+use crate::report::stored;
 use crate::report::trace::Source;
 use crate::world::network::Network;
 
@@ -93,7 +94,7 @@ struct ListedWorld {
     /// little branching.
     scenario: bool,
     /// The properties; for a seeded bug, only the one that it violates.
-    properties: Vec<Named>,
+    properties: Vec<quorate_drawing::Property>,
     /// True if `check` skips the world unless it is named or `--deep` is given.
     deep: bool,
     /// The result that `check` expects.
@@ -124,7 +125,7 @@ impl ListedWorld {
             crashes: world.faults.crashes,
             cuts: world.faults.cut_budget,
             byzantine: world.faults.byzantine.len(),
-            properties: world.properties().iter().map(Named::new).collect(),
+            properties: world.properties().iter().map(named).collect(),
             bounds: match check.expected {
                 Expected::Unpinned | Expected::Holds(_) => world.bounds(),
                 Expected::Violates { .. } => Vec::new(),
@@ -168,8 +169,8 @@ impl WalkReport {
             walks: found.walks,
             steps: found.steps,
             unreached: unreached.map(|(property, _)| *property).collect(),
-            counterexample: found.violated.as_ref().and_then(|(property, path)| {
-                Counterexample::new(protocol, &world, property, path, Source::Walk)
+            counterexample: found.violated.as_ref().map(|(property, path)| {
+                describe(protocol, &world, Some(property), path, Source::Walk)
             }),
             world: world.name,
         }
@@ -259,7 +260,8 @@ pub fn export(registry: &[Suite], kept: Option<&Path>, out: &Path) -> Result<(),
     Ok(())
 }
 
-fn file_name(name: &str) -> String {
+/// Replaces the characters of a name that do not belong into the name of a file.
+pub(crate) fn file_name(name: &str) -> String {
     name.replace(
         |letter: char| !letter.is_alphanumeric() && letter != '_',
         "-",
@@ -274,9 +276,17 @@ fn find(
     let replayed = match check.expected {
         Expected::Holds { .. } => return Ok(None),
         Expected::Unpinned => None,
-        Expected::Violates { property, .. } => {
-            kept.and_then(|text| Counterexample::replay(protocol, &check.world(), property, &text))
-        }
+        Expected::Violates { property, .. } => kept.and_then(|text| {
+            let world = check.world();
+            let path = stored::parse(protocol, &world, property, &text)?;
+            Some(describe(
+                protocol,
+                &world,
+                Some(property),
+                &path,
+                Source::Search,
+            ))
+        }),
     };
     if replayed.is_some() {
         return Ok(replayed);

@@ -1,4 +1,4 @@
-//! Steps as sentences, for traces, diagrams and the Explorer.
+//! Steps as sentences.
 
 use quorate_machine::NodeId;
 
@@ -8,7 +8,6 @@ use crate::world::input::NodeInput;
 use crate::world::node::Effect;
 use crate::world::state::{AnyEnvelope, Failure, FailureKind, WorldState};
 use crate::world::value::Shared;
-use crate::world::variant::as_correct;
 
 /// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
 /// a call with its arguments.
@@ -33,51 +32,25 @@ pub(crate) fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) 
     action.sentence(&world.faults.cuts)
 }
 
-/// Describes the visible effects of a step, one line for each: its events, its messages, and a
-/// failure of its node.
-///
-/// On the default network, which keeps every message, only messages that are sent for the first
-/// time are listed. On the other networks, every message that is sent or lost is listed.
-pub(crate) fn consequences(
+/// Describes the messages that an action makes the network lose. The default network keeps every
+/// message, so it loses none in a step.
+pub(crate) fn losses(
     world: &AnyWorld,
     last: &WorldState,
     action: &Action,
     next: &WorldState,
 ) -> Vec<String> {
-    let mut lines = Vec::new();
-    for (node, event) in world.events(last, action) {
-        lines.push(format!("{node} emits {event:?}"));
-    }
     if !world.faults.network.has_queues() {
-        let new = next.network.iter();
-        let new = new.filter(|sent| last.network.binary_search(sent).is_err());
-        lines.extend(sends(new));
-    } else if let Some((_, effect)) = world.effect(last, action) {
+        return Vec::new();
+    }
+    let is_lost = |sent: &&Shared<AnyEnvelope>| {
         if let Action::Deliver(received) = action.plain() {
-            let ahead = last
-                .network
-                .iter()
-                .filter(|it| it.link() == received.link() && it.position < received.position);
-            lines.extend(ahead.map(loss));
+            sent.link() == received.link() && sent.position < received.position
+        } else {
+            world.input(last, action).is_none() && !next.network.contains(sent)
         }
-        // The order and the number of messages matter here, so only the consecutive copies of a
-        // broadcast are merged into one line.
-        let sent = &effect.sent;
-        for run in sent.chunk_by(|one, next| one.message == next.message && one.to < next.to) {
-            lines.extend(sends(run));
-        }
-    } else {
-        lines.extend(
-            last.network
-                .iter()
-                .filter(|it| !next.network.contains(it))
-                .map(loss),
-        );
-    }
-    if let Some(failed) = &next.environment.failure {
-        lines.extend(failure(failed).lines().map(String::from));
-    }
-    lines
+    };
+    last.network.iter().filter(is_lost).map(loss).collect()
 }
 
 fn loss(lost: &Shared<AnyEnvelope>) -> String {
@@ -118,38 +91,11 @@ fn sends<'a>(sent: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>) -> Vec<Str
     lines.collect()
 }
 
-/// Describes what the correct machine would do for `action`, if the seeded bug does something else.
-/// Returns `None` if both do the same.
-pub(crate) fn deviation(world: &AnyWorld, last: &WorldState, action: &Action) -> Option<String> {
-    let (node, input) = world.input(last, action)?;
-    let effect = world.effect_of(last, node, &input, action.outcomes())?;
-    let correct = as_correct(|| world.recompute(last, node, &input, action.outcomes()))?;
-    if correct.sent == effect.sent && correct.events == effect.events {
-        let timers = correct.after.timers();
-        let others = effect.after.timers();
-        if timers != others {
-            return Some(format!(
-                "The correct machine now has the timers {timers:?}, not {others:?}."
-            ));
-        }
-        let differs = correct.after != effect.after;
-        return differs.then(|| "The correct machine goes to another state here.".to_owned());
-    }
-    Some(match output_clauses(node, &correct).join("; ").as_str() {
-        "" => "The correct machine sends and emits nothing here.".to_owned(),
-        words => format!("The correct machine does this instead: {words}."),
-    })
-}
-
-fn output_clauses(node: NodeId, effect: &Effect) -> Vec<String> {
-    let events = effect.events.iter();
-    let events = events.map(|event| format!("{node} emits {event:?}"));
-    events.chain(sends(&effect.sent)).collect()
-}
-
 /// Describes the messages, the events and the failure of a step of `node`, in one clause.
 pub(crate) fn outputs(node: NodeId, effect: &Effect) -> String {
-    let mut clauses = output_clauses(node, effect);
+    let events = effect.events.iter();
+    let mut clauses: Vec<String> = events.map(|it| format!("{node} emits {it:?}")).collect();
+    clauses.extend(sends(&effect.sent));
     clauses.extend(effect.failure.as_deref().map(failure));
     if clauses.is_empty() {
         return format!("{node} sends and emits nothing");

@@ -1,22 +1,234 @@
-//! Stored traces: from the text of a [trace](crate::trace::page) back to its path, without a
-//! search.
+//! Saved traces: from the text of a [trace](crate::trace::page) back to its path, without a search.
+//!
+//! Of the text, only the name of the property and the sentences of the numbered steps decide which
+//! path is taken. So a trace still works after the code has changed, and can be edited by hand.
 //!
 //! A world usually has many shortest counterexamples, and which one a search finds depends on the
 //! order of messages and states. An unrelated change of the protocol can alter that order. So a
 //! repository that stores its traces [follows](follow) the stored one for as long as that is right.
 
+use std::fmt;
+
+use quorate_drawing::text::{self, with_single_spaces};
 use similar::{Algorithm, capture_diff_slices, diff_ratio};
 
-use crate::report::narration::{consequences, sentence_in};
-use crate::report::trace::{Source, page};
+use crate::engine::example;
+use crate::error::CheckError;
+use crate::report::counterexample::{Counterexample, describe};
+use crate::report::narration::sentence_in;
+use crate::report::trace::{self, Source, page};
+use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::property::Kind;
+use crate::world::property::{Kind, Property};
 use crate::world::state::WorldState;
 
-/// The most states in which the next step is looked for. A text that fits the world needs one for
-/// each step, and a few more where two actions print alike.
-const STATES_MAX: usize = 2_000;
+/// The most states in which the next step is looked for, beyond one for each step. A text that fits
+/// the world needs more only where two actions print alike.
+const DETOURS_MAX: usize = 500;
+
+/// The result of taking the steps of a saved trace.
+#[derive(Clone, Debug)]
+pub struct Replayed {
+    /// The verdict.
+    pub ending: Ending,
+    /// The actions that were taken.
+    pub path: Vec<Action>,
+    /// The description of `path` on the present code.
+    pub run: Counterexample,
+    /// The number of the first step that prints differently than in the saved trace.
+    pub first_change: Option<usize>,
+}
+
+/// The way in which a saved trace ends on the present code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// The steps violate a property.
+    Fails,
+    /// All steps are possible, and they violate nothing.
+    Passes,
+    /// A step is not possible, and those before it violate nothing.
+    Differs {
+        /// The number of that step, counted from 1.
+        step: usize,
+        /// Its sentence in the saved trace.
+        sentence: String,
+    },
+}
+
+/// The reason why a text cannot be replayed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ReplayError {
+    /// The text lacks the head or the steps of a trace.
+    #[error(
+        "this is no saved counterexample: those begin with a line `# PROTOCOL/WORLD: ..`, and have \
+         numbered steps"
+    )]
+    NoTrace,
+    /// The trace violates a property that the world does not have.
+    #[error(
+        "the trace violates a property that this world does not have: if it was renamed, write \
+         one of {known:?} into the head of the file"
+    )]
+    UnknownProperty {
+        /// The names of the world's properties.
+        known: Vec<&'static str>,
+    },
+    /// The world is not valid, or one of its properties panics.
+    #[error(transparent)]
+    World(#[from] CheckError),
+}
+
+impl Replayed {
+    /// The steps that were taken, as the text of a trace.
+    pub fn page(&self) -> String {
+        text::page(&self.run)
+    }
+}
+
+/// Prints the verdict in one or two sentences.
+impl fmt::Display for Replayed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.ending {
+            Ending::Fails => write!(f, "The run still fails: {}.", self.run.headline)?,
+            Ending::Passes => f.write_str("The run passes: its steps violate nothing.")?,
+            Ending::Differs { step, sentence } => write!(
+                f,
+                "The run differs, and violates nothing so far. Step {step} is not possible: \
+                 `{sentence}`."
+            )?,
+        }
+        match self.first_change {
+            Some(step) => write!(f, " The first step with another effect is step {step}."),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Takes the steps of a saved trace in `world`. They fail if they violate the trace's own property,
+/// or any safety property. `protocol` is the name that the new trace prints.
+///
+/// Nothing is searched, except for an `eventually` property whose run still misses the goal for
+/// ever: only a search can tell that some such run is fair.
+///
+/// # Errors
+///
+/// If the text is no trace, its property does not exist, or the world is not valid.
+pub fn replay(protocol: &str, world: &AnyWorld, saved: &str) -> Result<Replayed, ReplayError> {
+    let head = text::head(saved);
+    let (name, _) = head.split_once(':').ok_or(ReplayError::NoTrace)?;
+    if text::steps(saved).is_empty() && !head.contains(" 0 steps") {
+        return Err(ReplayError::NoTrace);
+    }
+    world.validate()?;
+    let is_played = name.ends_with(AnyWorld::PLAYGROUND);
+    let playground = is_played.then(|| world.clone().playground());
+    let world = playground.as_ref().unwrap_or(world);
+    // In the Explorer, the run of a seeded bug can also violate a property that was set aside.
+    let is_named = |it: &&Property| {
+        head.contains(&with_single_spaces(&format!("\"{}\" is violated", it.name)))
+    };
+    let other = world.set_aside.iter().find(is_named);
+    let widened = other.map(|property| world.with_property(property));
+    let world = widened.as_ref().unwrap_or(world);
+    let property = world.properties().iter().find(is_named);
+    if property.is_none() && head.contains("\" is violated") {
+        let known = world.properties().iter().map(|it| it.name).collect();
+        return Err(ReplayError::UnknownProperty { known });
+    }
+    Ok(guarded(|| replay_in(protocol, world, property, saved))?)
+}
+
+fn replay_in(
+    protocol: &str,
+    world: &AnyWorld,
+    property: Option<&Property>,
+    saved: &str,
+) -> Replayed {
+    let steps = text::steps(saved);
+    let followed = property.and_then(|it| Some((follow(world, it.name, saved)?, Some(it.name))));
+    let (path, violated) = followed.unwrap_or_else(|| {
+        let (path, unsafe_by) = follow_exactly(world, &steps);
+        let is_whole = path.len() == steps.len();
+        let own = property.filter(|it| is_whole && ends_in_violation(world, it, &path));
+        (path, unsafe_by.or(own.map(|it| it.name)))
+    });
+    let run = describe(protocol, world, violated, &path, Source::Given);
+    let taken = text::steps(&text::page(&run));
+    let ending = match steps.get(path.len()) {
+        _ if violated.is_some() => Ending::Fails,
+        Some(lines) => Ending::Differs {
+            step: path.len() + 1,
+            sentence: lines.first().cloned().unwrap_or_default(),
+        },
+        None => Ending::Passes,
+    };
+    let first_change = taken.iter().zip(&steps).position(|(new, old)| new != old);
+    Replayed {
+        ending,
+        path,
+        run,
+        first_change: first_change.map(|at| at + 1),
+    }
+}
+
+/// Takes the actions with the very sentences of `steps`, until one is not possible or a safety
+/// property is violated. Returns those actions, and the name of that property.
+fn follow_exactly(world: &AnyWorld, steps: &[Vec<String>]) -> (Vec<Action>, Option<&'static str>) {
+    let mut state = world.initial();
+    let mut path = Vec::new();
+    loop {
+        let mut safety = world
+            .properties()
+            .iter()
+            .filter(|it| it.kind == Kind::Always);
+        if let Some(violated) = safety.find(|it| !world.satisfies(it, &state)) {
+            return (path, Some(violated.name));
+        }
+        let wanted = steps.get(path.len()).and_then(|lines| lines.first());
+        let is_wanted = |action: &Action| Some(&sentence(world, &state, action)) == wanted;
+        let Some(action) = world.actions(&state).into_iter().find(is_wanted) else {
+            return (path, None);
+        };
+        // A mended node may ignore the input, which leaves the state as it is.
+        state = world.apply(&state, &action).unwrap_or(state);
+        path.push(action);
+    }
+}
+
+/// True if a whole path is a counterexample to `property`, even if some of its steps do nothing.
+fn ends_in_violation(world: &AnyWorld, property: &Property, path: &[Action]) -> bool {
+    let states = trace::replay(world, path);
+    let Some(((last, _), before)) = states.split_last() else {
+        return false;
+    };
+    if property.kind != Kind::Eventually {
+        return world.is_refuted_in(property, last);
+    }
+    let is_fault = |action: &Action| {
+        matches!(
+            action.plain(),
+            Action::Crash(_)
+                | Action::Cut(_)
+                | Action::Forge(_)
+                | Action::Reset { .. }
+                | Action::Disconnect(..)
+        )
+    };
+    let mut actions = world.actions(last).into_iter();
+    let is_stuck = actions.all(|it| is_fault(&it) || world.apply(last, &it).is_none());
+    let cycle = before.iter().position(|(state, _)| state == last);
+    let forever = cycle
+        .or(is_stuck.then_some(before.len()))
+        .map(|from| &states[from..]);
+    let is_missed =
+        |states: &[(WorldState, _)]| states.iter().all(|(it, _)| !world.satisfies(property, it));
+    forever.is_some_and(is_missed) && example(world, property.name).is_some()
+}
+
+fn sentence(world: &AnyWorld, state: &WorldState, action: &Action) -> String {
+    with_single_spaces(&sentence_in(world, state, action))
+}
 
 /// Reconstructs the path of a counterexample. Returns `None` unless the path prints exactly this
 /// text again and violates the property. The text's claims that no trace is shorter, and that a
@@ -50,51 +262,42 @@ fn violation(
     is_accepted: impl Fn(&[Action]) -> bool,
 ) -> Option<Vec<Action>> {
     let property = world.properties().iter().find(|it| it.name == property)?;
-    let steps = steps(text);
+    let steps = text::steps(text);
     let mut waiting = vec![(world.initial(), Vec::new())];
-    for _ in 0..STATES_MAX {
+    for _ in 0..=steps.len() + DETOURS_MAX {
         let (state, path) = waiting.pop()?;
         if let Some(step) = steps.get(path.len()) {
-            for (action, next) in candidates(world, &state, step) {
+            for (action, next) in candidates(world, &state, step.first()?) {
                 waiting.push((next, [&path[..], &[action]].concat()));
             }
-        } else if !world.satisfies(property, &state) && is_accepted(&path) {
+        } else if world.is_refuted_in(property, &state) && is_accepted(&path) {
             return Some(path);
         }
     }
     None
 }
 
-/// The text of each numbered step, with its indented consequences but without its number.
-fn steps(text: &str) -> Vec<String> {
-    let mut steps = Vec::new();
-    let mut rest = text;
-    while let Some((_, step)) = rest.split_once(&format!("\n{:>2}  ", steps.len() + 1)) {
-        let mut lines = step.lines();
-        let first = lines.next().unwrap_or_default();
-        let indented = lines.take_while(|line| line.starts_with("    "));
-        steps.push(indented.fold(first.to_owned(), |text, line| text + line));
-        rest = step;
-    }
-    steps
-}
-
-/// The actions that could be this stored step, each with the state that it leads to. The most
-/// similar one comes last.
+/// The actions that could be the step with this `stored` sentence, each with the state that it
+/// leads to. The most similar one comes last. If some have the very sentence, only those are
+/// returned.
 fn candidates(world: &AnyWorld, state: &WorldState, stored: &str) -> Vec<(Action, WorldState)> {
-    let stored_words: Vec<&str> = stored.split_whitespace().collect();
+    let actions = world.actions(state).into_iter();
+    let mut actions: Vec<_> = actions
+        .map(|it| (sentence(world, state, &it), it))
+        .collect();
+    if actions.iter().any(|(sentence, _)| sentence == stored) {
+        actions.retain(|(sentence, _)| sentence == stored);
+    }
+    let stored_words: Vec<&str> = stored.split(' ').collect();
     let mut candidates = Vec::new();
-    for action in world.actions(state) {
-        let sentence = sentence_in(world, state, &action);
+    for (sentence, action) in actions {
         // The part before the colon, such as "n0 receives from n1", prints nothing of the protocol.
         let who = sentence.split(':').next().unwrap_or_default();
         if stored.starts_with(who)
             && let Some(next) = world.apply(state, &action)
             && world.is_within_boundary(&next)
         {
-            let consequences = consequences(world, state, &action, &next).join(" ");
-            let words = [&sentence, &consequences].map(|text| text.split_whitespace());
-            let words: Vec<&str> = words.into_iter().flatten().collect();
+            let words: Vec<&str> = sentence.split(' ').collect();
             let changes = capture_diff_slices(Algorithm::Myers, &stored_words, &words);
             let similarity = diff_ratio(&changes, stored_words.len(), words.len());
             candidates.push((similarity, action, next));

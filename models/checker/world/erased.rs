@@ -21,6 +21,7 @@ use crate::world::encoded::EncodedMachine;
 use crate::world::ghost::AnyGhost;
 use crate::world::memo::Memo;
 use crate::world::node::AnyMachine;
+use crate::world::picture::Draw;
 use crate::world::prefix::AnyStep;
 use crate::world::property::{Condition, Kind, Plan, Property, Scope};
 use crate::world::refinement::{REFINES, Tie};
@@ -76,9 +77,11 @@ pub struct AnyWorld {
     pub(crate) kept_in_recoveries: Vec<Property>,
     /// In the same copy, the assumption on which those properties are promised.
     pub(crate) assumed_in_recoveries: Option<Assumption>,
-    /// In the world of a seeded bug, the `recovers` properties that were
+    /// In the world of a seeded bug, the properties that were
     /// [set aside](AnyWorld::only_to_violate).
-    pub(crate) spare_recoveries: Vec<Property>,
+    pub(crate) set_aside: Vec<Property>,
+    /// The function of [`World::picture`].
+    pub(super) draw: Option<Draw>,
     pub(super) recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
     /// The copy of this world in which recoveries run, built on first use.
     recovering: OnceLock<Box<Self>>,
@@ -138,7 +141,8 @@ impl Clone for AnyWorld {
             only_within_bounds: self.only_within_bounds.clone(),
             kept_in_recoveries: self.kept_in_recoveries.clone(),
             assumed_in_recoveries: self.assumed_in_recoveries.clone(),
-            spare_recoveries: self.spare_recoveries.clone(),
+            set_aside: self.set_aside.clone(),
+            draw: self.draw.clone(),
             recovery_machines: self.recovery_machines.clone(),
             is_recovering: self.is_recovering,
             specification: self.specification.clone(),
@@ -186,7 +190,8 @@ impl AnyWorld {
             only_within_bounds: Vec::new(),
             kept_in_recoveries: Vec::new(),
             assumed_in_recoveries: None,
-            spare_recoveries: Vec::new(),
+            set_aside: Vec::new(),
+            draw: None,
             recovery_machines: None,
             is_recovering: false,
             specification: None,

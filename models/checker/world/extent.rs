@@ -119,7 +119,7 @@ impl AnyWorld {
         let cases = self
             .properties
             .iter()
-            .chain(&self.spare_recoveries)
+            .chain(self.spare_recoveries())
             .filter(recovers)
             .flat_map(Property::recoveries);
         cases.map(|case| &case.plan)

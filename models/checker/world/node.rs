@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_drawing::Node as Printed;
 use quorate_machine::{Choice, Coins, Input, Machine, NodeId, Output, State, handle};
 
 use crate::rules::guard::{quietly, take_panic_location};
@@ -154,15 +155,16 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
     }
 
     fn print(&self) -> Printed {
+        use quorate_drawing::Status::{Byzantine, Down, Up};
         match &self.value {
             NodeState::Up {
                 state,
                 timers,
                 unflushed,
                 ..
-            } => Printed::new("up", &[&state.durable, unflushed, &state.volatile, timers]),
-            NodeState::Down { durable, unflushed } => Printed::new("down", &[durable, unflushed]),
-            NodeState::Byzantine => Printed::new("byzantine", &[]),
+            } => printed(Up, &[&state.durable, unflushed, &state.volatile, timers]),
+            NodeState::Down { durable, unflushed } => printed(Down, &[durable, unflushed]),
+            NodeState::Byzantine => printed(Byzantine, &[]),
         }
     }
 
@@ -228,36 +230,17 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
     }
 }
 
-/// The state of a node. Its parts are strings, as `Debug` prints them.
-#[derive(Clone, Debug, PartialEq, serde::Serialize)]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
-pub(crate) struct Printed {
-    /// Whether the node is up, down or Byzantine. A Byzantine node has no state, and a node that is
-    /// down has only its durable state.
-    #[cfg_attr(feature = "cli", schemars(extend("enum" = ["up", "down", "byzantine"])))]
-    status: &'static str,
-    /// The durable state.
-    durable: Option<String>,
-    /// Earlier durable states, to which a disk that loses writes may fall back.
-    unflushed: Option<String>,
-    /// The volatile state.
-    volatile: Option<String>,
-    /// The timers that are set.
-    timers: Option<String>,
-}
-
-impl Printed {
-    /// Prints `parts` into the fields `durable`, `unflushed`, `volatile` and `timers`, in that
-    /// order. Fields for which there is no part are `None`.
-    fn new(status: &'static str, parts: &[&dyn Debug]) -> Self {
-        let mut parts = parts.iter().map(|part| format!("{part:?}"));
-        Self {
-            status,
-            durable: parts.next(),
-            unflushed: parts.next().filter(|list| list != "[]"),
-            volatile: parts.next(),
-            timers: parts.next(),
-        }
+/// Prints `parts` into the fields `durable`, `unflushed`, `volatile` and `timers`, in that order.
+/// Fields for which there is no part are `None`.
+fn printed(status: quorate_drawing::Status, parts: &[&dyn Debug]) -> Printed {
+    let mut parts = parts.iter().map(|part| format!("{part:?}"));
+    Printed {
+        status,
+        durable: parts.next(),
+        unflushed: parts.next().filter(|list| list != "[]"),
+        volatile: parts.next(),
+        timers: parts.next(),
+        picture: None,
     }
 }
 

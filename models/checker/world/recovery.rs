@@ -45,7 +45,7 @@
 //! `eventually` would quantify over all schedules, but it misses cycles, and paths that join a
 //! state which it has already visited.
 //!
-//! This module defines the schedule, and prints it in traces. The search runs a faster, equivalent
+//! This module defines the schedule, and logs it for traces. The search runs a faster, equivalent
 //! implementation, `engine/properties/recovery.rs`.
 
 use std::collections::{HashMap, VecDeque};
@@ -53,10 +53,9 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::report::narration::{deviation, failure, sentence_in};
-use crate::report::step::Step;
+use crate::report::narration::failure;
 use crate::world::AnyWorld;
-use crate::world::action::Action;
+use crate::world::action::{Action, Cut};
 use crate::world::input::NodeInput;
 use crate::world::node::Status;
 use crate::world::property::{Condition, Kind, Plan, Probe, Property, Steadiness, Within};
@@ -174,58 +173,52 @@ pub(crate) fn arriving_in_order<'a>(
     arriving
 }
 
-/// The steps of a recovery, as lines for a trace.
-pub(crate) fn lines(
-    world: &AnyWorld,
-    state: &WorldState,
-    limit: Within,
-    start: Start<'_>,
-) -> Vec<String> {
-    let is_lost = |sent: &Shared<AnyEnvelope>| breaks_link(&start.case.plan, start.failed, sent);
-    let fate = if !start.delivers {
-        "are lost"
-    } else if world.faults.network.is_ordered() && state.network.iter().any(is_lost) {
-        "arrive, except where a crash or the cut breaks their link"
-    } else {
-        "arrive"
-    };
-    let log = vec![format!("The messages sent before this point {fate}.")];
-    let mut schedule = Schedule::new(world, state, start, Some(log));
-    schedule.recovers(limit);
-    schedule.log.unwrap_or_default()
-}
-
-/// A fair schedule, after the last fault or under a lasting cut, that does not reach its goal.
-#[derive(Clone, Debug, Default, serde::Serialize)]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
-pub(crate) struct Recorded {
-    /// True if the messages that were sent before the schedule arrive, false if they are lost.
-    delivers: bool,
+/// A recovery that fails, with all its steps.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub(crate) struct Log {
+    /// True if the messages that were sent before the recovery arrive, false if they are lost.
+    pub(crate) delivers: bool,
+    /// True if some of those messages are lost all the same, because their ordered link breaks.
+    pub(crate) loses_some: bool,
     /// The nodes that stay down.
-    down: Vec<u64>,
-    /// The cut that lasts throughout the schedule, as a sentence without its full stop.
-    cut: Option<String>,
-    /// The first steps of the schedule.
-    steps: Vec<Step>,
-    /// The number of further steps.
-    omitted: usize,
-    /// The reason why the schedule is given up.
-    end: String,
-    /// The panic, or the violation of safety, that ends the schedule, if one does.
+    pub(crate) down: NodeSet,
+    /// The cut that lasts throughout the recovery.
+    pub(crate) cut: Option<Cut>,
+    pub(crate) steps: Vec<Taken>,
+    /// The state after the last step.
+    pub(crate) last: WorldState,
+    /// False if the ghost was not updated, and so says nothing about `last`.
+    pub(crate) has_history: bool,
+    /// True if the recovery has come as far as the calls of a new client.
+    pub(crate) has_new_client: bool,
+    /// The reason why the recovery is given up.
+    pub(crate) end: String,
+    /// The panic, or the violation of safety, that ends the recovery, if one does.
     pub(crate) failure: Option<String>,
-    /// The file, line and column of that panic.
-    #[serde(skip)]
-    pub(crate) panic_location: Option<String>,
 }
 
-impl Recorded {
-    const STEPS_MAX: usize = 40;
+/// One step of a recovery.
+pub(crate) struct Taken {
+    pub(crate) before: WorldState,
+    pub(crate) cause: Cause,
+    /// A sentence about the goal after this step.
+    pub(crate) remark: Option<String>,
+}
 
-    fn push(&mut self, step: impl FnOnce() -> Step) {
-        if self.steps.len() < Self::STEPS_MAX {
-            self.steps.push(step());
-        } else {
-            self.omitted += 1;
+/// The cause of a step of a recovery.
+#[derive(Debug)]
+pub(crate) enum Cause {
+    Action(Action),
+    /// A call that belongs to no script.
+    NewCall(NodeId, AnyValue),
+}
+
+impl Taken {
+    /// The input that the step gives to a node, unless the step is a crash.
+    pub(crate) fn input<'a>(&'a self, world: &'a AnyWorld) -> Option<(NodeId, NodeInput<'a>)> {
+        match &self.cause {
+            Cause::Action(action) => world.input(&self.before, action),
+            Cause::NewCall(node, call) => Some((*node, NodeInput::Call(call))),
         }
     }
 }
@@ -245,31 +238,31 @@ pub(crate) fn ending<'a>(
     if property.kind != Kind::Always || !world.satisfies(property, state) {
         return with_bound(property);
     }
-    let all = world.properties.iter().chain(&world.spare_recoveries);
+    let all = world.properties.iter().chain(world.spare_recoveries());
     all.filter_map(with_bound)
         .find(|(_, progress)| world.violated_by(progress, state) == Some(property.name))
 }
 
-/// Records the recovery with which a counterexample to `property` ends, after its last `state`.
+/// Logs the recovery with which a counterexample to `property` ends, after its last `state`.
 /// Returns `None` if there is no such recovery.
-pub(crate) fn record(
-    world: &AnyWorld,
-    state: &WorldState,
-    property: &Property,
-) -> Option<Recorded> {
+pub(crate) fn log(world: &AnyWorld, state: &WorldState, property: &Property) -> Option<Log> {
     let (within, property) = ending(world, state, property)?;
     let start = failing(world, state, within, property)?;
     let mut schedule = Schedule::new(world, state, start, Some(Vec::new()));
     schedule.recovers(within);
     let failed = schedule.state.environment.failure.as_deref();
-    Some(Recorded {
+    let is_lost = |sent: &Shared<AnyEnvelope>| breaks_link(&start.case.plan, start.failed, sent);
+    Some(Log {
         delivers: start.delivers,
-        down: start.failed.iter().map(|node| node.0).collect(),
-        cut: start.case.plan.cut.as_ref().map(ToString::to_string),
-        end: schedule.log?.pop()?,
+        loses_some: world.faults.network.is_ordered() && state.network.iter().any(is_lost),
+        down: start.failed,
+        cut: start.case.plan.cut.clone(),
+        has_history: schedule.has_history,
+        has_new_client: !schedule.sees_ghost(),
         failure: failed.map(failure).or(schedule.violated.map(violation)),
-        panic_location: failed.and_then(|it| it.location.clone()),
-        ..schedule.recorded
+        end: schedule.end,
+        steps: schedule.log?,
+        last: schedule.state,
     })
 }
 
@@ -375,8 +368,6 @@ struct Schedule<'a> {
     plan: &'a Plan,
     state: WorldState,
     now: Duration,
-    /// The number of timers that have fired on the way to the present goal.
-    fired: u32,
     due: Vec<DueTimer>,
     in_flight: VecDeque<Shared<AnyEnvelope>>,
     /// The new call that must be served after the goal is reached. `None` until that phase begins.
@@ -390,9 +381,10 @@ struct Schedule<'a> {
     /// True once the world's assumption has been broken, even if it holds again by now.
     is_beyond_assumption: bool,
     attempts: Attempts,
-    log: Option<Vec<String>>,
-    /// The steps as data. Filled only if `log` is `Some`.
-    recorded: Recorded,
+    /// The steps so far, if they are wanted for a trace.
+    log: Option<Vec<Taken>>,
+    /// The reason why the recovery was given up. Written only if there is a `log`.
+    end: String,
 }
 
 impl<'a> Schedule<'a> {
@@ -400,7 +392,7 @@ impl<'a> Schedule<'a> {
         world: &'a AnyWorld,
         state: &WorldState,
         start: Start<'a>,
-        log: Option<Vec<String>>,
+        log: Option<Vec<Taken>>,
     ) -> Self {
         let plan = &start.case.plan;
         let in_flight = if world.faults.network.is_ordered() {
@@ -417,7 +409,6 @@ impl<'a> Schedule<'a> {
             plan,
             state: state.clone().without_messages(),
             now: Duration::ZERO,
-            fired: 0,
             due: Vec::new(),
             in_flight: in_flight.into(),
             probe: None,
@@ -428,19 +419,15 @@ impl<'a> Schedule<'a> {
             is_beyond_assumption: false,
             attempts: Attempts::default(),
             log,
-            recorded: Recorded::default(),
+            end: String::new(),
         };
         schedule.state.environment.adversary.retire();
-        for (id, node) in (0..).map(NodeId).zip(&mut schedule.state.nodes) {
+        for (place, id) in (0..world.len()).zip((0..).map(NodeId)) {
             if (plan.restarts || start.failed.contains(id))
-                && let Some(crashed) = node.crashed()
+                && let Some(crashed) = state.nodes[place].crashed()
             {
-                if schedule.log.is_some() {
-                    schedule
-                        .recorded
-                        .push(|| Step::new(world, state, &Action::Crash(id)));
-                }
-                *node = crashed;
+                schedule.record(|| Cause::Action(Action::Crash(id)));
+                schedule.state.nodes[place] = crashed;
                 world.observe_crash(&mut schedule.state.environment, id);
             }
         }
@@ -500,11 +487,7 @@ impl<'a> Schedule<'a> {
 
     /// Makes a call that belongs to no script.
     fn new_call(&mut self, node: NodeId, call: &AnyValue) {
-        self.note(|| format!("a new client calls {node}: {call:?}"));
-        if self.log.is_some() {
-            self.recorded
-                .push(|| Step::probe(self.world, &self.state, node, call));
-        }
+        self.record(|| Cause::NewCall(node, call.clone()));
         self.step(node, &NodeInput::Call(call));
     }
 
@@ -547,7 +530,6 @@ impl<'a> Schedule<'a> {
         let mut seen = HashMap::new();
         let mut spent = 0;
         let mut changes = 0;
-        self.fired = 0;
         while spent <= limit.budget() {
             if !self.settle() {
                 return false;
@@ -557,37 +539,41 @@ impl<'a> Schedule<'a> {
                     Watched::Steady => return true,
                     Watched::Failed => return false,
                     Watched::Changed { cost } => {
-                        self.note(|| "The goal was reached, but does not last.".to_owned());
+                        if let Some(last) = self.log.as_mut().and_then(|log| log.last_mut()) {
+                            last.remark = Some("The goal was reached, but does not last.".into());
+                        }
                         spent = spent.saturating_add(cost);
                         changes += 1;
                         continue;
                     }
                 }
             }
-            if self.log.is_some()
-                && let Some(before) = seen.insert(self.fingerprint(), self.fired)
+            if let Some(log) = &self.log
+                && let Some(before) = seen.insert(self.fingerprint(), log.len())
             {
-                self.note(|| format!("The same again from timer {} on, forever.", before + 1));
+                self.give_up(|| format!("The steps from r{} on repeat forever.", before + 1));
                 return false;
             }
             let before = self.now;
             if !self.fire() {
-                self.note(|| "No timer is set: nothing more happens.".to_owned());
+                self.give_up(|| "No timer is set: nothing more happens.".to_owned());
                 return false;
             }
             spent += limit.cost(self.now.saturating_sub(before));
         }
         let now = self.now;
-        self.note(|| {
+        let advice = if self.world.expects_violation {
+            ""
+        } else {
+            " If it only takes longer, raise the bound."
+        };
+        self.give_up(|| {
             let unsteady = match changes {
                 0 => String::new(),
                 1 => " The goal was reached once, but did not last.".to_owned(),
                 _ => format!(" The goal was reached {changes} times, but never lasted."),
             };
-            format!(
-                "Not {limit}: given up at {now:.1?}.{unsteady} If it only takes longer, raise the \
-                 bound."
-            )
+            format!("Not {limit}: given up at {now:.1?}.{unsteady}{advice}")
         });
         false
     }
@@ -626,9 +612,20 @@ impl<'a> Schedule<'a> {
             .refused(if self.plan.has_calls { clients } else { &[] })
     }
 
-    fn note(&mut self, line: impl FnOnce() -> String) {
+    /// Adds the step that is about to be taken to the log.
+    fn record(&mut self, cause: impl FnOnce() -> Cause) {
         if let Some(log) = &mut self.log {
-            log.push(line());
+            log.push(Taken {
+                before: self.state.clone(),
+                cause: cause(),
+                remark: None,
+            });
+        }
+    }
+
+    fn give_up(&mut self, reason: impl FnOnce() -> String) {
+        if self.log.is_some() {
+            self.end = reason();
         }
     }
 
@@ -651,16 +648,11 @@ impl<'a> Schedule<'a> {
         let Some((id, input)) = world.input(&self.state, action) else {
             return;
         };
-        if let Some(log) = &mut self.log
+        if self.log.is_some()
+            && !self.has_failed()
             && world.effect_of(&self.state, id, &input, &[]).is_some()
         {
-            self.recorded.push(|| Step::new(world, &self.state, action));
-            log.push(sentence_in(world, &self.state, action));
-            if !log.iter().any(|line| line.starts_with("    * ")) {
-                log.extend(
-                    deviation(world, &self.state, action).map(|line| format!("    * {line}")),
-                );
-            }
+            self.record(|| Cause::Action(action.clone()));
         }
         if let Action::Call { client, node } = action {
             let environment = &mut self.state.environment;
@@ -683,7 +675,6 @@ impl<'a> Schedule<'a> {
             return;
         };
         for event in &effect.events {
-            self.note(|| format!("    {id} emits {event:?}"));
             if let Some((rerun, answers)) = self.rerun.as_mut().zip(self.plan.rerun.as_ref()) {
                 if let Some(is_reply) = answers(event) {
                     rerun.on_answer(is_reply);
@@ -747,7 +738,7 @@ impl<'a> Schedule<'a> {
         }
         let failed = self.state.environment.failure.as_deref().map(failure);
         let failed = failed.or(self.violated.map(violation));
-        self.note(|| match failed {
+        self.give_up(|| match failed {
             Some(failed) => format!("The run ends, because {failed}."),
             None => "Messages cause each other without end.".to_owned(),
         });
@@ -795,7 +786,6 @@ impl<'a> Schedule<'a> {
         };
         let DueTimer { when, node, timer } = self.due.remove(first);
         self.now = when;
-        self.fired += 1;
         self.attempts.on_timer(&self.state.environment.clients);
         self.rerun.iter_mut().for_each(Rerun::on_timer);
         self.act(&Action::Fire { node, timer });

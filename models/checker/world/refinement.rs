@@ -74,6 +74,16 @@ pub trait Judge<M: Machine>: Send + Sync + 'static {
     ///
     /// Sentences that say what the specification does not allow, for the end of a trace.
     fn judge(&self, step: &Step<'_, M>) -> Result<(), String>;
+
+    /// Judges one step, and returns the names of the specification's actions of which it consists.
+    /// Only traces ask for those. By default there are none.
+    ///
+    /// # Errors
+    ///
+    /// As [`Judge::judge`].
+    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
+        self.judge(step).map(|()| Vec::new())
+    }
 }
 
 /// A machine that is the machine `M`, or wraps it. One [`Judge`] of `M` then serves the worlds of
@@ -202,6 +212,7 @@ pub(crate) enum Tie {
 pub(crate) trait AnyJudge: Send + Sync {
     fn specification(&self) -> &str;
 
+    /// Returns the names of the step's actions if `explains` is true, and otherwise none.
     fn judge(
         &self,
         world: &AnyWorld,
@@ -209,7 +220,8 @@ pub(crate) trait AnyJudge: Send + Sync {
         before: &AnyNode,
         input: &NodeInput<'_>,
         effect: &Effect,
-    ) -> Result<(), String>;
+        explains: bool,
+    ) -> Result<Vec<String>, String>;
 }
 
 /// A judge of `M` in a world of the wrapper `W`.
@@ -240,7 +252,8 @@ impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
         before: &AnyNode,
         input: &NodeInput<'_>,
         effect: &Effect,
-    ) -> Result<(), String> {
+        explains: bool,
+    ) -> Result<Vec<String>, String> {
         const TAKES_STEPS: &str = "a node that takes a step has a machine and is not Byzantine";
         let machine = world.machine(node).expect(TAKES_STEPS).as_any();
         let machine: &W = machine.downcast_ref().expect(TAKES_STEPS);
@@ -260,7 +273,7 @@ impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
         let crashes = || self.crashes.lock().unwrap_or_else(PoisonError::into_inner);
         let state = (node, effect.after.fingerprint());
         let may_crash = !crashes().contains(&state);
-        self.judge.judge(&Step {
+        let step = Step {
             machine: machine.machine(),
             node,
             nodes: NodeSet::first(world.len()),
@@ -272,10 +285,21 @@ impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
             sent: sent.collect(),
             events: events.filter_map(W::event).collect(),
             may_crash,
-        })?;
+        };
+        let actions = if explains {
+            self.judge.explain(&step)?
+        } else {
+            self.judge.judge(&step).map(|()| Vec::new())?
+        };
         crashes().insert(state);
-        Ok(())
+        Ok(actions)
     }
+}
+
+/// False for a step that has failed already, or that does nothing.
+fn is_judged(before: &AnyNode, effect: &Effect) -> bool {
+    let is_idle = effect.sent.is_empty() && effect.events.is_empty() && effect.after == *before;
+    effect.failure.is_none() && !is_idle
 }
 
 impl AnyWorld {
@@ -300,6 +324,37 @@ impl AnyWorld {
         };
         let is_kept = self.properties.iter().any(|it| it.name == REFINES);
         is_kept.then_some(&**judge)
+    }
+
+    /// The judge that explains the steps of a trace. The world of a seeded bug has one too.
+    fn explaining_judge(&self) -> Option<&dyn AnyJudge> {
+        let Some(Tie::Refines(judge)) = &self.tie else {
+            return None;
+        };
+        let mut properties = self.properties.iter().chain(&self.set_aside);
+        properties.any(|it| it.name == REFINES).then_some(&**judge)
+    }
+
+    /// The name of the specification whose actions a trace names.
+    pub(crate) fn explained_specification(&self) -> Option<&str> {
+        self.explaining_judge().map(AnyJudge::specification)
+    }
+
+    /// The names of the specification's actions of which a step consists, or the reason why the
+    /// specification forbids the step. A step that has failed, or does nothing, has no actions.
+    pub(crate) fn explain(
+        &self,
+        node: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        effect: &Effect,
+    ) -> Result<Vec<String>, String> {
+        let judge = self.explaining_judge();
+        let Some(judge) = judge.filter(|_| is_judged(before, effect)) else {
+            return Ok(Vec::new());
+        };
+        quietly(&mut || judge.judge(self, node, before, input, effect, true))
+            .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}")))
     }
 
     /// Computes and judges the step of a node. Returns `None` if the node cannot take the input.
@@ -327,11 +382,9 @@ impl AnyWorld {
                 effect.choices.clear();
             }
         }
-        let is_idle =
-            || effect.sent.is_empty() && effect.events.is_empty() && effect.after == *before;
         let judge = self.judge();
-        if let Some(judge) = judge.filter(|_| effect.failure.is_none() && !is_idle()) {
-            let verdict = quietly(&mut || judge.judge(self, node, before, input, &effect))
+        if let Some(judge) = judge.filter(|_| is_judged(before, &effect)) {
+            let verdict = quietly(&mut || judge.judge(self, node, before, input, &effect, false))
                 .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}")));
             effect.failure = verdict.err().map(|words| {
                 Shared::new(Failure {

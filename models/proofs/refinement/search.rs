@@ -108,7 +108,11 @@ impl<'s, 'a> Search<'s, 'a> {
     }
 
     /// Searches for actions that lead from `before` to the goal.
-    pub(super) fn explain(&mut self, before: &[Table], suggested: &[Call]) -> Result<(), DeadEnd> {
+    pub(super) fn explain(
+        &mut self,
+        before: &[Table],
+        suggested: &[Call],
+    ) -> Result<Point, DeadEnd> {
         let start = self.start(before, false);
         let mut trail = Vec::new();
         let mut end = self.descend(start.clone(), suggested, &mut trail);
@@ -132,8 +136,7 @@ impl<'s, 'a> Search<'s, 'a> {
                 is_exhausted,
             })?;
         }
-        self.mark_taken(before, &end);
-        Ok(())
+        Ok(end)
     }
 
     /// The state with these tables and the facts of `init`. With `is_first`, also its local state.
@@ -462,14 +465,18 @@ impl<'s, 'a> Search<'s, 'a> {
         })
     }
 
-    /// Records which actions an explanation needs. One that only emits is taken whenever it is
-    /// possible, so it counts only if the same calls fall short without it.
-    fn mark_taken(&mut self, before: &[Table], end: &Point) {
-        let actions = &self.program.actions;
-        end.calls
-            .iter()
-            .for_each(|it| actions[it.action].mark_taken());
-        for &emitter in end.emitters.iter().filter(|it| !actions[**it].is_taken()) {
+    /// The actions that an explanation needs, in their order, among those that are `wanted`. One
+    /// that only emits is taken whenever it is possible, so it counts only if the same calls fall
+    /// short without it, and comes last.
+    pub(super) fn needed_actions(
+        &mut self,
+        before: &[Table],
+        end: &Point,
+        is_wanted: impl Fn(usize) -> bool,
+    ) -> Vec<usize> {
+        let called = end.calls.iter().map(|call| call.action);
+        let mut needed: Vec<usize> = called.filter(|it| is_wanted(*it)).collect();
+        for &emitter in end.emitters.iter().filter(|it| is_wanted(**it)) {
             self.banned = Some(emitter);
             let start = self.start(before, false);
             let without = end
@@ -477,10 +484,11 @@ impl<'s, 'a> Search<'s, 'a> {
                 .iter()
                 .try_fold(start, |point, it| self.take(&point, it));
             if without.is_none_or(|point| point.distance != 0) {
-                actions[emitter].mark_taken();
+                needed.push(emitter);
             }
         }
         self.banned = None;
+        needed
     }
 
     /// The differences between a state and the goal, as clauses such as "set commit(n0) = 2".

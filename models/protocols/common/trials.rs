@@ -5,8 +5,8 @@
 //! trial runs that code in every state that a node reaches in a world. The copy is then discarded,
 //! so a trial adds no states to the search.
 //!
-//! The trace of a violation ends in the state in which the trial fails. With `SHOW_STEPS=1` in the
-//! environment, `cargo model check` also prints the last step of that trial.
+//! The trace of a violation ends in the state in which the trial fails, and then shows the last
+//! steps of that trial.
 //!
 //! A trial states a promise, such as a documented refusal. It never computes the step a second
 //! time.
@@ -14,8 +14,9 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{LazyLock, RwLock};
+use std::sync::RwLock;
 
+use quorate_checker::explanation::{self, changed_fields, explain};
 use quorate_machine::handle;
 use quorate_values::kv::{Operation, RequestId};
 
@@ -30,18 +31,12 @@ pub const OUTSIDER: NodeId = NodeId(9);
 /// The id of a call in a trial. The scripted calls of clients all have smaller ids.
 pub const CALL_ID: CallId = 1000;
 
-static SHOWS_STEPS: LazyLock<bool> = LazyLock::new(|| std::env::var_os("SHOW_STEPS").is_some());
+/// The number of a trial's last steps that a trace shows.
+const SHOWN_STEPS: usize = 3;
 
 thread_local! {
-    /// The latest step of a trial on this thread, as text. Empty unless `SHOW_STEPS` is set.
-    static LAST_STEP: RefCell<String> = const { RefCell::new(String::new()) };
-}
-
-/// Prints the latest step of a trial, if `SHOW_STEPS` is set.
-fn show_last_step(heading: &str) {
-    if *SHOWS_STEPS {
-        LAST_STEP.with_borrow(|step| eprintln!("{heading}:\n{step}"));
-    }
+    /// The steps of the present trial on this thread, as sentences, if a trace wants them.
+    static STEPS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A copy of a running node, to which a property can give inputs. The bounds that keep the world
@@ -89,18 +84,26 @@ impl<M: Machine> Trial<M> {
     }
 
     fn give(&mut self, input: Input<Variant<M>>) -> Reaction<M> {
-        let cause = SHOWS_STEPS.then(|| format!("  before  {:?}\n  input   {input:?}", self.state));
+        let cause = explanation::is_wanted().then(|| (self.state.clone(), input.clone()));
         if let Input::Timer(timer) = &input {
             self.timers.remove(timer);
         }
         let mut out = Outbox::default();
         handle(&self.machine, &mut self.state, input, &mut out);
         let reaction = self.react(out);
-        if let Some(cause) = cause {
-            LAST_STEP.set(format!(
-                "{cause}\n  after   {:?}\n  sent    {:?}\n  events  {:?}\n  timers  {:?}",
-                self.state, reaction.sent, reaction.events, self.timers
-            ));
+        if let Some((before, input)) = cause {
+            let input = match input {
+                Input::Call(call) => format!("gets the call {call:?}"),
+                Input::Message { from, message } => format!("receives from {from}: {message:?}"),
+                Input::Timer(timer) => format!("has its timer fire: {timer:?}"),
+            };
+            let step = format!(
+                "The copy {input}. It sends {:?}, emits {:?}, and changes [{}].",
+                reaction.sent,
+                reaction.events,
+                changed_fields(&before, &self.state).join("; ")
+            );
+            STEPS.with_borrow_mut(|steps| steps.push(step));
         }
         reaction
     }
@@ -155,19 +158,38 @@ fn of_each_node<M: Machine>(
             };
             let verdicts = &verdicts[index];
             let known = verdicts.read().expect("no panic").get(*node).copied();
-            known.unwrap_or_else(|| {
-                // A machine that panics fails its trial.
-                let trial = AssertUnwindSafe(|| rule(index, state, node.timers()));
-                let holds = catch_unwind(trial).unwrap_or(false);
-                if !holds {
-                    show_last_step("A trial fails, and this is its last step");
-                }
-                let mut verdicts = verdicts.write().expect("no panic");
-                verdicts.insert((*node).clone(), holds);
-                holds
-            })
+            known
+                .filter(|_| !explanation::is_wanted())
+                .unwrap_or_else(|| {
+                    // A machine that panics fails its trial.
+                    let trial = AssertUnwindSafe(|| rule(index, state, node.timers()));
+                    let holds = catch_unwind(trial).unwrap_or(false);
+                    let steps = STEPS.take();
+                    if !holds {
+                        explain_failure(index, &steps);
+                    }
+                    let mut verdicts = verdicts.write().expect("no panic");
+                    verdicts.insert((*node).clone(), holds);
+                    holds
+                })
         })
     }
+}
+
+/// Ends a trace with the last `steps` of the trial that a node has failed.
+fn explain_failure(node: usize, steps: &[String]) {
+    let skipped = steps.len().saturating_sub(SHOWN_STEPS);
+    explain(|| {
+        let failure =
+            format!("The property gives inputs to a copy of n{node}, which fails that trial.");
+        match skipped {
+            0 => failure,
+            _ => format!("{failure} These are the last of its {} steps.", steps.len()),
+        }
+    });
+    steps[skipped..]
+        .iter()
+        .for_each(|step| explain(|| step.clone()));
 }
 
 /// Adds the safety property `name`: `passes` is true for a copy of every running node. The world's

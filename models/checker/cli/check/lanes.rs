@@ -75,6 +75,9 @@ fn run_one(
     // The first process shows the progress of all.
     let is_first = processes.is_none_or(|it| it.hosts().process() == 0);
     let mut watch = |progress: &Progress| {
+        if is_first {
+            display.announce(progress);
+        }
         if is_first && is_shown() {
             display.update(progress);
         }

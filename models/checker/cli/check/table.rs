@@ -2,7 +2,7 @@
 
 use crate::check::{Engine, Expected, Report, Suite};
 use crate::cli::printing::{print_wrapped, thousands};
-use crate::report::trace::{self, Source};
+use crate::report::origin::{Source, command};
 
 /// Totals of the checks that ran.
 #[derive(Default)]
@@ -109,7 +109,7 @@ pub(super) fn print_row(report: &Report, coverage: bool) {
     let seconds = report.seconds;
     let row = match (report.expected, &report.counterexample) {
         (Expected::Violates { property, .. }, Some(counterexample)) => {
-            let steps = counterexample.steps();
+            let steps = counterexample.steps.len();
             let plural = if steps == 1 { "" } else { "s" };
             format!("{steps:2} step{plural:1}  violates \"{property}\"")
         }
@@ -177,7 +177,7 @@ fn print_further_failures(report: &Report) {
     let is_further = |property: &&&str| Some(**property) != report.refuted;
     for property in report.violated.iter().filter(is_further) {
         println!("      also violated: {property:?}");
-        let command = trace::command(&report.protocol, &report.world, property, Source::Property);
+        let command = command(&report.protocol, &report.world, property, Source::Property);
         command.inspect(|command| println!("        {command}"));
     }
     for property in report.unreached.iter().filter(is_further) {

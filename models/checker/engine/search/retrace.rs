@@ -25,11 +25,13 @@ use crate::error::SearchError;
 impl Search<'_> {
     /// Returns a shortest trace to a state that decides `property`, if there is one. `steps` is the
     /// trace's length, if known. The search is repeated from the start, unless its levels were kept
-    /// and it stopped at the level of that state.
+    /// and it stopped at the level of that state. `is_stopped` is asked before each level of that
+    /// search, and also makes the result `None`.
     pub(crate) fn trace(
         &mut self,
         property: usize,
         steps: Option<usize>,
+        is_stopped: &mut dyn FnMut() -> bool,
     ) -> Result<Option<Vec<usize>>, SearchError> {
         let is_whole = self.tally.waiting == self.level.states();
         if !(self.expanded.is_some() && is_whole && steps == Some(self.tally.depth)) {
@@ -47,7 +49,7 @@ impl Search<'_> {
                 self.level = level;
                 self.evaluator.ask(0);
             }
-            if self.level.states() == 0 {
+            if self.level.states() == 0 || is_stopped() {
                 return Ok(None);
             }
             self.advance()?;
@@ -100,6 +102,7 @@ impl Search<'_> {
                 megabytes_elsewhere: None,
                 unique: self.tally.unique,
                 resumed: 0,
+                violation: None,
                 depth: self.tally.depth + 1,
                 elapsed: started.elapsed(),
             };

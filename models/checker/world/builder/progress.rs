@@ -271,7 +271,8 @@ impl AnyWorld {
     pub fn without_progress(mut self) -> Self {
         self.properties
             .retain(|property| matches!(property.kind, Kind::Always | Kind::Sometimes));
-        self.spare_recoveries.clear();
+        self.set_aside
+            .retain(|it| !matches!(it.kind, Kind::Recovers { .. }));
         self
     }
 }

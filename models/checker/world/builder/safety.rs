@@ -201,31 +201,41 @@ impl AnyWorld {
         }
         self.properties
             .retain(|property| names.contains(&property.name));
-        self.spare_recoveries.clear();
+        self.set_aside.clear();
         self
     }
 
-    /// Keeps only the property that a seeded bug must violate. If that is a safety property, the
-    /// `recovers` properties are set aside, since it may be only their recoveries that violate it.
+    /// Keeps only the property that a seeded bug must violate, and sets the others aside.
     pub(crate) fn only_to_violate(self, name: &str) -> Self {
-        let mut spare = self.properties.clone();
-        let is_safety = spare
-            .iter()
-            .any(|it| it.name == name && it.kind == Kind::Always);
-        spare.retain(|it| is_safety && matches!(it.kind, Kind::Recovers { .. }));
+        let mut others = self.properties.clone();
+        others.retain(|it| it.name != name);
         let mut world = self.only(&[name]);
-        world.changing().spare_recoveries = spare;
+        world.changing().set_aside = others;
         world
+    }
+
+    /// A copy of this world that checks `property` too.
+    pub(crate) fn with_property(&self, property: &Property) -> Self {
+        let mut world = self.clone();
+        if !world.properties.iter().any(|it| it.name == property.name) {
+            world.properties.push(property.clone());
+        }
+        world
+    }
+
+    /// The `recovers` properties that were set aside for a safety property. It may be only their
+    /// recoveries that violate it.
+    pub(crate) fn spare_recoveries(&self) -> impl Iterator<Item = &Property> {
+        let kept = self.properties.first();
+        let is_safety = kept.is_some_and(|it| it.kind == Kind::Always);
+        let others = self.set_aside.iter();
+        others.filter(move |it| is_safety && matches!(it.kind, Kind::Recovers { .. }))
     }
 
     /// For each `recovers` property that was [set aside](Self::only_to_violate), a copy of this
     /// world that checks it too. Leaves out the copies that are invalid, or judge no recovery.
     pub(crate) fn with_each_spare_recovery(&self) -> impl Iterator<Item = Self> {
-        let worlds = self.spare_recoveries.iter().map(|recovery| {
-            let mut world = self.clone();
-            world.properties.push(recovery.clone());
-            world
-        });
+        let worlds = self.spare_recoveries().map(|it| self.with_property(it));
         worlds.filter(|world| world.validate().is_ok() && world.judges_recoveries())
     }
 }

@@ -69,10 +69,9 @@ pub(super) fn worlds() -> Vec<Check> {
 
 pub(super) fn bugs() -> Vec<Check> {
     vec![Check::violates(SHRINK, || {
-        let bug = Bug::TimeoutNeverShrinks;
         world()
-            .with_bug(bug)
-            .named(&name_of(bug))
+            .with_bug(Bug::TimeoutNeverShrinks)
+            .named("timeout-never-shrinks")
             .describe("a member keeps an election timeout that has grown")
     })]
 }

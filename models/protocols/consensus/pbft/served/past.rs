@@ -181,6 +181,11 @@ impl Judge<Replica> for AfterPast {
         self.refinement.specification()
     }
 
+    fn explain(&self, step: &Step<'_, Replica>) -> Result<Vec<String>, String> {
+        // Traces begin after the first boot, so their steps need no special case.
+        self.refinement.explain(step)
+    }
+
     fn judge(&self, step: &Step<'_, Replica>) -> Result<(), String> {
         let is_first = step.before.volatile.is_none() && *step.before.durable == Durable::default();
         let Some(durable) = self.disks.get(index(step.node)).filter(|_| is_first) else {

@@ -1,0 +1,313 @@
+//! A counterexample as data. The doc comments become the descriptions of the JSON Schema.
+
+use serde::{Deserialize, Serialize};
+
+use crate::picture::Picture;
+
+/// A run of a world, with the effect of each step. Usually it violates a property. The run starts
+/// in the state `nodes`, and takes the steps of `prefix`, `steps` and `recovery`, in that order.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Counterexample {
+    /// The name of the protocol.
+    pub protocol: String,
+    /// The name of the world or of the seeded bug.
+    pub world: String,
+    /// A description of the world in one sentence.
+    pub summary: String,
+    /// The property that is violated or reached. Null for a run that decides none.
+    pub property: Option<Property>,
+    /// The result and the length of the run, as a sentence without its full stop.
+    pub headline: String,
+    /// True if `steps` is a shortest path from the end of `prefix` to a violation, or into a cycle
+    /// that violates the property.
+    pub shortest: bool,
+    /// The shell command that finds the run again. Null if no search does.
+    pub command: Option<String>,
+    /// The world's assumption in words, if it has one. Runs that break it were not searched.
+    pub assumption: Option<String>,
+    /// The network in words. Null for the default one, which loses, repeats and reorders messages.
+    pub network: Option<String>,
+    /// The name of the specification whose actions the steps name, if the world refines one.
+    pub specification: Option<String>,
+    /// The nodes after their first boot.
+    pub nodes: Vec<Node>,
+    /// The scripted steps after which the search begins.
+    pub prefix: Vec<Step>,
+    /// The steps that the search found.
+    pub steps: Vec<Step>,
+    /// For `eventually`: the step, counted from 1, from which the steps repeat forever. Null if
+    /// the run stops instead.
+    pub cycle: Option<usize>,
+    /// The run that follows `steps` once faults end, if it misses its goal or violates safety.
+    pub recovery: Option<Recovery>,
+    /// Sentences about the last state: the values that conflict, or the goal that is missed.
+    pub findings: Vec<String>,
+    /// The history variable in the last state. Empty if the world has none.
+    pub history: String,
+    /// The file, line and column of the panic with which the run ends, if it ends with one.
+    #[serde(skip)]
+    pub panic_location: Option<String>,
+}
+
+/// The name and the kind of a property.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Property {
+    /// The name, which is unique within the world.
+    pub name: String,
+    /// The kind, which says in which states or runs the property must hold.
+    pub kind: PropertyKind,
+}
+
+/// The kind of a property.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum PropertyKind {
+    /// True in every state.
+    Always,
+    /// True in some state.
+    Sometimes,
+    /// Reached from every state, once all faults end.
+    Recovers,
+    /// Reached on every fair run.
+    Eventually,
+}
+
+/// A fair schedule, after the last fault or under a lasting cut, that fails.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Recovery {
+    /// Sentences that say which faults remain, and what becomes of the messages in flight.
+    pub conditions: String,
+    /// True if the messages that were sent before the schedule arrive, false if they are lost.
+    pub delivers: bool,
+    /// The nodes that stay down.
+    pub down: Vec<u64>,
+    /// The cut that lasts throughout the schedule, as a sentence without its full stop.
+    pub cut: Option<String>,
+    /// The steps, up to the last one. Those that repeat earlier ones are folded away.
+    pub steps: Vec<Step>,
+    /// The reason why the schedule is given up.
+    pub end: String,
+    /// The panic, or the violation of safety, that ends the schedule, if one does.
+    pub failure: Option<String>,
+}
+
+/// One action. It changes at most one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Step {
+    /// The number of the step, counted from 1. In the prefix it follows a `p`, and in a recovery an
+    /// `r`.
+    pub id: String,
+    /// The steps of a recovery that are left out right before this one.
+    pub fold: Option<Fold>,
+    /// The kind of the action.
+    pub kind: StepKind,
+    /// The action as a sentence.
+    pub text: String,
+    /// The node at which the action happens. Null for a cut, its healing and a reset.
+    pub node: Option<u64>,
+    /// The sender of a message that is delivered or forged.
+    pub from: Option<u64>,
+    /// The index of the client that calls. Null for the extra call that a progress property makes
+    /// once faults have ended, since no scripted client makes that call.
+    pub client: Option<usize>,
+    /// The call, the message or the timer.
+    pub input: Option<String>,
+    /// The effect at the node.
+    pub result: Option<Outcome>,
+    /// The effect that the step would have without the seeded bug. Null if the bug makes no
+    /// difference in this step.
+    pub correct: Option<Outcome>,
+    /// The names of the specification's actions of which the step consists.
+    pub actions: Vec<String>,
+    /// The reason why the specification does not allow the step. Only the first such step has one.
+    pub refusal: Option<String>,
+    /// Further sentences, such as the messages that the step makes an ordered link lose.
+    pub remarks: Vec<String>,
+    /// The history variable after the action, if the action changes it.
+    pub history: Option<String>,
+}
+
+/// Consecutive steps of a recovery that are not listed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Fold {
+    /// The number of steps.
+    pub steps: usize,
+    /// A sentence that counts them by kind, without its full stop.
+    pub text: String,
+    /// The nodes that these steps leave in another state.
+    pub updated: Vec<Updated>,
+}
+
+/// The new state of one node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Updated {
+    /// The number of the node.
+    pub node: u64,
+    /// The state after the last of the steps.
+    pub state: Node,
+}
+
+/// The kind of an action.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the names are those of the actions")]
+pub enum StepKind {
+    #[default]
+    Call,
+    Deliver,
+    Forge,
+    Timer,
+    Crash,
+    Restart,
+    Cut,
+    Heal,
+    Reset,
+}
+
+/// The effect of a step.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Outcome {
+    /// The node after the step.
+    pub state: Node,
+    /// The messages that the node sent, including those that it had sent before.
+    pub sent: Vec<Sent>,
+    /// The events that the node emitted.
+    pub events: Vec<String>,
+    /// A panic, or a violated local invariant.
+    pub failure: Option<String>,
+}
+
+/// A message that a step sent, to one receiver or as a broadcast.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Sent {
+    /// The receivers.
+    pub to: Vec<u64>,
+    /// The content.
+    pub message: String,
+}
+
+/// The state of a node. Its parts are strings, as `Debug` prints them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Node {
+    /// Whether the node is up, down or Byzantine.
+    pub status: Status,
+    /// The durable state.
+    pub durable: Option<String>,
+    /// Earlier durable states, to which a disk that loses writes may fall back.
+    pub unflushed: Option<String>,
+    /// The volatile state.
+    pub volatile: Option<String>,
+    /// The timers that are set.
+    pub timers: Option<String>,
+    /// The protocol's own picture of this state, if it draws one.
+    pub picture: Option<Picture>,
+}
+
+/// Whether a node runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    /// The node runs.
+    #[default]
+    Up,
+    /// The node has crashed, and has only its durable state.
+    Down,
+    /// The adversary controls the node, which has no state.
+    Byzantine,
+}
+
+impl Node {
+    /// The names of the parts of a state, each with its text if this node has that part.
+    pub(crate) fn parts(&self) -> [(&'static str, Option<&str>); 4] {
+        [
+            ("durable", self.durable.as_deref()),
+            ("volatile", self.volatile.as_deref()),
+            ("timers", self.timers.as_deref()),
+            ("unflushed", self.unflushed.as_deref()),
+        ]
+    }
+}
+
+impl Sent {
+    /// The receivers, as in `n1, n2`.
+    pub fn receivers(&self) -> String {
+        let names: Vec<String> = self.to.iter().map(|to| format!("n{to}")).collect();
+        names.join(", ")
+    }
+}
+
+impl Counterexample {
+    /// The steps of the prefix, of the search and of the recovery.
+    pub fn all_steps(&self) -> impl Iterator<Item = &Step> {
+        let recovery = self.recovery.iter().flat_map(|it| &it.steps);
+        self.prefix.iter().chain(&self.steps).chain(recovery)
+    }
+
+    /// The first step in which a seeded bug makes a difference.
+    pub fn first_deviation(&self) -> Option<&Step> {
+        self.all_steps().find(|step| step.correct.is_some())
+    }
+
+    /// True if the run shows a property to be false.
+    pub fn is_violation(&self) -> bool {
+        let property = self.property.as_ref();
+        property.is_some_and(|it| it.kind != PropertyKind::Sometimes)
+    }
+
+    /// The heading that precedes a step which begins a new part of the run, as its title and the
+    /// sentences that follow the title.
+    pub(crate) fn heading(&self, step: &Step) -> Option<(&'static str, &str)> {
+        match step.id.as_str() {
+            "p1" => Some(("The prefix.", "These steps are given, and set the scene.")),
+            id if self.cycle.is_some_and(|cycle| cycle.to_string() == id) => {
+                Some(("A cycle.", "The steps from here on repeat forever."))
+            }
+            "1" if !self.prefix.is_empty() => {
+                Some(("After the prefix.", "From here on, any step is possible."))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The states of the nodes while a run is laid out step by step.
+pub(crate) struct Nodes<'a> {
+    pub(crate) now: Vec<&'a Node>,
+    /// The last state in which each node ran. A restart is compared with this one, which shows what
+    /// the node has forgotten.
+    last_up: Vec<&'a Node>,
+}
+
+impl<'a> Nodes<'a> {
+    pub(crate) fn new(first: &'a [Node]) -> Self {
+        let now: Vec<&Node> = first.iter().collect();
+        Self {
+            last_up: now.clone(),
+            now,
+        }
+    }
+
+    /// Gives a node its next state. Returns the state with which that one is to be compared, or
+    /// `None` if there is no such node.
+    pub(crate) fn update(&mut self, node: u64, state: &'a Node) -> Option<&'a Node> {
+        let place = usize::try_from(node).ok()?;
+        *self.now.get_mut(place)? = state;
+        let before = self.last_up[place];
+        if state.status == Status::Up {
+            self.last_up[place] = state;
+        }
+        Some(before)
+    }
+}

@@ -1,0 +1,135 @@
+//! A protocol's own picture of a node's state.
+
+use std::fmt::{self, Display};
+
+use serde::{Deserialize, Serialize};
+
+use crate::escape;
+
+/// The number of colours that the style sheet has for tiles.
+const COLOURS: u64 = 8;
+
+/// A picture of one node's state: a caption, and rows of tiles. The pictures of all nodes are drawn
+/// below each other, so that equal positions line up as in Figure 8 of the Raft paper.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[must_use]
+pub struct Picture {
+    /// A few words, such as the node's role and term.
+    caption: String,
+    /// The rows, from top to bottom.
+    rows: Vec<Row>,
+}
+
+/// A row of a picture.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct Row {
+    /// The name of the row, such as "log".
+    label: String,
+    /// The tiles, from left to right.
+    tiles: Vec<Tile>,
+}
+
+/// A box in a picture, such as one entry of a log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[must_use]
+pub struct Tile {
+    /// A few characters, such as a command.
+    text: String,
+    /// Small print under the text, such as a term. May be empty.
+    note: String,
+    /// A colour from 0 to 7. Null for grey.
+    colour: Option<u64>,
+    /// True if the content is final, as a committed entry is.
+    settled: bool,
+}
+
+impl Picture {
+    /// Creates a picture without rows. The caption is a few words such as "leader, term 3". The
+    /// drawing adds the node's name, and says if the node is down.
+    pub fn new(caption: impl Display) -> Self {
+        Self {
+            caption: caption.to_string(),
+            rows: Vec::new(),
+        }
+    }
+
+    /// Adds a row. About six tiles fit on a line, and further ones wrap.
+    pub fn row(mut self, label: &str, tiles: impl IntoIterator<Item = Tile>) -> Self {
+        self.rows.push(Row {
+            label: label.to_owned(),
+            tiles: tiles.into_iter().collect(),
+        });
+        self
+    }
+
+    pub(crate) fn html(&self) -> String {
+        let mut html = format!("<em>{}</em>", escape(&self.caption));
+        for Row { label, tiles } in &self.rows {
+            let tiles: String = tiles.iter().map(Tile::html).collect();
+            html += &format!("<p><small>{}</small><span>{tiles}</span>", escape(label));
+        }
+        html
+    }
+}
+
+impl Tile {
+    /// Creates a grey tile whose content is not final.
+    pub fn new(text: impl Display) -> Self {
+        Self {
+            text: text.to_string(),
+            ..Self::default()
+        }
+    }
+
+    /// Adds small print under the text.
+    pub fn note(self, note: impl Display) -> Self {
+        let note = note.to_string();
+        Self { note, ..self }
+    }
+
+    /// Colours the tile. Equal numbers get equal colours, and the colours repeat after eight:
+    /// from 0 they are teal, yellow, green, blue, pink, orange, violet and red.
+    pub fn colour(self, number: u64) -> Self {
+        let colour = Some(number % COLOURS);
+        Self { colour, ..self }
+    }
+
+    /// Says whether the content is final, such as committed or decided. Such a tile has a solid
+    /// border, and any other a dashed one. As text, it is in square brackets instead of round ones.
+    pub fn settled(self, settled: bool) -> Self {
+        Self { settled, ..self }
+    }
+
+    fn html(&self) -> String {
+        let colour = self.colour.map(|number| format!(" data-c={number}"));
+        let tag = if self.settled { "b" } else { "i" };
+        format!(
+            "<{tag}{}>{}<small>{}</small></{tag}>",
+            colour.unwrap_or_default(),
+            escape(&self.text),
+            escape(&self.note)
+        )
+    }
+}
+
+/// Prints the picture on one line, as in `leader, term 2 | log: [A t1] (B t2)`.
+impl Display for Picture {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.caption)?;
+        for Row { label, tiles } in &self.rows {
+            write!(f, " | {label}:")?;
+            if tiles.is_empty() {
+                f.write_str(" empty")?;
+            }
+            for tile in tiles {
+                let [open, close] = if tile.settled { ['[', ']'] } else { ['(', ')'] };
+                let content = format!("{} {}", tile.text, tile.note);
+                write!(f, " {open}{}{close}", content.trim())?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,270 @@
+//! A counterexample as text, for the terminal and for files.
+//!
+//! ```text
+//! # raft/late-vote: a vote of an earlier term is counted
+//! # "Election Safety" is violated; 7 steps, none is shorter
+//!
+//!  1  n0's timer fires: Election
+//!       n0 sends n1, n2: RequestVote { term: t1, last: 0@t0 }
+//!       n0's state: term: t0 -> t1; vote: None -> Some(n0)
+//! ```
+//!
+//! A file can be [read](steps) again. Only its head and the sentences of its numbered steps
+//! matter for that.
+
+use crate::counterexample::{Counterexample, Node, Nodes, Outcome, Status, Step};
+use crate::value::{changes, summary};
+
+/// Lines are wrapped at this column.
+const WIDTH: usize = 120;
+/// The indentation of the effects of a step.
+const DETAIL: &str = "      ";
+/// The indentation of a line that continues the one before it.
+const CONTINUED: &str = "        ";
+/// The beginnings of the lines that comment on a step, and are no effects of it.
+const COMMENTS: [&str; 3] = ["actions of ", "! ", "* "];
+
+/// Wraps `text` at spaces into lines of at most `width` characters. The first line begins with
+/// `first`, and the others with `indent`.
+pub fn wrap(first: &str, indent: &str, text: &str, width: usize) -> String {
+    let mut lines = String::new();
+    let mut line = first.to_owned();
+    for (at, word) in text.split([' ', '\n']).enumerate() {
+        if at > 0 && line.chars().count() + word.chars().count() > width {
+            lines += line.trim_end();
+            lines.push('\n');
+            indent.clone_into(&mut line);
+        }
+        line += word;
+        line.push(' ');
+    }
+    lines + line.trim_end() + "\n"
+}
+
+#[derive(Default)]
+struct Page(String);
+
+impl Page {
+    fn line(&mut self, first: &str, text: &str) {
+        self.0 += &wrap(first, CONTINUED, text, WIDTH);
+    }
+
+    /// Adds text that has an empty line before and after it.
+    fn paragraph(&mut self, text: &str) {
+        if !self.0.ends_with("\n\n") {
+            self.0.push('\n');
+        }
+        self.0 += &wrap("", "  ", text, WIDTH);
+        self.0.push('\n');
+    }
+}
+
+/// Lays a counterexample out as text.
+pub fn page(run: &Counterexample) -> String {
+    let mut page = Page::default();
+    let title = format!("{}/{}: {}", run.protocol, run.world, run.summary);
+    for line in [&title, &run.headline] {
+        page.0 += &wrap("# ", "#   ", line, WIDTH);
+    }
+    if let Some(command) = &run.command {
+        page.0 += &format!("# {command}\n");
+    }
+    page.0.push('\n');
+    if let Some(network) = &run.network {
+        page.paragraph(&format!("It runs on {network}."));
+    }
+    if let Some(assumption) = &run.assumption {
+        page.paragraph(&format!("It assumes that {assumption}."));
+    }
+    let mut nodes = Nodes::new(&run.nodes);
+    for step in run.prefix.iter().chain(&run.steps) {
+        add_step(&mut page, run, step, &mut nodes);
+    }
+    if let Some(recovery) = &run.recovery {
+        page.paragraph(&recovery.conditions);
+        for step in &recovery.steps {
+            add_step(&mut page, run, step, &mut nodes);
+        }
+        page.paragraph(&recovery.end);
+    }
+    page.paragraph("The last state:");
+    page.0.pop();
+    for (id, node) in nodes.now.iter().enumerate() {
+        add_node(&mut page, id, node);
+    }
+    if !run.history.is_empty() {
+        page.line("  history: ", &run.history);
+    }
+    for finding in &run.findings {
+        page.paragraph(finding);
+    }
+    page.0.trim_end().to_owned() + "\n"
+}
+
+fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &mut Nodes<'a>) {
+    if let Some((title, sentences)) = run.heading(step) {
+        page.paragraph(&format!("{title} {sentences}"));
+    }
+    if let Some(fold) = &step.fold {
+        page.line("... ", &fold.text);
+        for updated in &fold.updated {
+            let before = nodes.update(updated.node, &updated.state);
+            let line = before.and_then(|it| changed(updated.node, it, &updated.state));
+            line.inspect(|line| page.line(DETAIL, line));
+        }
+    }
+    page.line(&format!("{:>2}  ", step.id), &step.text);
+    let state = step.node.zip(step.result.as_ref());
+    let before = state.and_then(|(node, result)| nodes.update(node, &result.state));
+    for line in effects(step, before) {
+        page.line(DETAIL, &line);
+    }
+    if let Some(specification) = &run.specification {
+        if !step.actions.is_empty() {
+            let actions = step.actions.join(", ");
+            page.line(DETAIL, &format!("actions of {specification}: {actions}"));
+        }
+        if let Some(refusal) = step.refusal.as_deref().map(with_single_spaces) {
+            page.line(
+                DETAIL,
+                &format!("! The specification forbids this: {refusal}"),
+            );
+        }
+    }
+    if run.first_deviation().is_some_and(|it| it.id == step.id) {
+        let instead = without_the_bug(step).join("; ");
+        let line = format!("* The bug acts here. Without it there would be {instead}.");
+        page.line(DETAIL, &line);
+    }
+}
+
+/// The effects of a step, one line for each: its events, its messages, the fields in which the node
+/// now differs from `before`, and a failure.
+pub fn effects(step: &Step, before: Option<&Node>) -> Vec<String> {
+    let mut lines = step.remarks.clone();
+    let Some((node, result)) = step.node.zip(step.result.as_ref()) else {
+        return lines;
+    };
+    for event in &result.events {
+        lines.push(format!("n{node} emits {event}"));
+    }
+    for sent in &result.sent {
+        lines.push(format!(
+            "n{node} sends {}: {}",
+            sent.receivers(),
+            sent.message
+        ));
+    }
+    lines.extend(before.and_then(|before| changed(node, before, &result.state)));
+    lines.extend(
+        result
+            .failure
+            .iter()
+            .flat_map(|it| it.lines().map(String::from)),
+    );
+    lines
+}
+
+fn changed(node: u64, before: &Node, after: &Node) -> Option<String> {
+    let changes = changes(before, after);
+    let words: Vec<String> = changes.iter().map(ToString::to_string).collect();
+    (!words.is_empty()).then(|| format!("n{node}'s state: {}", words.join("; ")))
+}
+
+/// The effects in which a correct node would differ in this step, each as a noun phrase.
+pub(crate) fn without_the_bug(step: &Step) -> Vec<String> {
+    let mut clauses = Vec::new();
+    let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref()) else {
+        return clauses;
+    };
+    let events = |outcome: &Outcome| outcome.events.clone();
+    let sent = |outcome: &Outcome| -> Vec<String> {
+        let sent = outcome.sent.iter();
+        sent.map(|it| format!("{} to {}", it.message, it.receivers()))
+            .collect()
+    };
+    for (noun, actual, correct) in [
+        ("event", events(actual), events(correct)),
+        ("message", sent(actual), sent(correct)),
+    ] {
+        let wrong = actual.iter().filter(|it| !correct.contains(it));
+        clauses.extend(wrong.map(|it| format!("no {noun} {it}")));
+        let missing = correct.iter().filter(|it| !actual.contains(it));
+        clauses.extend(missing.map(|it| format!("the {noun} {it}")));
+    }
+    for change in changes(&actual.state, &correct.state) {
+        let field = change.field;
+        clauses.extend(match (change.old, change.new) {
+            (Some(actual), Some(correct)) => {
+                Some(format!("{field} = {correct} instead of {actual}"))
+            }
+            (None, Some(correct)) => Some(format!("{correct} in {field}")),
+            (Some(actual), None) => Some(format!("no {actual} in {field}")),
+            (None, None) => None,
+        });
+    }
+    if actual.failure.is_some() && correct.failure.is_none() {
+        clauses.push("no failure".to_owned());
+    }
+    if clauses.is_empty() {
+        clauses.push("the same outputs in another order or number".to_owned());
+    }
+    clauses
+}
+
+fn add_node(page: &mut Page, id: usize, node: &Node) {
+    let status = match node.status {
+        Status::Up => "",
+        Status::Down => " is down",
+        Status::Byzantine => " is Byzantine",
+    };
+    let picture = node.picture.as_ref().map(|it| format!(": {it}"));
+    page.line(
+        "  ",
+        &format!("n{id}{status}{}", picture.unwrap_or_default()),
+    );
+    for (part, text) in node.parts() {
+        let fields = text.map(summary).unwrap_or_default();
+        if !["", "()", "[]"].contains(&fields.as_str()) {
+            page.line(DETAIL, &format!("{part}: {fields}"));
+        }
+    }
+}
+
+/// The numbered steps of a [`page`]. Each is a list of unwrapped lines: the step's sentence, and
+/// then its [`effects`].
+pub fn steps(page: &str) -> Vec<Vec<String>> {
+    let mut found = Vec::new();
+    let mut lines = page.lines().peekable();
+    while let Some(line) = lines.next() {
+        // The numbers themselves do not matter, so that a step can be deleted by hand.
+        let numbered = line.trim_start().split_once("  ");
+        let Some((_, first)) = numbered.filter(|(id, _)| id.parse::<usize>().is_ok()) else {
+            continue;
+        };
+        let mut step = vec![first.to_owned()];
+        while let Some(line) = lines.next_if(|line| line.starts_with(DETAIL)) {
+            match step.last_mut().filter(|_| line.starts_with(CONTINUED)) {
+                Some(last) => *last += line,
+                None => step.push(line.to_owned()),
+            }
+        }
+        let mut step: Vec<String> = step.iter().map(|line| with_single_spaces(line)).collect();
+        step.retain(|line| !COMMENTS.iter().any(|start| line.starts_with(start)));
+        found.push(step);
+    }
+    found
+}
+
+/// The comment at the top of a [`page`], with single spaces between its words. It begins with
+/// `PROTOCOL/WORLD: `, and holds the headline.
+pub fn head(page: &str) -> String {
+    let lines = page.trim_start().lines();
+    let comments = lines.map_while(|line| line.strip_prefix("# "));
+    with_single_spaces(&comments.collect::<Vec<_>>().join(" "))
+}
+
+/// Replaces each run of spaces and line breaks by one space, which undoes the wrapping of lines.
+pub fn with_single_spaces(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}

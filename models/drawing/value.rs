@@ -1,0 +1,338 @@
+//! Values as `Debug` prints them, and the differences between two of them.
+//!
+//! The text is split at brackets and commas. Text that cannot be parsed this way is left whole.
+
+use std::fmt;
+
+use crate::counterexample::Node;
+
+/// A value of up to this many bytes is always shown in full.
+const SHORT: usize = 50;
+/// The most characters of one value that a [`Change`] shows.
+const SHOWN_MAX: usize = 160;
+
+/// A parsed value. Its text consists of `head` (up to and including any opening bracket), the
+/// children, and `tail`.
+#[derive(Default)]
+pub(crate) struct Tree<'a> {
+    /// The name of the field or the key in the map, if it has one.
+    pub(crate) key: &'a str,
+    pub(crate) text: &'a str,
+    pub(crate) head: &'a str,
+    pub(crate) children: Vec<Self>,
+    pub(crate) tail: &'a str,
+}
+
+/// A character of the text that is not inside a string literal.
+struct Scanned {
+    /// The offset in bytes.
+    at: usize,
+    letter: char,
+    /// The number of brackets around the character.
+    depth: i32,
+}
+
+/// The characters of `text` that are not inside a string literal, each with its byte offset and its
+/// bracket depth.
+fn scan(text: &str) -> impl Iterator<Item = Scanned> {
+    let mut depth = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    text.char_indices().filter_map(move |(at, letter)| {
+        is_quoted ^= letter == '"' && !is_escaped;
+        is_escaped = letter == '\\' && !is_escaped;
+        (!is_quoted).then(|| {
+            let around = depth - i32::from(matches!(letter, ')' | ']' | '}'));
+            depth = around + i32::from(matches!(letter, '(' | '[' | '{'));
+            Scanned {
+                at,
+                letter,
+                depth: around,
+            }
+        })
+    })
+}
+
+/// Splits a text at the separators that are outside all brackets.
+fn split<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
+    let mut parts = Vec::new();
+    let mut start = 0;
+    for Scanned { at, .. } in
+        scan(text).filter(|it| it.depth == 0 && text[it.at..].starts_with(separator))
+    {
+        parts.push(&text[start..at]);
+        start = at + separator.len();
+    }
+    parts.extend(Some(&text[start..]).filter(|_| !text.is_empty()));
+    parts
+}
+
+/// Splits the text between two brackets into its elements. In a struct or a map, text without a key
+/// belongs to the value before it, whose own `Debug` prints a comma.
+fn elements(inner: &str, may_have_keys: bool) -> Vec<&str> {
+    let has_key = |part: &str| split(part, ": ").len() > 1;
+    let parts = split(inner, ", ");
+    if !(may_have_keys && parts.first().is_some_and(|first| has_key(first))) {
+        return parts;
+    }
+    let mut start = 0;
+    let merged = parts.chunk_by(|_, next| !has_key(next)).map(|parts| {
+        let with_commas: usize = parts.iter().map(|part| part.len() + ", ".len()).sum();
+        start += with_commas;
+        &inner[start - with_commas..start - ", ".len()]
+    });
+    merged.collect()
+}
+
+impl<'a> Tree<'a> {
+    pub(crate) fn parse(key: &'a str, text: &'a str) -> Self {
+        let mut tree = Self {
+            key,
+            text,
+            head: text,
+            ..Self::default()
+        };
+        let mut brackets = scan(text)
+            .filter(|it| it.depth == 0 && "([{}])".contains(it.letter))
+            .map(|it| it.at);
+        if let (Some(open), Some(close)) = (brackets.next(), brackets.next()) {
+            let start = close - text[open + 1..close].trim_start().len();
+            let inner = text[start..close].trim_end();
+            tree.head = &text[..start];
+            tree.tail = &text[start + inner.len()..];
+            for child in elements(inner, tree.head.contains('{')) {
+                tree.children.push(match split(child, ": ")[..] {
+                    [key, _, ..] if tree.head.contains('{') => {
+                        Self::parse(key, &child[key.len() + 2..])
+                    }
+                    _ => Self::parse("", child),
+                });
+            }
+        }
+        tree
+    }
+
+    pub(crate) fn is_struct(&self) -> bool {
+        let is_field = |child: &Self| !child.key.is_empty() && child.key.chars().all(is_in_name);
+        self.head.ends_with(" { ") && self.children.iter().all(is_field)
+    }
+
+    /// The path of a child, given this value's path `own`. All elements of a collection share one
+    /// path.
+    pub(crate) fn path(&self, own: &str, child: &Self) -> String {
+        format!("{own}.{}", if self.is_struct() { child.key } else { "" })
+    }
+
+    pub(crate) fn label(&self) -> String {
+        if self.key.is_empty() {
+            String::new()
+        } else {
+            format!("{}: ", self.key)
+        }
+    }
+
+    /// Finds the child of `self` that corresponds to child number `at` of `other`, which is an
+    /// earlier or a later version of the same value.
+    pub(crate) fn counterpart(&self, other: &Self, at: usize) -> Option<&Self> {
+        let child = &other.children[at];
+        if child.key.is_empty() && self.children.len() == other.children.len() {
+            return self.children.get(at);
+        }
+        let is_same =
+            |own: &&Self| own.key == child.key && (!own.key.is_empty() || own.text == child.text);
+        let repeats = other.children[..at].iter().filter(is_same).count();
+        self.children.iter().filter(is_same).nth(repeats)
+    }
+
+    /// True if the value is zero, false, absent or empty, or a struct of such values.
+    pub(crate) fn is_empty(&self) -> bool {
+        ["", "{}", "[]", "()", "None", "false", "0"].contains(&self.text)
+            || self.is_struct() && self.children.iter().all(Self::is_empty)
+    }
+
+    /// The text without the fields of structs that are empty, cut after [`SHOWN_MAX`] characters.
+    fn brief(&self) -> String {
+        let text = self.without_empty_fields();
+        match text.char_indices().nth(SHOWN_MAX) {
+            Some((end, _)) => format!("{}...", &text[..end]),
+            None => text,
+        }
+    }
+
+    fn without_empty_fields(&self) -> String {
+        // A short value is clearer as a whole: `Vote { granted: false }`.
+        if self.text.len() <= SHORT || self.children.is_empty() {
+            return self.text.to_owned();
+        }
+        let is_shown = |child: &&Self| !(self.is_struct() && child.is_empty());
+        let shown = self.children.iter().filter(is_shown);
+        let mut shown: Vec<String> = shown
+            .map(|child| child.label() + &child.without_empty_fields())
+            .collect();
+        if shown.len() < self.children.len() {
+            shown.push("..".to_owned());
+        }
+        format!("{}{}{}", self.head, shown.join(", "), self.tail)
+    }
+}
+
+/// One field in which two states of a node differ.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The path of the field, such as `log.entries`.
+    pub field: String,
+    /// The value in the first state. `None` for an element that only the second state has.
+    pub old: Option<String>,
+    /// The value in the second state. `None` for an element that only the first state has.
+    pub new: Option<String>,
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let field = &self.field;
+        match (&self.old, &self.new) {
+            (Some(old), Some(new)) => write!(f, "{field}: {old} -> {new}"),
+            (None, Some(new)) => write!(f, "{field} gains {new}"),
+            (Some(old), None) => write!(f, "{field} loses {old}"),
+            (None, None) => f.write_str(field),
+        }
+    }
+}
+
+/// The innermost fields in which two states differ. A part that only one state has, such as the
+/// volatile state before a crash, is not compared.
+///
+/// ```
+/// use quorate_drawing::{Node, changes};
+///
+/// let node = |durable: &str| Node { durable: Some(durable.into()), ..Node::default() };
+/// let old = node("Disk { term: 1, log: [A] }");
+/// let new = node("Disk { term: 2, log: [A, B] }");
+/// let words: Vec<String> = changes(&old, &new).iter().map(ToString::to_string).collect();
+/// assert_eq!(words, ["term: 1 -> 2", "log gains B"]);
+/// ```
+pub fn changes(old: &Node, new: &Node) -> Vec<Change> {
+    let mut found = Vec::new();
+    for ((part, old), (_, new)) in old.parts().into_iter().zip(new.parts()) {
+        // The earlier durable states only repeat the changes of the durable state.
+        if let Some((old, new)) = old.zip(new).filter(|_| part != "unflushed") {
+            let old = Tree::parse("", old);
+            let new = Tree::parse("", new);
+            let has_fields = new.is_struct() && old.head == new.head && old.tail == new.tail;
+            compare(if has_fields { "" } else { part }, &old, &new, &mut found);
+        }
+    }
+    found
+}
+
+fn compare(field: &str, old: &Tree<'_>, new: &Tree<'_>, found: &mut Vec<Change>) {
+    let change = |old: Option<String>, new: Option<String>| Change {
+        field: field.to_owned(),
+        old,
+        new,
+    };
+    if old.text == new.text {
+        return;
+    }
+    let is_collection = new.head.ends_with(['[', '{']);
+    let is_short = old.text.len().max(new.text.len()) <= SHORT / 2;
+    // `None -> Some(1)` and `Some(1) -> Some(2)` read best as a whole.
+    if (old.head, old.tail) != (new.head, new.tail)
+        || is_short && !is_collection && !new.is_struct()
+    {
+        return found.push(change(Some(old.brief()), Some(new.brief())));
+    }
+    let element = |child: &Tree<'_>| Some(child.label() + &child.brief());
+    for (at, child) in old.children.iter().enumerate() {
+        if new.counterpart(old, at).is_none() {
+            found.push(change(element(child), None));
+        }
+    }
+    for (at, child) in new.children.iter().enumerate() {
+        let Some(before) = old.counterpart(new, at) else {
+            found.push(change(None, element(child)));
+            continue;
+        };
+        let inner = match child.key {
+            "" if is_collection && new.children.len() > 1 && field != "timers" => {
+                format!("{field}[{at}]")
+            }
+            "" => field.to_owned(),
+            key if !new.is_struct() => format!("{field}[{key}]"),
+            key if field.is_empty() => key.to_owned(),
+            key => format!("{field}.{key}"),
+        };
+        compare(&inner, before, child, found);
+    }
+}
+
+/// The fields of one part of a state that are not empty, as in `term: 2, log: [A]`.
+pub(crate) fn summary(text: &str) -> String {
+    let tree = Tree::parse("", text);
+    if !tree.is_struct() || tree.tail != " }" {
+        return tree.without_empty_fields();
+    }
+    let is_short = text.len() <= 2 * SHORT;
+    let fields = tree.children.iter().filter(|it| is_short || !it.is_empty());
+    let fields: Vec<String> = fields
+        .map(|field| field.label() + &field.without_empty_fields())
+        .collect();
+    fields.join(", ")
+}
+
+pub(crate) fn is_in_name(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_'
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(old: &str, new: &str) -> String {
+        let node = |text: &str| Node {
+            volatile: Some(text.to_owned()),
+            ..Node::default()
+        };
+        let found = changes(&node(old), &node(new));
+        let found: Vec<String> = found.iter().map(ToString::to_string).collect();
+        found.join("; ")
+    }
+
+    #[test]
+    fn a_change_names_the_innermost_field() {
+        for (old, new, expected) in [
+            ("1", "2", "volatile: 1 -> 2"),
+            ("S { a: None }", "S { a: Some(1) }", "a: None -> Some(1)"),
+            ("S { a: T { b: 1 } }", "S { a: T { b: 2 } }", "a.b: 1 -> 2"),
+            ("S { a: [1, 2] }", "S { a: [2] }", "a loses 1"),
+            ("S { a: {} }", "S { a: {n1: 3} }", "a gains n1: 3"),
+            ("S { a: {n1: 2} }", "S { a: {n1: 3} }", "a[n1]: 2 -> 3"),
+            (
+                "{}",
+                "{1: a, b, 2: c}",
+                "volatile gains 1: a, b; volatile gains 2: c",
+            ),
+            ("Idle", "Busy { a: 1 }", "volatile: Idle -> Busy { a: 1 }"),
+            (r#"S { a: "}, " }"#, r#"S { a: "{" }"#, r#"a: "}, " -> "{""#),
+        ] {
+            assert_eq!(words(old, new), expected);
+        }
+    }
+
+    /// A protocol may implement `Debug` in any way.
+    #[test]
+    fn no_text_makes_the_comparison_panic() {
+        let pieces = ["", "(", ")", "[", " }", "S { ", "a: ", ", ", "\"", "é"];
+        let mut texts = vec![String::new()];
+        for _ in 0..4 {
+            let longer = texts
+                .iter()
+                .flat_map(|it| pieces.map(|end| it.clone() + end));
+            texts = longer.collect();
+        }
+        for pair in texts.windows(2) {
+            words(&pair[0], &pair[1]);
+            summary(&pair[0]);
+        }
+    }
+}

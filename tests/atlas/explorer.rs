@@ -1,0 +1,105 @@
+//! stateright's Explorer behind quorate's proxy, used in a browser as a reader uses it.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use quorate_models::ROOT;
+use serde_json::{Value, json};
+
+use super::browser::Browser;
+use super::{between, files, model};
+
+/// A running `explore`, which is killed when it is dropped.
+struct Explorer(Child);
+
+impl Drop for Explorer {
+    fn drop(&mut self) {
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+/// Opens the address that `explore` prints for these arguments, and runs a script there.
+#[track_caller]
+fn explore_in(browser: &mut Browser, arguments: &str, script: &str) -> Value {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
+    command.args(["explore", "--address", "127.0.0.1:0"]);
+    command.args(arguments.split(' ')).stdout(Stdio::piped());
+    let mut explorer = Explorer(command.spawn().unwrap());
+    let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap()).lines();
+    let line = lines.nth(1).expect(arguments).unwrap();
+    browser.open(line.split(' ').next().unwrap());
+    let result = browser.run(&[include_str!("explorer/page.js"), script].concat());
+    // The page polls its server, and must not see it go.
+    browser.open("about:blank");
+    result
+}
+
+#[track_caller]
+fn explore(arguments: &str, script: &str) -> Value {
+    explore_in(&mut Browser::start(), arguments, script)
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn properties_are_evaluated_off_the_path_of_the_search_in_a_browser() {
+    let script = include_str!("explorer/other_order.js");
+    explore("pbft --bug votes-without-digest", script);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_failing_schedule_is_drawn_folded_up_to_its_end_in_a_browser() {
+    let script = include_str!("explorer/schedule.js");
+    explore("pbft --bug no-view-change", script);
+    let script = include_str!("explorer/cycle.js");
+    explore("backoff --bug fair-but-not-random", script);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn figure_8_has_its_prefix_its_logs_and_its_changes_in_a_browser() {
+    let script = include_str!("explorer/figure_8.js");
+    explore(
+        &format!("{ROOT}/tests/traces/raft/figure-8-counted.txt"),
+        script,
+    );
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_run_in_the_playground_can_be_saved_and_opened_in_a_browser() {
+    let script = include_str!("explorer/playground.js");
+    let saved = explore("raft", script);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("played.txt");
+    fs::write(&file, saved.as_str().unwrap()).unwrap();
+    assert!(
+        model(&format!("replay {}", file.display()))
+            .status
+            .success()
+    );
+    let shown = explore(&file.to_string_lossy(), r##"return text("#place")"##);
+    assert_eq!(shown, "After step 6");
+}
+
+/// Visits every twentieth trace, and with `DEEP=1` all of them.
+#[test]
+#[ignore = "needs Chromium"]
+fn stored_traces_show_their_violation_and_nothing_blank_in_a_browser() {
+    let script = include_str!("explorer/stored_trace.js");
+    let stride = if std::env::var_os("DEEP").is_some() {
+        1
+    } else {
+        20
+    };
+    let mut browser = Browser::start();
+    let traces = files(format!("{ROOT}/tests/traces").as_ref(), "txt");
+    assert!(traces.len() > 500);
+    for (file, trace) in traces.iter().step_by(stride) {
+        let property = between(trace, "\n# \"", '"').next().unwrap();
+        let script = format!("const property = {};{script}", json!(property));
+        let seen = explore_in(&mut browser, &file.to_string_lossy(), &script);
+        assert_eq!(seen, json!({ "blank": [], "shown": true }), "{file:?}");
+    }
+}

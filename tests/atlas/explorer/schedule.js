@@ -1,0 +1,9 @@
+// Reads the failing schedule of a progress property.
+const ids = texts(".step > a");
+expect(ids[0] === "r1" && ids.length < 40, "few steps are drawn");
+expect(Number(ids.at(-1).slice(1)) > 100, "but they reach the end");
+expect(text(".fold").includes("timer Resend"), "the others are summed up");
+expect(text("#place") === `After step ${ids.at(-1)}`, "the last state is shown");
+expect(text(".verdict").includes('goal of "requests are executed" is missed'), "so is the goal");
+expect(text(".verdict").includes("Client 0 still waits"), "and who waits");
+expect(text(".step:has(.deviation[open])").includes("Suspect"), "the bug's step is not folded");

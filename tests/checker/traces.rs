@@ -1,0 +1,133 @@
+//! The text of a trace: the changed fields, the last state with the values that conflict, and a
+//! failing schedule with its repeats folded.
+
+use quorate_checker::explanation::explain;
+use quorate_checker::prelude::*;
+
+state! {
+    /// A node decides the first value that it is told. With `nags`, it never answers, and instead
+    /// sends the other nodes a numbered reminder for ever.
+    struct Hasty { nags: bool }
+    #[derive(Default)]
+    struct Memory { decided: Option<char>, reminders: u32 }
+    struct Reminder(u32);
+}
+
+impl Protocol for Hasty {
+    type Call = char;
+    type Reply = ();
+    type Message = Reminder;
+    type Timer = ();
+    type Durable = ();
+    type Volatile = Memory;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, value: char) {
+        node.volatile.decided.get_or_insert(value);
+        if self.nags {
+            node.set_timer(());
+        } else {
+            node.reply(id, ());
+        }
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, _: Reminder) {}
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        node.volatile.reminders += 1;
+        node.send(NodeId(1), Reminder(node.volatile.reminders));
+        node.set_timer(());
+    }
+}
+
+fn agreeing() -> WorldOf<Hasty> {
+    let world = World::of("hasty", 3, Hasty { nags: false }).client(['A', 'B']);
+    world.always("agreement", |state| {
+        let decided = state.running().filter_map(|(_, it)| it.volatile.decided);
+        decided.collect::<BTreeSet<_>>().len() <= 1
+    })
+}
+
+fn trace(world: WorldOf<Hasty>) -> String {
+    world.report().unwrap().trace.unwrap()
+}
+
+#[test]
+fn a_trace_shows_what_each_step_changes_and_the_values_that_conflict() {
+    let trace = trace(agreeing());
+    let words: Vec<&str> = trace.split_whitespace().collect();
+    let words = words.join(" ");
+    assert!(
+        words.contains("'s state: decided: None -> Some('A')"),
+        "{trace}"
+    );
+    let (_, last) = words.split_once("The last state:").unwrap();
+    assert!(last.contains("volatile: decided: Some('B')"), "{trace}");
+    let (_, conflict) = last
+        .split_once(". They differ in this: decided is ")
+        .unwrap();
+    assert!(
+        conflict.contains("Some('A') at n") && conflict.contains("Some('B') at n"),
+        "{trace}"
+    );
+}
+
+#[test]
+fn a_trace_without_steps_shows_the_state_that_fails() {
+    let trace = trace(agreeing().always("somebody has decided", |state| {
+        state.running().any(|(_, it)| it.volatile.decided.is_some())
+    }));
+    assert!(trace.contains("0 steps"), "{trace}");
+    assert_eq!(
+        trace.matches("volatile: decided: None").count(),
+        3,
+        "{trace}"
+    );
+}
+
+#[test]
+fn a_property_can_explain_itself() {
+    let trace = trace(agreeing().always("nobody decides", |state| {
+        let decided = state
+            .running()
+            .filter(|(_, it)| it.volatile.decided.is_some());
+        let count = decided.count();
+        explain(|| format!("{count} of 3 nodes have decided."));
+        count == 0
+    }));
+    assert!(
+        trace.ends_with("\n\n1 of 3 nodes have decided.\n"),
+        "{trace}"
+    );
+}
+
+#[test]
+fn a_failing_schedule_is_folded_and_keeps_its_end() {
+    let world = World::of("nagging", 2, Hasty { nags: true }).client(['A']);
+    let report = world.returns_within(1_000).report().unwrap();
+    let trace = report.trace.unwrap();
+    assert!(trace.lines().count() < 50, "{trace}");
+    assert!(trace.contains("steps like earlier ones"), "{trace}");
+    assert!(
+        trace.contains("Reminder(1001)") && trace.contains("Client 0 still waits"),
+        "{trace}"
+    );
+    let steps = report.counterexample.unwrap().recovery.unwrap().steps;
+    let folded: usize = steps
+        .iter()
+        .filter_map(|it| Some(it.fold.as_ref()?.steps))
+        .sum();
+    // The call, 1,001 timers, and the deliveries of all reminders but the last.
+    assert_eq!(steps.len() + folded, 2_002);
+    assert_eq!(steps.last().unwrap().id, "r2002");
+}
+
+#[test]
+fn a_protocol_of_your_own_has_a_picture_that_cannot_lose_the_trace() {
+    let drawn = agreeing().picture(|node| {
+        let decided = node.volatile.and_then(|it| it.decided);
+        Picture::new("voter").row("decided", decided.map(|it| Tile::new(it).settled(true)))
+    });
+    assert!(trace(drawn).contains(": voter | decided: [A]"));
+    let broken = agreeing().picture(|_| panic!("no paint"));
+    assert!(trace(broken).contains("the picture panics: no paint"));
+}
