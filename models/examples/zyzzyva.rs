@@ -321,6 +321,14 @@ fn two_changes() -> Domains<Message> {
 /// n0 is Byzantine, and may send whatever can be built from `domains`.
 fn attacked(name: &str, protocol: Zyzzyva, domains: Domains<Message>) -> WorldOf<Zyzzyva> {
     World::of(name, 4, protocol)
+        .picture(|node| {
+            let tile = |value: char| Tile::new(value).colour(value.into());
+            let vote = |vote: Vote| tile(vote.value).note(format!("view {}", vote.view));
+            let decision = |value| tile(value).settled(true);
+            Picture::new(format!("view {}", node.durable.view))
+                .row("vote", node.durable.vote.map(vote))
+                .row("decided", node.durable.decided.map(decision))
+        })
         .byzantine_from(N0, domains)
         .always(AGREEMENT, |world| {
             let decided = world.running().filter_map(|(_, node)| node.durable.decided);

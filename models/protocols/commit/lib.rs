@@ -6,6 +6,7 @@
 )]
 
 pub mod paxos_commit;
+mod picture;
 pub mod two_phase_commit;
 
 use quorate_common_models::prelude;

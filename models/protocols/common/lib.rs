@@ -5,5 +5,6 @@
 )]
 
 pub mod kv;
+pub mod picture;
 pub mod prelude;
 pub mod trials;

@@ -192,6 +192,7 @@ impl Cluster {
         let machines = self.all().iter();
         let machines = machines.map(|me| make(self.machine(me)).within(LastRound(self.rounds)));
         let world = World::new(name, machines.collect(), History::default())
+            .picture(crate::picture::of_paxos_commit)
             .contacts(self.contacts())
             .crashes(self.all(), self.crashes)
             .refines(refinement());

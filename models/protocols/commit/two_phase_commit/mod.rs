@@ -191,6 +191,7 @@ fn world(
         })
     });
     let world = World::new(name, machines.collect(), History::default())
+        .picture(crate::picture::of_two_phase_commit)
         .contacts(cluster.contacts())
         .crashes(members, crashes)
         .refines(refinement());

@@ -14,6 +14,7 @@ use quorate_values::kv::{Operation, Reply, RequestId};
 use super::bounds::Scope;
 use super::byzantine::Forger;
 use super::history::Clients;
+use super::picture;
 use super::script::Op::{Get, Increment, Put};
 use super::script::{Op, Script};
 use super::{
@@ -75,7 +76,9 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
     let mut forger = cluster.forger();
     let contacts: NodeSet = nodes().map(|(node, _)| node).collect();
     let machines = cluster.machines(Scope::Whole, contacts);
-    let mut world = World::new(name, machines, Clients::default()).contacts(contacts);
+    let mut world = World::new(name, machines, Clients::default())
+        .picture(picture::draw)
+        .contacts(contacts);
     for (node, script) in nodes() {
         let calls = calls(&cluster, node, node.0 - first, script, &mut forger);
         world = if cluster.changes_contact {

@@ -42,6 +42,7 @@ mod clients;
 mod forgeries;
 mod history;
 mod obsolete;
+mod picture;
 mod properties;
 mod script;
 mod served;

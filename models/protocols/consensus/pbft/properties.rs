@@ -12,6 +12,7 @@ use quorate_machine::NodeSet;
 use super::abstraction::refinement_with_keys;
 use super::bounds::Scope;
 use super::history::History;
+use super::picture;
 use super::{
     AGREEMENT, BOUNDED, Cluster, IN_ORDER, ONE_STATE, REPLACED, Replica, STABLE, Symbolic, UNIQUE,
     VALIDITY,
@@ -28,6 +29,7 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
     let clients: NodeSet = cluster.requests.iter().map(|request| request.by).collect();
     let machines = cluster.machines(Scope::Safety, clients);
     let mut world = World::new(name, machines, History::default())
+        .picture(picture::draw)
         .byzantine(byzantine.union(clients), cluster.forger())
         // Byzantine clients need no answers, and nobody requests retransmission.
         .never(kind!(deliver Message::Answer))

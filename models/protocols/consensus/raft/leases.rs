@@ -28,6 +28,7 @@ use quorate_machine::{Machine, NodeId, NodeSet, State};
 
 use super::abstraction::{Voters, refinement};
 use super::bugs::make;
+use super::picture::of_member;
 use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
 use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
 
@@ -286,6 +287,7 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     let members = LEASED.nodes().iter().map(member);
     let follower = NodeSet::from_iter([NodeId(1)]);
     let mut world = World::new(name, members.collect(), LeaseHistory::new(bounds.drift))
+        .picture(|node| of_member(node.durable, node.volatile.map(|it| &it.volatile)))
         .refines(refinement::<Raft>(Voters::Fixed))
         .crashes(follower, bounds.crashes)
         .begins_after(&words, &[&BEGINNING[..], more].concat())

@@ -34,6 +34,7 @@ mod healthy_leader;
 mod history;
 mod leases;
 mod members;
+mod picture;
 mod pipelining;
 mod properties;
 mod request_ids;
@@ -271,7 +272,8 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
     make: Make<'_, Raft>,
 ) -> Model<G> {
     let first = NodeSet::first(cluster.members);
-    let world = World::new(name, cluster.machines(make), G::default());
+    let world = World::new(name, cluster.machines(make), G::default())
+        .picture(|node| picture::of_member(node.durable, node.volatile));
     let world = if cluster.changes == MemberChanges::Never {
         recovering(
             world.refines(refinement::<Raft>(Voters::Fixed)),

@@ -43,6 +43,7 @@ use quorate_values::keyspace::Keyspace;
 use super::abstraction::{Voters, reads, refinement};
 use super::history::{OPERATOR, call_id};
 use super::leases::{self, HasTimers, LeaseHistory, Timeouts};
+use super::picture::of_server;
 use super::properties::{
     A_LEADER_COMMITS, HasHistory, HasRaft, LINEARIZABLE, SECOND_MAJORITY, STORES, lacks_quorum,
     no_second_majority, stores, with_safety,
@@ -291,6 +292,7 @@ impl Setup {
     /// A world with the properties that all served worlds have, and without clients.
     fn world(self, name: &str, make: Make<'_, Server>) -> Model {
         let world = World::new(name, self.bounded(make), ServerHistory::default())
+            .picture(|node| of_server(node.durable, node.volatile))
             .refines(refinement::<Server>(Voters::Changing))
             .recovery_machines(self.unbounded(make))
             .always(observed(LINEARIZABLE), |seen| {
@@ -318,6 +320,7 @@ impl Setup {
         };
         let history = LeaseHistory::new(leases::DRIFT);
         let world = World::new(name, with_clocks(setup.bounded(CORRECT)), history)
+            .picture(|node| of_server(node.durable, node.volatile.map(|it| &it.volatile)))
             .refines(refinement::<Server>(Voters::Changing))
             .recovery_machines(with_clocks(setup.unbounded(CORRECT)))
             .always(observed(LINEARIZABLE), |seen| {

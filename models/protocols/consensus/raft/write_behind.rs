@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use super::abstraction::{Voters, refinement};
 use super::history::History;
+use super::picture::of_member_with_disk;
 use super::properties::{
     ELECTION_SAFETY, OWN_TERM, Running, STATE_MACHINE_SAFETY, SURVIVES, has_converged,
     is_on_quorum, is_unviolated,
@@ -259,7 +260,10 @@ fn world(
             Early::Nothing
         },
     });
-    let world = World::new(name, machines.collect(), History::default());
+    let world = World::new(name, machines.collect(), History::default()).picture(|node| {
+        let memory = node.volatile.map_or(node.durable, |it| &it.durable);
+        of_member_with_disk(memory, node.durable, node.volatile.map(|it| &it.volatile))
+    });
     let world = recovering(
         world.refines(refinement::<Raft>(Voters::Fixed)),
         false,

@@ -20,6 +20,7 @@ mod abstraction;
 mod bounds;
 mod bugs;
 mod byzantine;
+mod picture;
 mod properties;
 
 use bounds::{Bounds, Timeouts, Votes};

@@ -31,6 +31,7 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
         Timeouts::OfProtocol => "retransmissions of view changes",
     };
     World::new(name, bounded, CallHistory::default())
+        .picture(super::picture::draw)
         .recovery_machines(whole)
         .fires_only_in_recovery(late, move |timer| match timer {
             Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,

@@ -16,6 +16,7 @@ pub(crate) mod abstraction;
 mod bugs;
 mod history;
 pub(crate) mod obsolete;
+pub(crate) mod picture;
 pub(crate) mod properties;
 mod repair;
 mod request_ids;
@@ -361,7 +362,9 @@ fn clients<G: Ghost<Variant<Database>>>(
     ghost: G,
     make: Make<'_, Database>,
 ) -> Model<G> {
-    let world = World::new(name, cluster.variants(make), ghost).refines(refinement::<Database>());
+    let world = World::new(name, cluster.variants(make), ghost)
+        .picture(picture::draw)
+        .refines(refinement::<Database>());
     let scripts = scripts(ops, cluster).into_iter();
     let world = scripts.fold(world, World::client);
     serving(world.contacts(cluster.contacts()), cluster, new_write())

@@ -208,7 +208,8 @@ fn world(
         0 => NodeSet::first(2),
         _ => cluster.contacts(),
     };
-    let world = World::new(name, cluster.variants(make), History::default());
+    let world =
+        World::new(name, cluster.variants(make), History::default()).picture(super::picture::draw);
     let increment = Call::Command {
         call_id: NEW_CALL,
         now: NEW_CALL,

@@ -289,6 +289,7 @@ fn with_tokens(name: &str, cluster: Cluster, ops: &[Script]) -> World<WithTokens
         sessions: sessions.clone(),
     });
     let world = World::new(name, machines, History::default())
+        .picture(|node| super::picture::of_database(&node.machine.database, node.durable))
         .outside_specification("all writes are plain");
     let world = scripts.into_iter().fold(world, World::client);
     guaranteed(serving_in(

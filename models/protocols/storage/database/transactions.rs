@@ -352,7 +352,8 @@ fn world(
 ) -> Model {
     let mut call_ids = 0;
     let scripts = clients.iter().map(|ops| script(ops, &mut call_ids));
-    let world = World::new(name, cluster.machines(make), History::default());
+    let world =
+        World::new(name, cluster.machines(make), History::default()).picture(super::picture::draw);
     serving(
         scripts.fold(world, World::client),
         cluster,

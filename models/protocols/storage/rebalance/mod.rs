@@ -21,6 +21,7 @@ use quorate_storage::rebalance::{
 use quorate_values::merkle::keyed::Shape;
 use quorate_values::ring::{Epoch, Member, Rack, Ring, Token};
 
+use crate::database::picture::of_rebalance;
 use crate::database::properties::SERVED;
 use crate::database::transactions::new_transaction;
 use crate::database::{KEY, is_served, new_write};
@@ -332,6 +333,7 @@ fn changing<G: Ghost<Variant<Database>>>(
         Some(_) | None => new_write(),
     };
     let mut world = World::new(name, scenario.machines(make), history)
+        .picture(of_rebalance)
         .outside_specification(RING_CHANGES)
         .contacts(scenario.contacts)
         .crashes(scenario.can_crash, scenario.crashes)

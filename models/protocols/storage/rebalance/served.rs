@@ -21,6 +21,7 @@ use super::abstraction::refinement_after_first_boot;
 use super::history::History;
 use super::log::logged;
 use super::{IN_ORDER, RING_CHANGES, is_quiet, stage_on};
+use crate::database::picture::of_rebalance;
 use crate::database::properties::{CONVERGE, SERVED, SERVES_UNDER_CUTS, VISIBLE};
 use crate::database::{is_served, new_write};
 use crate::prelude::*;
@@ -84,7 +85,7 @@ fn world(
 ) -> Model {
     let map = OneMap::after(&deployment.stored);
     let history = History::new(deployment.nodes().len(), true, map);
-    let mut world = World::new(name, deployment.machines(make), history);
+    let mut world = World::new(name, deployment.machines(make), history).picture(of_rebalance);
     let mut call_ids = 1..;
     for Client { contacts, calls } in clients {
         let calls = calls.into_iter().zip(&mut call_ids);

@@ -11,6 +11,7 @@ mod abstraction;
 mod bugs;
 mod history;
 mod obsolete;
+mod picture;
 mod script;
 mod served;
 
@@ -134,7 +135,7 @@ fn scripts(mut world: Model, scripts: &[Script]) -> Model {
 
 /// A world with all properties, and without faults except those of the network.
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
-    let world = World::new(name, cluster.machines(make), History::default());
+    let world = World::new(name, cluster.machines(make), History::default()).picture(picture::draw);
     scripts(world.contacts(cluster.contacts()), clients)
         .refines(refinement())
         .always(observed(LINEARIZABLE), |seen| seen.ghost.linearizable)

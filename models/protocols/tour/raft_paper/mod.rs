@@ -7,6 +7,7 @@
 mod abstraction;
 mod bugs;
 mod obsolete;
+mod picture;
 pub mod properties;
 
 use quorate_checker::calls::{REPLIES, SERVES_WHILE_CUT, TOLERATES};
@@ -145,6 +146,7 @@ impl Bounds {
             timers += ", and leaders send no heartbeats";
         }
         let mut world = World::of(name, self.servers, Raft)
+            .picture(picture::draw)
             .describe(&self.summary())
             .begins_after(
                 "n0 and n1 lead terms 1 and 2, and each appends an entry that nobody else has",

@@ -30,6 +30,7 @@ use super::{
 };
 use crate::pbft::bugs::Bug;
 use crate::pbft::forgeries::{self, Forgeries, OUTSIDER};
+use crate::pbft::picture;
 use crate::pbft::{
     EXECUTED, MEMORY, OUTLASTS, Replica, SERVES_DESPITE_CUT, SPARES_LINKS, TIMEOUTS_SHRINK,
 };
@@ -475,6 +476,7 @@ impl Row {
         let machines = whole.iter().map(bounded).collect();
         let row = *self;
         let mut world = World::new(name, machines, past.history.clone())
+            .picture(picture::draw)
             .recovery_machines(whole)
             .refines(past.judge())
             .drop_obsolete(

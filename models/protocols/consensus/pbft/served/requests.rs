@@ -25,6 +25,7 @@ use super::promises::with_served_safety;
 use super::{FUTURE, Model, N0, N3, call, get, increment, put, request, scaled, seeded, since};
 use crate::pbft::bugs::Bug;
 use crate::pbft::forgeries::{Forgeries, OUTSIDER};
+use crate::pbft::picture;
 use crate::pbft::symbolic::forged;
 use crate::pbft::{NOT_DEPOSED, Replica};
 
@@ -162,6 +163,7 @@ fn sending(
     };
     let machines = bounded.chain(clients.clone()).collect();
     let world = World::new(name, machines, past.history.clone())
+        .picture(picture::draw)
         .byzantine(ADVERSARY.into(), picks)
         .refines(past.judge())
         .recovery_machines(whole().chain(clients).collect())
