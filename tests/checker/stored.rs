@@ -146,6 +146,12 @@ fn a_saved_counterexample_is_a_test_that_fails_until_the_bug_is_mended() {
             .contains("still fails")
     );
     assert_eq!(failure(world(true), &text), None);
+    let (beginning, _) = text.split_once("\n 2  ").unwrap();
+    assert!(
+        failure(world(false), beginning)
+            .unwrap()
+            .contains("has 1 steps")
+    );
     let foreign = text.replace("n1 receives", "n5 receives");
     assert!(
         failure(world(true), &foreign)

@@ -59,12 +59,18 @@ pub enum Ending {
 /// The reason why a text cannot be replayed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// The text lacks the head or the steps of a trace.
-    #[error(
-        "this is no saved counterexample: those begin with a line `# PROTOCOL/WORLD: ..`, and have \
-         numbered steps"
-    )]
+    /// The text does not begin as a trace does.
+    #[error("this is no saved counterexample: those begin with a line `# PROTOCOL/WORLD: ..`")]
     NoTrace,
+    /// The head names another number of steps than the text has.
+    #[error(
+        "the trace has {steps} steps, but its head names another number: if you have removed or \
+         added steps on purpose, correct that number"
+    )]
+    Miscounted {
+        /// The number of steps in the text.
+        steps: usize,
+    },
     /// The trace violates a property that the world does not have.
     #[error(
         "the trace violates a property that this world does not have: if it was renamed, write \
@@ -86,11 +92,16 @@ impl Replayed {
     }
 }
 
-/// Prints the verdict in one or two sentences.
+/// Prints the verdict in a few sentences.
 impl fmt::Display for Replayed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.ending {
-            Ending::Fails => write!(f, "The run still fails: {}.", self.run.headline)?,
+            Ending::Fails => {
+                write!(f, "The run still fails: {}.", self.run.headline)?;
+                if self.run.recovery.is_some() {
+                    f.write_str(" It fails in the fair schedule that follows those steps.")?;
+                }
+            }
             Ending::Passes => f.write_str("The run passes: its steps violate nothing.")?,
             Ending::Differs { step, sentence } => write!(
                 f,
@@ -117,8 +128,10 @@ impl fmt::Display for Replayed {
 pub fn replay(protocol: &str, world: &AnyWorld, saved: &str) -> Result<Replayed, ReplayError> {
     let head = text::head(saved);
     let (name, _) = head.split_once(':').ok_or(ReplayError::NoTrace)?;
-    if text::steps(saved).is_empty() && !head.contains(" 0 steps") {
-        return Err(ReplayError::NoTrace);
+    // The rest of a file that was cut short would pass.
+    let steps = text::steps(saved).len();
+    if !head.contains(&format!(" {steps} step")) {
+        return Err(ReplayError::Miscounted { steps });
     }
     world.validate()?;
     let is_played = name.ends_with(AnyWorld::PLAYGROUND);
