@@ -13,6 +13,7 @@ use quorate_simulator::program::main_of_world as run;
 /// The commands that a program has only with the feature `deploy`.
 pub const DEPLOY_COMMANDS: &[&str] = &[
     "init",
+    "bootstrap",
     "serve",
     "call",
     "status",
