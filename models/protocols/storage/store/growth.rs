@@ -70,18 +70,17 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     vec![Check::violates(SHRINK, || {
         world()
-            .with_bug(Bug::TimeoutNeverShrinks)
-            .named("timeout-never-shrinks")
+            .with_bug(TimeoutNeverShrinks)
+            .named(&name_of(TimeoutNeverShrinks))
             .describe("a member keeps an election timeout that has grown")
     })]
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    TimeoutNeverShrinks,
-}
+/// A seeded bug: the timer that would shorten the election timeout only starts again.
+#[derive(Clone, Copy, Debug)]
+struct TimeoutNeverShrinks;
 
-impl Modification<Server> for Bug {
+impl Modification<Server> for TimeoutNeverShrinks {
     fn modify_input(
         &self,
         _: &Server,
