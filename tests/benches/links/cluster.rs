@@ -98,9 +98,11 @@ impl<'a> Cluster<'a> {
         // `init` permits the first start only of members on its own machine.
         if has_sites {
             for id in 0..MEMBERS {
-                run(Command::new(&self.system.program)
-                    .args(["bootstrap", "--config"])
-                    .arg(self.path(&format!("cluster/n{id}.toml"))))?;
+                let mut command = Command::new(&self.system.program);
+                command.args(["bootstrap", "--config"]);
+                command.arg(self.path(&format!("cluster/n{id}.toml")));
+                // The command asks the other members, whose addresses exist only at the sites.
+                self.ports.hosts.namespace(id).enter(|| run(&mut command))?;
             }
         }
         if self.setup.has_tls {
