@@ -173,19 +173,10 @@ fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
 
 /// Searches by subsumption, and stops the breadth-first search for a shortest trace at once.
 fn without_shortest_trace(world: &AnyWorld) -> Outcome {
-    let mut calls_of_first_search = 0_usize;
-    let counting = Options {
-        without_trace: true,
-        ..subsuming()
-    };
-    search(world, counting, &mut |_| {
-        calls_of_first_search += 1;
-        ControlFlow::Continue(())
-    });
-    let mut calls = 0;
-    search(world, subsuming(), &mut |_: &Progress| {
-        calls += 1;
-        if calls == calls_of_first_search + 1 {
+    let mut has_trace = false;
+    search(world, subsuming(), &mut |progress: &Progress| {
+        has_trace |= progress.violation.is_some_and(|it| it.has_trace);
+        if has_trace {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())

@@ -33,6 +33,8 @@ fn the_status_command_reports_each_member() {
     let down = (leader + 1) % 3;
     let follower = (leader + 2) % 3;
     members.kill(down);
+    // A new leader is ready only once it knows that a quorum has caught up.
+    eventually("readiness", || members.info(leader, "ready") == "yes");
     let mut command = quorate("status --config");
     let Finished { status, output, .. } = run(command.arg(&members.settings[0]));
     assert_eq!(status, 3, "one is down");

@@ -255,7 +255,7 @@ fn a_lease_that_never_expires_is_found_with_its_schedule() {
     lock.expect(
         "trace no-expiry",
         0,
-        "The same again from timer 3 on, forever.",
+        "The steps from r11 on repeat forever.",
     );
     lock.expect("trace no-expirx", 2, "the nearest are no-expiry");
     lock.expect("replay --live no-expiry", 0, "processes did the same");
