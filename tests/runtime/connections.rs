@@ -30,7 +30,8 @@ fn with_small_buffers() -> Members {
     members
 }
 
-/// Needs a hard limit of 10,002 file descriptors.
+/// Needs a hard limit of 10,002 file descriptors: by default a member gives half of them to its
+/// clients, and this test has 5,001.
 #[cfg(target_os = "linux")]
 #[test]
 fn five_thousand_idle_clients_take_little_memory_while_another_is_served() {
@@ -139,11 +140,15 @@ fn open_transactions_count_as_requests() {
         let mut client = members.connect_patiently(0);
         assert_eq!(ask(&mut client, "MULTI"), "OK");
         let replies = client.ask_all(&[set.as_slice(); 400]).unwrap();
-        (client, display(&replies[399]))
+        let mut replies = replies.iter().map(display);
+        (client, replies.find(|reply| reply != "QUEUED"))
     };
     let mut all = [open(), open(), open()];
-    assert_eq!(all[1].1, "QUEUED");
-    assert!(all[2].1.starts_with("BUSY"), "{}", all[2].1);
+    assert_eq!([&all[0].1, &all[1].1], [&None, &None]);
+    // A command after the first refusal may still be queued, if it fits into the rest of the pool.
+    let refusal = all[2].1.as_ref().expect("the pool holds only two");
+    assert!(refusal.starts_with("BUSY"), "{refusal}");
+    assert!(number(&members, "shared_request_bytes") < POOL_BYTES + (64 << 10));
     assert!(ask(&mut all[2].0, "EXEC").starts_with("EXECABORT"));
     assert_eq!(members.ask(0, "EXISTS key"), "0");
     assert!(ask(&mut all[1].0, "EXEC").starts_with("OK"));
