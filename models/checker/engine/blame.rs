@@ -44,25 +44,7 @@ pub(super) fn run(
         stages::run(world, options, &workers, watch).inspect(|it| elapsed += it.elapsed)
     };
     if world.judges_recoveries() && outcome.findings.iter().any(is_failed_recovery) {
-        let violations = outcome.findings.iter().filter(|it| is_violation(it));
-        let is_lack_of_progress = violations.count() == 1
-            && outcome.trace.is_some()
-            && unsafe_recovery(world, &outcome).is_none();
-        if !is_lack_of_progress {
-            let unjudged = world.clone().without_safety_in_recoveries();
-            let direct = search(&unjudged, options.without_trace)?;
-            if violated(&direct).is_some() {
-                outcome = direct;
-                if let Some(property) = unsafe_recovery(world, &outcome) {
-                    refute(&mut outcome, property);
-                }
-            } else if options.without_trace {
-                let traced = search(world, false)?;
-                adopt_violation(&mut outcome, world, &traced);
-            } else if let Some(property) = unsafe_recovery(world, &outcome) {
-                refute_alone(&mut outcome, property);
-            }
-        }
+        explain_failed_recovery(&mut outcome, world, options.without_trace, &mut search)?;
     } else if violated(&outcome).is_none() && outcome.waiting == 0 {
         for recovering in world.with_each_spare_recovery() {
             if adopt_violation(&mut outcome, &recovering, &search(&recovering, false)?) {
@@ -73,6 +55,37 @@ pub(super) fn run(
     outcome.trace.take_if(|_| options.without_trace);
     outcome.elapsed = elapsed;
     Ok(outcome)
+}
+
+/// Corrects an outcome that blames a `recovers` property, if safety is what fails. `search` runs a
+/// world again, and keeps no trace if its second argument is true. It is called twice at most.
+fn explain_failed_recovery(
+    outcome: &mut Outcome,
+    world: &AnyWorld,
+    without_trace: bool,
+    search: &mut impl FnMut(&AnyWorld, bool) -> Result<Outcome, SearchError>,
+) -> Result<(), SearchError> {
+    let violations = outcome.findings.iter().filter(|it| is_violation(it));
+    let is_lack_of_progress = violations.count() == 1
+        && outcome.trace.is_some()
+        && unsafe_recovery(world, outcome).is_none();
+    if is_lack_of_progress {
+        return Ok(());
+    }
+    let unjudged = world.clone().without_safety_in_recoveries();
+    let direct = search(&unjudged, without_trace)?;
+    if violated(&direct).is_some() {
+        *outcome = direct;
+        if let Some(property) = unsafe_recovery(world, outcome) {
+            refute(outcome, property);
+        }
+    } else if without_trace {
+        // Only a trace shows which property the recovery violates.
+        adopt_violation(outcome, world, &search(world, false)?);
+    } else if let Some(property) = unsafe_recovery(world, outcome) {
+        refute_alone(outcome, property);
+    }
+    Ok(())
 }
 
 fn is_violation(finding: &Finding) -> bool {
@@ -89,7 +102,8 @@ fn unsafe_recovery(world: &AnyWorld, outcome: &Outcome) -> Option<&'static str> 
     let refuted = &world.properties()[violated(outcome)?];
     let mut trace = outcome.trace.as_ref()?.iter();
     let end = trace.try_fold(world.initial(), |state, action| world.apply(&state, action))?;
-    // A recovery breaks ties by node id, so it may fail from only some images of the state.
+    // The search has taken all permutations of symmetric nodes, the images of a state, for one. A
+    // recovery breaks ties by node id, so it may fail from only some of them.
     let swaps = swaps(world.len(), &world.symmetric);
     let images = class(&mut Images::all(world, &swaps), &end);
     let blamed = images

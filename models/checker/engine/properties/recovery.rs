@@ -185,6 +185,10 @@ impl<'w> Recovering<'w> {
             }
             if first < steps.len() {
                 hash = boot.map_or(hash, |step| mix(hash, pair(2, step)));
+                // The node is still in its first state while earlier nodes take their messages.
+                if is_judged {
+                    hash = mix(hash, pair(4, node));
+                }
                 node = now;
             }
         }
@@ -207,7 +211,7 @@ struct Arrivals {
     /// The fingerprint of the searched node, the messages to it and the permutation.
     key: u64,
     /// The hash of the result of the steps: the final node, what they send and emit, and the
-    /// restart before them. If safety is judged, it covers the states between the steps, too.
+    /// restart before them. If safety is judged, it covers the states before each step, too.
     hash: u64,
     /// The range of the steps in [`Recoveries::steps`].
     steps: [u32; 2],
