@@ -28,6 +28,13 @@ pub fn connected_to(server: NodeId, nodes: NodeSet, cut: &Cut) -> NodeSet {
     others.filter(|node| cut.connects(*node, server)).collect()
 }
 
+/// Those of `all` that have a link to another node which works in both directions despite `cut`.
+/// Under a cut of one node or one link, or a bridge, paths of such links join all of them.
+pub fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
+    let has_link = |node: &NodeId| !connected_to(*node, all, cut).is_empty();
+    all.iter().filter(has_link).collect()
+}
+
 /// Converts a seeded bug's name to kebab case, such as `NoRetry` to `no-retry`. This is the name of
 /// the bug's world, unless the world is [named](World::named) otherwise.
 pub fn name_of(bug: impl fmt::Debug) -> String {

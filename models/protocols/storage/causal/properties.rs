@@ -109,16 +109,6 @@ pub(super) fn with_survivors(world: Model) -> Model {
     )
 }
 
-/// The members that still have a link that works in both directions. A cut of one node or one link
-/// leaves all of these members connected by paths of such links.
-fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
-    let has_link = |node: &NodeId| {
-        all.iter()
-            .any(|other| other != *node && cut.connects(*node, other))
-    };
-    all.iter().filter(has_link).collect()
-}
-
 /// Adds [`SERVES`] and [`FREED`], under every cut of one node or one link.
 pub(super) fn under_cuts(world: Model) -> Model {
     let all = NodeSet::first(world.len());

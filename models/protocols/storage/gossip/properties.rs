@@ -6,7 +6,7 @@ use quorate_checker::action::Cut;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeSet;
 use quorate_storage::gossip::{Cell, Conflicts, Durable, Gossip};
 use quorate_values::clock::{Dot, Vector};
 
@@ -16,6 +16,7 @@ pub(super) use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
 use super::script::Op::{Delete, Get, Put, PutOwnKey};
 use super::script::Script;
 use super::{KEY, Model, ROUNDS, call};
+use crate::prelude::joined;
 
 /// The answers of a node are a function of the writes that it has received.
 pub(super) const SAME_STATE: &str = "same writes, same state";
@@ -170,16 +171,6 @@ pub(super) fn repairs(world: Model) -> Model {
                 .then_reaches(first, call(Put("N"), 99), agree)
         },
     )
-}
-
-/// The members that have a link to another one which works in both directions. Under the cuts of
-/// [`under_cuts`], paths of such links join all of them.
-fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
-    let has_link = |node: &NodeId| {
-        all.iter()
-            .any(|other| other != *node && cut.connects(*node, other))
-    };
-    all.iter().filter(has_link).collect()
 }
 
 /// Adds the properties [`SERVES`] and [`FREED`], under every cut of one link or one node, and every
