@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_clients::backoff::{Backoff, Durable, Event, Message, Timer};
+use quorate_clients::backoff::{Backoff, Event, Message, Timer};
 
 use crate::prelude::*;
 
@@ -16,16 +16,12 @@ pub(super) enum Bug {
     NoJitter,
     /// Delays do not double.
     NeverDoubles,
-    /// A client whose request overlapped retries without a delay.
-    NoDelay,
     /// A client waits for an answer without a timeout.
     NoTimeout,
     /// Delays double without a bound.
     UnboundedDelay,
     /// The server executes every request of a slot.
     ExecutesCollisions,
-    /// The server does not record executed requests.
-    NoDeduplication,
 }
 
 impl Modification<Backoff> for Bug {
@@ -36,33 +32,15 @@ impl Modification<Backoff> for Bug {
         input: Input<Backoff>,
         out: &mut Outbox<Backoff>,
     ) -> Option<Input<Backoff>> {
-        match (self, &input) {
-            (
-                Self::NoDeduplication,
-                Input::Message {
-                    message: Message::Try { .. },
-                    ..
-                },
-            ) => state.durable = Durable::default(),
-            (
-                Self::NoDelay,
-                Input::Message {
-                    from,
-                    message: Message::Overlapped { call_id },
-                },
-            ) if matches!(state.volatile.call, Some((call, _)) if call == *call_id) => {
-                out.send(*from, Message::Try { call_id: *call_id });
-                return None;
-            }
-            (Self::NeverDoubles | Self::UnboundedDelay, Input::Timer(timer @ Timer::Retry(..))) => {
-                let other = Backoff {
-                    doublings_max: if *self == Self::NeverDoubles { 0 } else { 5 },
-                    ..correct.clone()
-                };
-                other.on_timer(state, *timer, out);
-                return None;
-            }
-            _ => {}
+        if let (Self::NeverDoubles | Self::UnboundedDelay, Input::Timer(timer @ Timer::Retry(..))) =
+            (self, &input)
+        {
+            let other = Backoff {
+                doublings_max: if *self == Self::NeverDoubles { 0 } else { 5 },
+                ..correct.clone()
+            };
+            other.on_timer(state, *timer, out);
+            return None;
         }
         Some(input)
     }

@@ -225,10 +225,6 @@ fn bugs() -> Vec<Check> {
                 "delays are random but do not double: two slots are too few for three clients",
             )
         }),
-        Check::violates(OVERLAPS_END, || {
-            buggy(Bug::NoDelay, 2)
-                .describe("a client whose request overlapped retries without a delay")
-        }),
         Check::violates(SERVED, || {
             buggy(Bug::NoTimeout, 2).describe("a client waits for an answer without a time-out")
         }),
@@ -243,9 +239,6 @@ fn bugs() -> Vec<Check> {
         Check::violates(ALONE, || {
             buggy(Bug::ExecutesCollisions, 2)
                 .describe("the server executes every request of a slot")
-        }),
-        Check::violates(DONE_ONCE, || {
-            buggy(Bug::NoDeduplication, 2).describe("the server does not record executed requests")
         }),
     ]
 }

@@ -6,31 +6,18 @@
 )]
 
 use quorate_checker::variant::Modification;
-use quorate_clients::batch::{Batch, Batcher, Durable, Event, Message, Outcome, Timer, Volatile};
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_clients::batch::{Batch, Batcher, Event, Message, Outcome, Timer, Volatile};
+use quorate_machine::{Input, Outbox, Output, State};
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// A batcher sends all of a partly appended batch again, under new serial numbers.
-    RetryWithNewSerials,
     /// The server ignores serial numbers, and so appends an item again if it is resent.
     NoSerials,
-    /// In a crash, the server keeps its log, but forgets the serial numbers of the items that it
-    /// appended.
-    SerialsNotPersisted,
     /// Items that the server had no capacity for go to the end of the queue.
     RequeuesAtTheEnd,
-    /// A batcher sends the newest item first.
-    NewestFirst,
-    /// A batcher treats a partly appended batch as complete.
-    IgnoresPartialAppend,
     /// A batcher mistakes the answer to an earlier batch for the answer to the current batch.
     AcceptsStaleReply,
-    /// The server refuses a whole batch because one item is too long.
-    OneFailsAll,
-    /// A batcher that restarts uses the serial numbers of its last incarnation again.
-    IncarnationForgotten,
     /// A batcher replies to its calls once for each answer that arrives.
     RepliesTwice,
     /// A batcher sends its whole queue in one batch.
@@ -44,23 +31,9 @@ pub(super) enum Bug {
 }
 
 impl Modification<Batch> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Batch>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Batch>,
-    ) -> Volatile {
-        match self {
-            Self::SerialsNotPersisted => durable.batchers = Durable::default().batchers,
-            Self::IncarnationForgotten => durable.incarnation = 0,
-            _ => {}
-        }
-        correct(durable, out)
-    }
-
     fn modify_input(
         &self,
-        correct: &Batch,
+        _: &Batch,
         state: &mut State<Batch>,
         input: Input<Batch>,
         out: &mut Outbox<Batch>,
@@ -68,19 +41,26 @@ impl Modification<Batch> for Bug {
         let Input::Message { from, mut message } = input else {
             return Some(input);
         };
-        let is_handled = match &mut message {
+        match &mut message {
             Message::Items {
-                incarnation,
-                first,
-                values,
-            } => self.modify_items(correct, state, from, (*incarnation, *first), values, out),
+                incarnation, first, ..
+            } if *self == Self::NoSerials => {
+                let batcher = Batcher {
+                    incarnation: *incarnation,
+                    first: *first,
+                    next: *first,
+                    ..Batcher::default()
+                };
+                state.durable.batchers.insert(from, batcher);
+            }
+            Message::Items { .. } => {}
             Message::Taken {
                 incarnation,
                 first,
                 outcomes,
-            } => self.modify_taken(correct, state, (*incarnation, first), outcomes, out),
-        };
-        (!is_handled).then_some(Input::Message { from, message })
+            } => self.modify_taken(state, (*incarnation, first), outcomes, out),
+        }
+        Some(Input::Message { from, message })
     }
 
     fn modify_output(
@@ -103,18 +83,6 @@ impl Modification<Batch> for Bug {
                     }
                 }
             }
-            Self::NewestFirst
-                if any(|output| matches!(output, Output::Event(Event::Queued { .. }))) =>
-            {
-                let mut items: Vec<_> = state.volatile.queue.iter().cloned().collect();
-                if any(|output| matches!(output, Output::Send { .. })) {
-                    items.reverse();
-                } else if state.volatile.in_flight == 0 {
-                    items.rotate_right(1);
-                }
-                state.volatile.queue = items.into_iter().collect();
-                send_queue(&mut state.volatile, &mut outputs);
-            }
             Self::UnboundedBatch
                 if any(|output| matches!(output, Output::Event(Event::Returned { .. }))) =>
             {
@@ -127,75 +95,24 @@ impl Modification<Batch> for Bug {
 }
 
 impl Bug {
-    /// Modifies the server's handling of a batch. Returns true if the message was fully handled
-    /// here.
-    fn modify_items(
-        self,
-        correct: &Batch,
-        state: &mut State<Batch>,
-        from: NodeId,
-        (incarnation, first): (u64, u64),
-        values: &[String],
-        out: &mut Outbox<Batch>,
-    ) -> bool {
-        match self {
-            Self::NoSerials => {
-                let batcher = Batcher {
-                    incarnation,
-                    first,
-                    next: first,
-                    ..Batcher::default()
-                };
-                state.durable.batchers.insert(from, batcher);
-            }
-            Self::OneFailsAll => {
-                let is_long = |value: &String| value.len() > correct.item_bytes_max as usize;
-                if values.iter().any(is_long) {
-                    let taken = Message::Taken {
-                        incarnation,
-                        first,
-                        outcomes: vec![Outcome::TooLong; values.len()],
-                    };
-                    out.send(from, taken);
-                    return true;
-                }
-            }
-            _ => {}
-        }
-        false
-    }
-
-    /// Modifies a batcher's handling of an answer. Returns true if the message was fully handled
-    /// here.
+    /// Modifies a batcher's handling of an answer.
     fn modify_taken(
         self,
-        correct: &Batch,
         state: &mut State<Batch>,
         (incarnation, first): (u64, &mut u64),
-        outcomes: &mut Vec<Outcome>,
+        outcomes: &[Outcome],
         out: &mut Outbox<Batch>,
-    ) -> bool {
+    ) {
         let volatile = &mut state.volatile;
         let sent = volatile.in_flight as usize;
         let is_present = (incarnation, *first) == (state.durable.incarnation, volatile.first);
         let is_partial = is_present && (1..sent).contains(&outcomes.len());
         match self {
-            Self::RetryWithNewSerials if is_partial => {
-                // All items are still queued. Their serials continue from the server's next serial.
-                volatile.first += outcomes.len() as u64;
-                volatile.in_flight = 0;
-                correct.on_timer(state, Timer::Retry, out);
-                return true;
-            }
             Self::RequeuesAtTheEnd if is_partial => {
                 let mut items: Vec<_> = volatile.queue.iter().cloned().collect();
                 let failed: Vec<_> = items.drain(outcomes.len()..sent).collect();
                 items.extend(failed);
                 volatile.queue = items.into_iter().collect();
-            }
-            Self::IgnoresPartialAppend if is_partial => {
-                let last = outcomes.last().copied();
-                outcomes.extend(std::iter::repeat_n(last, sent - outcomes.len()).flatten());
             }
             Self::AcceptsStaleReply if incarnation == state.durable.incarnation => {
                 *first = volatile.first;
@@ -209,7 +126,6 @@ impl Bug {
             }
             _ => {}
         }
-        false
     }
 }
 

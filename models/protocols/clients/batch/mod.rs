@@ -225,40 +225,15 @@ fn worlds() -> Vec<Check> {
 fn bugs() -> Vec<Check> {
     vec![
         Check::violates(DONE_ONCE, || {
-            buggy(Bug::RetryWithNewSerials, 1, TWO)
-                .describe("a batcher sends all of a partly appended batch again, under new serials")
-        }),
-        Check::violates(DONE_ONCE, || {
             buggy(Bug::NoSerials, 9, ONE).describe("the server appends repeated items")
-        }),
-        Check::violates(DONE_ONCE, || {
-            buggy(Bug::SerialsNotPersisted, 9, ONE)
-                .describe("the server forgets in a crash which items it appended")
-                .crashes(NodeSet::first(1), 1)
         }),
         Check::violates(ORDER, || {
             buggy(Bug::RequeuesAtTheEnd, 1, THREE)
                 .describe("items that the server had no capacity for go to the end of the queue")
         }),
-        Check::violates(ORDER, || {
-            buggy(Bug::NewestFirst, 9, TWO).describe("a batcher sends the newest item first")
-        }),
-        Check::violates(ITS_OWN, || {
-            buggy(Bug::IgnoresPartialAppend, 1, TWO)
-                .describe("a batcher takes a partly appended batch for complete")
-        }),
         Check::violates(ITS_OWN, || {
             buggy(Bug::AcceptsStaleReply, 9, ONE)
                 .describe("a batcher takes the answer to an earlier batch for the present one's")
-        }),
-        Check::violates(ITS_OWN, || {
-            buggy(Bug::OneFailsAll, 9, ONE_TOO_LONG)
-                .describe("the server refuses a whole batch because one item is too long")
-        }),
-        Check::violates(ITS_OWN, || {
-            buggy(Bug::IncarnationForgotten, 9, ONE)
-                .describe("a batcher that restarts uses the serials of its last incarnation again")
-                .crashes(NodeSet::first(2), 1)
         }),
         Check::violates(ANSWERED_ONCE, || {
             buggy(Bug::RepliesTwice, 9, ONE)

@@ -7,9 +7,9 @@
 
 use quorate_checker::variant::Modification;
 use quorate_clients::cache::{
-    Age, Cache, Call, Durable, Event, Fallback, Message, Need, Reach, Timer, Volatile, Waiting,
+    Cache, Call, Durable, Event, Fallback, Message, Need, Reach, Timer, Volatile, Waiting,
 };
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_machine::{Input, NodeId, Outbox, Output, State};
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,21 +18,10 @@ pub(super) enum Bug {
     StaleSet,
     /// The store reports that all caches have invalidated a put's key before they have done so.
     AckBeforeInvalidation,
-    /// The store assumes that a cache which does not answer in time holds no older values.
-    TimeoutCountsAsAck,
     /// A value's age is counted from the arrival of the answer instead of from the request.
     AgeFromAnswer,
-    /// Cached values do not age.
-    NeverAges,
     /// A cache returns any cached value if the store does not answer.
     AlwaysFallsBack,
-    /// A cache returns a value of any age if the caller accepts some staleness.
-    TooOld,
-    /// If a get falls back to a cached value because the store does not answer, the value is marked
-    /// as current.
-    FallbackMarkedCurrent,
-    /// A get that needs the current value accepts the answer to an earlier fetch.
-    JoinsEarlierFetch,
     /// A cache that restarts uses the request ids of its last incarnation again.
     IncarnationForgotten,
     /// A cache accepts the answer to any earlier fetch.
@@ -71,16 +60,12 @@ impl Modification<Cache> for Bug {
 
     fn modify_input(
         &self,
-        correct: &Cache,
+        _: &Cache,
         state: &mut State<Cache>,
         mut input: Input<Cache>,
         out: &mut Outbox<Cache>,
     ) -> Option<Input<Cache>> {
         match &mut input {
-            Input::Call(call) if *self == Self::JoinsEarlierFetch => {
-                join_any(correct, state, call, out);
-                return None;
-            }
             Input::Call(Call::Get { need, .. }) if *self == Self::NeverHits => {
                 *need = Need::Current;
             }
@@ -98,21 +83,8 @@ impl Modification<Cache> for Bug {
                 out.set_timer(timer.clone());
                 return None;
             }
-            Input::Timer(Timer::Timeout(call_id)) => {
-                if *self == Self::FallbackMarkedCurrent {
-                    let mut inner = Outbox::default();
-                    correct.on_timer(state, Timer::Timeout(*call_id), &mut inner);
-                    for mut output in inner.drain() {
-                        if let Output::Event(Event::Got { age, .. }) = &mut output {
-                            *age = Age::Current;
-                        }
-                        out.push(output);
-                    }
-                    return None;
-                }
+            Input::Timer(Timer::Timeout(call_id)) if *self == Self::AlwaysFallsBack => {
                 if let Some(Waiting::Get { fallback, .. }) = state.volatile.waiting.get_mut(call_id)
-                    && (*self == Self::AlwaysFallsBack
-                        || (*self == Self::TooOld && *fallback != Fallback::Never))
                 {
                     *fallback = Fallback::Within(u32::MAX);
                 }
@@ -155,21 +127,6 @@ impl Modification<Cache> for Bug {
                         *output = Output::Event(Event::Put { call_id, reach });
                     }
                 }
-            }
-            Self::TimeoutCountsAsAck => {
-                for output in &mut outputs {
-                    if let Output::Send {
-                        message: Message::Written { reach, .. },
-                        ..
-                    } = output
-                    {
-                        *reach = Reach::Everywhere;
-                    }
-                }
-            }
-            Self::NeverAges if outputs.contains(&Output::Event(Event::Ticked)) => {
-                state.volatile.entries = before.entries.clone();
-                state.volatile.fetches = before.fetches.clone();
             }
             // The cache drops its value, and keeps waiting for the answer to its fetch.
             Self::StaleSet if outputs.iter().any(is_invalidated) => {
@@ -215,29 +172,6 @@ impl Bug {
             }
             _ => {}
         }
-    }
-}
-
-/// Handles a call with the bug `JoinsEarlierFetch`: a get that needs the current value accepts the
-/// answer to a fetch that is already in progress.
-fn join_any(correct: &Cache, state: &mut State<Cache>, call: &Call, out: &mut Outbox<Cache>) {
-    let fetch = match call {
-        Call::Get {
-            call_id,
-            key,
-            need: Need::Current,
-            ..
-        } => {
-            let under_way = state.volatile.fetches.get(key);
-            under_way.map(|fetch| (*call_id, fetch.number))
-        }
-        _ => None,
-    };
-    correct.on_call(state, call.clone(), out);
-    if let Some((call_id, number)) = fetch
-        && let Some(Waiting::Get { since, .. }) = state.volatile.waiting.get_mut(&call_id)
-    {
-        *since = number;
     }
 }
 

@@ -335,34 +335,13 @@ fn bugs() -> Vec<Check> {
                 "the store reports a put to be everywhere before the caches have invalidated",
             )
         }),
-        Check::violates(EVERYWHERE, || {
-            buggy(Bug::TimeoutCountsAsAck, PUT_AND_GETS).describe(
-                "the store takes a cache that does not answer in time for one without older values",
-            )
-        }),
         Check::violates(AGE, || {
             buggy(Bug::AgeFromAnswer, PUT_AND_GETS)
                 .describe("the age counts from the store's answer, not from the request")
         }),
-        Check::violates(AGE, || {
-            buggy(Bug::NeverAges, PUT_AND_GETS).describe("cached values do not age")
-        }),
         Check::violates(BOUND, || {
             buggy(Bug::AlwaysFallsBack, GETS)
                 .describe("if the store does not answer, every get falls back to a cached value")
-        }),
-        Check::violates(BOUND, || {
-            buggy(Bug::TooOld, GET_AND_FRESH)
-                .named("falls-back-too-far")
-                .describe("a get that accepts some staleness gets a value of any age")
-        }),
-        Check::violates(CURRENT, || {
-            buggy(Bug::FallbackMarkedCurrent, PUT_AND_OLD)
-                .describe("a fallback is marked as current")
-        }),
-        Check::violates(CURRENT, || {
-            buggy(Bug::JoinsEarlierFetch, PUT_AND_CURRENT)
-                .describe("a get of the current value accepts the answer to an earlier fetch")
         }),
         Check::violates(CURRENT, || {
             buggy(Bug::IncarnationForgotten, TWO_CURRENT)

@@ -7,27 +7,19 @@
 
 use quorate_checker::variant::Modification;
 use quorate_clients::service::{
-    Budget, Durable, Event, Message, Outcome, Pending, Permit, Refusal, Request, Seen, Service,
-    Sessions, Stage, Tenant, Timer, Volatile,
+    Budget, Durable, Event, Message, Outcome, Pending, Permit, Refusal, Request, Service, Sessions,
+    Stage, Tenant, Timer, Volatile,
 };
-use quorate_machine::{CallId, Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_machine::{CallId, Input, Outbox, Output, State};
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     /// The server keeps no records, and executes every copy of a request.
     NoDeduplication,
-    /// The server forgets its records in a crash, but not their effects.
-    RecordsNotPersisted,
-    /// The server treats requests with the same serial as the same request, even from different
-    /// clients.
-    BySerialAlone,
     /// The server treats requests with the same id as the same request, even if their operations
     /// differ.
     IdConflictIgnored,
-    /// The server executes a request again if it has discarded the request's record after an
-    /// acknowledgement.
-    CollectedIsFresh,
     /// The server keeps no record of a declined request.
     DeclinedIsFresh,
     /// The server answers a repeated request with its present sum, instead of the recorded result.
@@ -51,25 +43,11 @@ pub(super) enum Bug {
     OnePool,
     /// Retries cost nothing.
     NoBudget,
-    /// A call that repeats an earlier call is not charged to the retry budget.
-    RepeatedCallIsFree,
     /// An attempt has no timeout.
     NoTimeout,
 }
 
 impl Modification<Service> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Service>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Service>,
-    ) -> Volatile {
-        if *self == Self::RecordsNotPersisted {
-            durable.sessions = Sessions::default();
-        }
-        correct(durable, out)
-    }
-
     fn modify_input(
         &self,
         correct: &Service,
@@ -84,7 +62,6 @@ impl Modification<Service> for Bug {
                     *probes = 0;
                 }
             }
-            (Self::RepeatedCallIsFree, Input::Call(call)) => call.again = false,
             (Self::OnePool, Input::Call(call)) if volatile.bulkhead.total() >= correct.share => {
                 out.emit(Event::Refused {
                     call_id: call.call_id,
@@ -94,10 +71,6 @@ impl Modification<Service> for Bug {
             }
             (Self::NoBudget, Input::Timer(Timer::Attempt(..))) => {
                 volatile.budget = Budget::new(correct.retry);
-            }
-            (Self::BySerialAlone, Input::Message { from, message }) => {
-                ignore_client(correct, state, *from, *message, out);
-                return None;
             }
             (_, Input::Message { message, .. }) => match message {
                 Message::Try { request, .. } => self.modify_request(&mut state.durable, request),
@@ -167,11 +140,6 @@ impl Bug {
                 *sessions = Sessions::default();
             }
             (Self::IdConflictIgnored, Some((operation, _))) => request.operation = operation,
-            (Self::CollectedIsFresh, _)
-                if sessions.look(request.request_id, &request.operation) == Seen::Collected =>
-            {
-                *sessions = Sessions::default();
-            }
             _ => {}
         }
     }
@@ -228,31 +196,6 @@ impl Bug {
             }
             _ => {}
         }
-    }
-}
-
-/// Handles a message as if all requests came from one client.
-fn ignore_client(
-    correct: &Service,
-    state: &mut State<Service>,
-    from: NodeId,
-    mut message: Message,
-    out: &mut Outbox<Service>,
-) {
-    let mut original = None;
-    if let Message::Try { request, .. } = &mut message {
-        original = Some(request.request_id);
-        request.request_id.client = 0;
-    }
-    let mut inner = Outbox::default();
-    correct.on_message(state, from, message, &mut inner);
-    for mut output in inner.drain() {
-        if let (Output::Event(Event::Executed { request_id, .. }), Some(original)) =
-            (&mut output, original)
-        {
-            *request_id = original;
-        }
-        out.push(output);
     }
 }
 

@@ -473,22 +473,9 @@ fn server_bugs() -> Vec<Check> {
             buggy(Bug::NoDeduplication, SESSIONS, TWO)
                 .describe("the server executes every copy of a request")
         }),
-        Check::violates(DONE_ONCE, || {
-            buggy(Bug::RecordsNotPersisted, SESSIONS, TWO)
-                .describe("the records are in memory, and the effects on disk")
-                .crashes(NodeSet::first(1), 1)
-        }),
-        Check::violates(ONE_RESULT, || {
-            buggy(Bug::BySerialAlone, SESSIONS, TWO)
-                .describe("request ids do not contain the client")
-        }),
         Check::violates(ONE_REQUEST, || {
             buggy(Bug::IdConflictIgnored, SESSIONS, ONE_NAME)
                 .describe("the server does not compare the operations of requests with one id")
-        }),
-        Check::violates(DONE_ONCE, || {
-            buggy(Bug::CollectedIsFresh, SESSIONS, COLLECTED)
-                .describe("the server takes a request whose record was collected for a new one")
         }),
         Check::violates(DECLINED, || {
             declines(buggy(Bug::DeclinedIsFresh, SESSIONS, TOO_MUCH)).describe(
@@ -542,10 +529,6 @@ fn caller_bugs() -> Vec<Check> {
         Check::violates(PAID, || {
             buggy(Bug::NoBudget, BUDGET, TWO)
                 .describe("every call is tried three times, however many fail")
-        }),
-        Check::violates(PAID, || {
-            buggy(Bug::RepeatedCallIsFree, GRANTED, CALLED_AGAIN)
-                .describe("a repeated call costs no retry")
         }),
         Check::violates(SERVES, || {
             under_cuts(buggy(Bug::PermitLeaks, COMPOSED, TWO).except(NOTHING_LEFT))

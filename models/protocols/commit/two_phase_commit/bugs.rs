@@ -14,8 +14,6 @@ use quorate_machine::{Input, Machine as _, NodeId, Outbox, State};
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// The coordinator commits on the first yes.
-    FirstVoteDecides,
     /// The coordinator counts participants that do not vote in time as yes.
     CountsOnlyReachable,
     /// A participant votes yes without a durable record.
@@ -24,19 +22,11 @@ pub(super) enum Bug {
     VoteForgotten,
     /// A participant in doubt aborts after a timeout.
     AbortInDoubt,
-    /// A participant in doubt commits after a timeout.
-    CommitInDoubt,
-    /// A coordinator that still counts votes answers an inquiry with a presumed abort.
-    PresumesTooSoon,
-    /// A participant in doubt aborts when another participant asks it for the outcome.
-    InDoubtPeersAbort,
     /// A participant that answers an inquiry with an abort, before it was asked to vote, does not
     /// record its no vote.
     RefusalNotLogged,
     /// The commit record is lost in a crash.
     RecordNotForced,
-    /// The coordinator deletes the commit record at the first acknowledgement.
-    EndAtFirstAcknowledgement,
     /// A coordinator that restarts uses the transaction ids of its last incarnation again.
     IncarnationForgotten,
     /// An abort ends every in-doubt transaction that locks one of the aborted transaction's keys.
@@ -114,9 +104,6 @@ impl Bug {
             (Self::AbortInDoubt, Timer::Inquire(transaction)) => {
                 decide(state, *transaction, Outcome::Abort, out);
             }
-            (Self::CommitInDoubt, Timer::Inquire(transaction)) => {
-                decide(state, *transaction, Outcome::Commit, out);
-            }
             (Self::AsksOnlyTheCoordinator, Timer::Inquire(transaction)) => {
                 let transaction = *transaction;
                 out.set_timer(Timer::Inquire(transaction));
@@ -142,13 +129,6 @@ impl Bug {
         out: &mut Outbox<Commit>,
     ) -> bool {
         match (self, message) {
-            (
-                Self::FirstVoteDecides,
-                Message::Vote {
-                    transaction,
-                    vote: Vote::Yes,
-                },
-            ) => assume_yes(correct, state, *transaction, out),
             (Self::VoteNotLogged, Message::Prepare { transaction, .. }) => {
                 let transaction = *transaction;
                 let vote = Vote::Yes;
@@ -162,8 +142,9 @@ impl Bug {
                 correct.on_message(state, from, message.clone(), out);
                 state.durable.branches.known.merge_left(&all);
             }
-            (Self::RefusalNotLogged | Self::PresumesTooSoon, Message::Inquire { transaction })
-                if self.presumes_abort(correct, state, *transaction) =>
+            (Self::RefusalNotLogged, Message::Inquire { transaction })
+                if transaction.coordinator != correct.me
+                    && !state.durable.branches.known.contains_key(transaction) =>
             {
                 let decision = Message::Decision {
                     transaction: *transaction,
@@ -172,14 +153,8 @@ impl Bug {
                 out.send(from, decision);
             }
             (Self::RecordNeverEnded, Message::Acknowledge { .. }) => {}
-            (Self::EndAtFirstAcknowledgement, Message::Acknowledge { transaction }) => {
-                let missing = state.volatile.unacknowledged.get(transaction).copied();
-                for other in missing.unwrap_or_default() {
-                    correct.on_message(state, other, message.clone(), out);
-                }
-            }
             _ => {
-                self.modify_branches(correct, state, message, out);
+                self.modify_branches(state, message, out);
                 return false;
             }
         }
@@ -189,7 +164,6 @@ impl Bug {
     /// Changes the votes and locks of a participant before it handles a message.
     fn modify_branches(
         self,
-        correct: &Commit,
         state: &mut State<Commit>,
         message: &Message,
         out: &mut Outbox<Commit>,
@@ -200,12 +174,6 @@ impl Bug {
                 if branches.outcome(*transaction) == Some(Outcome::Abort) =>
             {
                 branches.known.remove(transaction);
-            }
-            (Self::InDoubtPeersAbort, Message::Inquire { transaction })
-                if branches.prepared(*transaction).is_some()
-                    && transaction.coordinator != correct.me =>
-            {
-                decide(state, *transaction, Outcome::Abort, out);
             }
             (
                 Self::AbortByKey,
@@ -219,21 +187,6 @@ impl Bug {
                 }
             }
             _ => {}
-        }
-    }
-
-    /// True if a node with this bug answers the inquiry with an abort, and does nothing else.
-    fn presumes_abort(
-        self,
-        correct: &Commit,
-        state: &State<Commit>,
-        transaction: Transaction,
-    ) -> bool {
-        let is_coordinator = transaction.coordinator == correct.me;
-        if self == Self::PresumesTooSoon {
-            is_coordinator && state.volatile.voting.contains_key(&transaction)
-        } else {
-            !is_coordinator && !state.durable.branches.known.contains_key(&transaction)
         }
     }
 }

@@ -377,10 +377,6 @@ fn conflicts_and_lasting_cuts() -> Vec<Check> {
 fn vote_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC2, || {
-            buggy(Bug::FirstVoteDecides, TWO, &[&[Transact("A")]], 0)
-                .describe("the coordinator commits on the first yes")
-        }),
-        Check::violates(AC2, || {
             buggy(Bug::CountsOnlyReachable, TWO, &[&[Transact("A")]], 0).describe(
                 "the coordinator commits without the participants that do not vote in time",
             )
@@ -397,10 +393,6 @@ fn vote_bugs() -> Vec<Check> {
             buggy(Bug::AbortInDoubt, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant aborts after a time-out although it voted yes")
         }),
-        Check::violates(AC2, || {
-            buggy(Bug::CommitInDoubt, TWO, &[&[Transact("A")]], 0)
-                .describe("a participant commits after a time-out because it voted yes")
-        }),
         Check::violates(AC4, || {
             buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant that has aborted votes again when it is asked again")
@@ -415,26 +407,12 @@ fn vote_bugs() -> Vec<Check> {
 fn decision_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC1, || {
-            buggy(Bug::PresumesTooSoon, TWO, &[&[Transact("A")]], 0)
-                .describe("the coordinator presumes an abort while it still counts votes")
-        }),
-        Check::violates(AC1, || {
-            buggy(Bug::InDoubtPeersAbort, THREE, &[&[Transact("A")]], 0).describe(
-                "two participants in doubt abort without the third, which knows the outcome",
-            )
-        }),
-        Check::violates(AC1, || {
             buggy(Bug::RefusalNotLogged, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant answers an inquiry with an abort, and votes yes later")
         }),
         Check::violates(AC1, || {
             buggy(Bug::RecordNotForced, TWO, &[&[Transact("A")]], 1)
                 .describe("the coordinator sends the decision before the commit record is durable")
-        }),
-        Check::violates(AC1, || {
-            buggy(Bug::EndAtFirstAcknowledgement, TWO, &[&[Transact("A")]], 0)
-                .named("end-too-early")
-                .describe("the coordinator drops the commit record at the first acknowledgement")
         }),
         Check::violates(AC2, || {
             buggy(

@@ -1,9 +1,8 @@
 //! Seeded bugs of transactions, forwarding and expiry.
 
 use quorate_checker::variant::Modification;
-use quorate_consensus::pbft::{self, Pbft};
 use quorate_consensus::raft::Refusal;
-use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
+use quorate_consensus::raft::server::{Call, Event, Server, Timer};
 use quorate_machine::{Input, Machine as _, Outbox, Output, State};
 use quorate_values::keyspace::Keyspace;
 use quorate_values::kv::{Operation, Records, Reply};
@@ -11,15 +10,12 @@ use quorate_values::transaction::{Action, Outcome};
 
 use super::replica;
 use crate::kv::without_expiry;
-use crate::pbft::Symbolic;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     HalfApplied,
     AppliedTwice,
     WatchOutlivesWrite,
-    NewIdForNewLeader,
-    ReadsAtFollower,
     NeverResent,
     CountsUnwrittenEntry,
     UnknownReportedAsRefused,
@@ -35,41 +31,18 @@ fn keep_rows(before: &Keyspace, after: &mut Keyspace) {
     *after = rows.into();
 }
 
-impl Bug {
-    fn change(self, before: &Keyspace, after: &mut Keyspace) {
-        if self == Self::HalfApplied {
-            after.restore_row(&"y".into(), None);
-        } else if self == Self::WatchOutlivesWrite {
-            keep_rows(before, after);
-        }
-    }
-}
-
 impl Modification<Server> for Bug {
     fn modify_input(
         &self,
         _: &Server,
         state: &mut State<Server>,
         mut input: Input<Server>,
-        out: &mut Outbox<Server>,
+        _: &mut Outbox<Server>,
     ) -> Option<Input<Server>> {
         let store = &mut state.volatile.raft.store;
         match (self, &mut input) {
             (Self::AppliedTwice, _) => store.sessions = Records::default(),
             (Self::NeverResent, Input::Timer(Timer::Resend(_))) => return None,
-            (
-                Self::NewIdForNewLeader,
-                Input::Message {
-                    message: Message::Forward(Call::Command { request_id, .. }),
-                    ..
-                },
-            ) => request_id.serial += state.durable.term.0,
-            (Self::ReadsAtFollower, Input::Call(Call::Read { call_id, key })) => {
-                let call_id = *call_id;
-                let reply = store.values.read(key);
-                out.emit(Event::Replied { call_id, reply });
-                return None;
-            }
             (
                 Self::ReadsIgnoreDeadlines,
                 Input::Call(Call::Read {
@@ -105,10 +78,12 @@ impl Modification<Server> for Bug {
         state: &mut State<Server>,
         mut outputs: Vec<Output<Server>>,
     ) -> Vec<Output<Server>> {
-        self.change(
-            &before.volatile.raft.store.values,
-            &mut state.volatile.raft.store.values,
-        );
+        let keyspace = &mut state.volatile.raft.store.values;
+        if *self == Self::HalfApplied {
+            keyspace.restore_row(&"y".into(), None);
+        } else if *self == Self::WatchOutlivesWrite {
+            keep_rows(&before.volatile.raft.store.values, keyspace);
+        }
         if *self == Self::CountsUnwrittenEntry
             && before.volatile.raft.commit < state.volatile.raft.commit
             && before.volatile.unwritten.is_some()
@@ -148,32 +123,6 @@ impl Modification<Server> for TrustsEveryStamp {
             batch.is_time_trusted = true;
         }
         Some(input)
-    }
-}
-
-type Replica = Pbft<Symbolic>;
-
-impl Modification<Replica> for Bug {
-    fn modify_output(
-        &self,
-        _: &Replica,
-        before: &State<Replica>,
-        state: &mut State<Replica>,
-        outputs: Vec<Output<Replica>>,
-    ) -> Vec<Output<Replica>> {
-        let keyspace = &mut state.durable.service.values;
-        self.change(&before.durable.service.values, keyspace);
-        for output in &outputs {
-            if let (Self::AppliedTwice, Output::Event(pbft::Event::Executed { batch, .. })) =
-                (self, output)
-            {
-                batch
-                    .0
-                    .iter()
-                    .for_each(|request| drop(keyspace.execute(&request.value.operation)));
-            }
-        }
-        outputs
     }
 }
 

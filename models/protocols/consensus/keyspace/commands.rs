@@ -335,7 +335,7 @@ fn patterns() -> Model {
     )
 }
 
-pub(super) fn backlog() -> Model {
+fn backlog() -> Model {
     let limits = Limits {
         expired_max: 2,
         ..Limits::DEPLOYED

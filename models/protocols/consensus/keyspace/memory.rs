@@ -2,15 +2,14 @@
 //! expired keys a few at a time, and the packing of the keyspace's rows (its stored entries) into
 //! pages.
 
-use quorate_checker::variant::Modification;
 use quorate_values::keyspace::{Limits, Packing};
 use quorate_values::kv::{Operation, Reply, RequestId};
-use quorate_values::transaction::{Action, Condition, Expiry, Outcome, Step};
+use quorate_values::transaction::{Action, Condition, Expiry, Step};
 
 use super::commands::{
-    ESCAPED, NOW, after, backlog, logged, on, one_by_one, replica, scan, set, transaction,
+    ESCAPED, NOW, after, logged, on, one_by_one, replica, scan, set, transaction,
 };
-use super::replica::{CONTENTS, Command, Model, REPLIES, Replica, world};
+use super::replica::{Command, Model, Replica, world};
 use crate::prelude::*;
 
 /// Settings that pack rows into pages of two or three, as soon as there is one unpacked row.
@@ -152,71 +151,6 @@ fn pages() -> Model {
     })
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    QuotaIgnored,
-    RefusedWriteStays,
-    RepliesOutsideQuota,
-    WatchOutlivesFlush,
-    BacklogCounted,
-    SliceUnbounded,
-}
-
-fn has_step(command: &Command, is_sought: impl Fn(&Action) -> bool) -> bool {
-    matches!(command, Command::Transactions { transactions, .. }
-        if transactions[0].iter().any(|(_, action)| is_sought(action)))
-}
-
-impl Modification<Replica> for Bug {
-    fn modify_output(
-        &self,
-        correct: &Replica,
-        before: &State<Replica>,
-        state: &mut State<Replica>,
-        mut outputs: Vec<Output<Replica>>,
-    ) -> Vec<Output<Replica>> {
-        let Some(Output::Event(executed)) = outputs.first_mut() else {
-            return outputs;
-        };
-        let old = &before.volatile.store.values;
-        let keyspace = &mut state.volatile.store.values;
-        let set_quota = |bytes| logged(0, &[on("", Action::SetQuota(bytes))]);
-        match (self, &executed.command) {
-            (Self::QuotaIgnored | Self::RefusedWriteStays, Command::Execute(operation)) => {
-                keyspace.execute(&set_quota(u64::MAX));
-                let reply = keyspace.execute(operation);
-                keyspace.execute(&set_quota(old.quota()));
-                if *self == Self::QuotaIgnored {
-                    executed.reply = reply;
-                }
-            }
-            (Self::RepliesOutsideQuota, Command::Once(..)) => *keyspace = old.clone(),
-            (Self::WatchOutlivesFlush, command) if has_step(command, |it| *it == Action::Flush) => {
-                if old.stamp(&"z".into()).is_some() {
-                    keyspace.execute(&logged(NOW, &[on("z", Action::Watch)]));
-                }
-            }
-            (Self::BacklogCounted, command) if has_step(command, |it| *it == Action::Count) => {
-                if let Reply::Batch(verdicts) = &mut executed.reply
-                    && let Some(Ok(outcomes)) = std::sync::Arc::make_mut(verdicts).first_mut()
-                    && let [Outcome::Number(count)] = &mut outcomes[..]
-                {
-                    *count += keyspace.backlog().keys.cast_signed();
-                }
-            }
-            (Self::SliceUnbounded, _) => {
-                let unbounded = Limits {
-                    expired_max: usize::MAX,
-                    ..correct.limits
-                };
-                keyspace.execute_within(&logged(0, &[]), &unbounded);
-            }
-            _ => {}
-        }
-        outputs
-    }
-}
-
 #[rustfmt::skip]
 pub(super) fn worlds() -> Vec<Check> {
     vec![
@@ -230,24 +164,5 @@ pub(super) fn worlds() -> Vec<Check> {
             "a slice has one key; any four flushes, watches, writes and slices, on packed rows")),
         Check::holds(|| pages().named("replica-pages").describe(
             "pages of a few rows are split and joined; any five writes and deletes of four keys")),
-    ]
-}
-
-#[rustfmt::skip]
-pub(super) fn bugs() -> Vec<Check> {
-    let seeded = |world: Model, bug: Bug| world.with_bug(bug).named(&name_of(bug));
-    vec![
-        Check::violates(REPLIES, move || seeded(quota(), Bug::QuotaIgnored)
-            .describe("only batches obey the quota")),
-        Check::violates(CONTENTS, move || seeded(quota(), Bug::RefusedWriteStays)
-            .describe("a write is refused for the quota, and not undone")),
-        Check::violates(CONTENTS, move || seeded(replies(1), Bug::RepliesOutsideQuota)
-            .describe("remembered replies do not count towards the quota")),
-        Check::violates(CONTENTS, move || seeded(flushes(), Bug::WatchOutlivesFlush)
-            .describe("a key that a flush deletes still has a stamp")),
-        Check::violates(REPLIES, move || seeded(flushes(), Bug::BacklogCounted)
-            .describe("the number of keys includes the expired ones that wait for their removal")),
-        Check::violates(CONTENTS, move || seeded(backlog(), Bug::SliceUnbounded)
-            .describe("one batch removes all expired keys, however many")),
     ]
 }

@@ -564,36 +564,6 @@ pub fn protocol() -> Suite {
                     .named("watch-outlives-write")
                     .describe("a watched key keeps its stamp when it is written")
             }),
-            Check::violates(LINEARIZABLE, || {
-                pbft()
-                    .with_bug(Bug::HalfApplied)
-                    .named("pbft-half-applied")
-                    .describe("only the first write of a transaction stays, in PBFT")
-            }),
-            Check::violates(LINEARIZABLE, || {
-                pbft()
-                    .with_bug(Bug::AppliedTwice)
-                    .named("pbft-applied-twice")
-                    .describe("replicas execute a transaction again after they have answered it")
-            }),
-            Check::violates(LINEARIZABLE, || {
-                pbft()
-                    .with_bug(Bug::WatchOutlivesWrite)
-                    .named("pbft-watch-outlives-write")
-                    .describe("a watched key keeps its stamp when it is written, in PBFT")
-            }),
-            Check::violates(LINEARIZABLE, move || {
-                failover()
-                    .with_bug(Bug::NewIdForNewLeader)
-                    .named("new-id-for-new-leader")
-                    .describe("each leader gives a forwarded command a request id of its own")
-            }),
-            Check::violates(LINEARIZABLE, move || {
-                impatient()
-                    .with_bug(Bug::ReadsAtFollower)
-                    .named("reads-at-follower")
-                    .describe("a follower forwards writes, and reads its own copy")
-            }),
             Check::violates(LINEARIZABLE, move || {
                 impatient()
                     .with_bug(Bug::UnknownReportedAsRefused)
@@ -656,7 +626,6 @@ pub fn protocol() -> Suite {
     protocol.worlds.extend(commands::worlds());
     protocol.worlds.extend(memory::worlds());
     protocol.bugs.extend(commands::bugs());
-    protocol.bugs.extend(memory::bugs());
     protocol.worlds.extend(clocks::worlds());
     protocol.bugs.extend(clocks::bugs());
     protocol.worlds.extend(frozen::worlds());

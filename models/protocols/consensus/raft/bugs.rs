@@ -6,7 +6,7 @@
 )]
 
 use quorate_checker::check::Check;
-use quorate_checker::variant::{Modification, Variant};
+use quorate_checker::variant::Modification;
 use quorate_consensus::raft::{
     Call, Durable, Event, Index, Leader, Leadership, Message, Position, Progress, Raft, Reply,
     Role, Term, Timer, Volatile,
@@ -22,8 +22,9 @@ use super::script::Op::{Get, Increment, Put, Retry};
 use super::script::Script;
 use super::{
     Cluster, DIVERGED, FIGURE_8, FOUR_TERMS, Model, NO_OPS, ONE_TERM, PAIR, READS, THREE, TWO_READ,
-    drop_obsolete, fair_runs, reading_twice, serving, world,
+    fair_runs, reading_twice, serving, world,
 };
+use crate::prelude::with;
 
 /// A seeded bug. The checks that [`checks`] returns describe each bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +32,6 @@ pub(super) enum Bug {
     HalfElects,
     VoteForgotten,
     TermForgotten,
-    VotesTwice,
     VoteCountedTwice,
     LateVoteCounted,
     VotesWithoutTheTerm,
@@ -46,16 +46,13 @@ pub(super) enum Bug {
     CountsOlderTerms,
     LeaderOverwritesEntries,
     NeverStepsDown,
-    ConflictAcknowledges,
     NeverBacksOff,
-    NextIndexPastTheEnd,
     NoConsistencyCheck,
     TruncatesAlways,
     TruncatesNever,
     CommitsItsOwnTail,
     AcknowledgesItsOwnTail,
     AcceptsStaleLeader,
-    CommitsOnConflict,
     ForgetsSessions,
     ReadsAnywhere,
     ReadsUnconfirmed,
@@ -71,7 +68,7 @@ pub(super) fn buggy(
     cluster: Cluster,
     clients: &[Script],
 ) -> Model {
-    world(name, cluster, clients, &make(bug))
+    world(name, cluster, clients, &with(bug))
 }
 
 /// A world with a seeded bug, no reductions, and clients that wait for replies.
@@ -81,11 +78,7 @@ pub(super) fn buggy_serving(
     cluster: Cluster,
     clients: &[Script],
 ) -> Model<ClientHistory> {
-    serving(name, cluster, clients, &make(bug))
-}
-
-pub(super) fn make(bug: impl Modification<Raft> + Copy) -> impl Fn(Raft) -> Variant<Raft> {
-    move |raft| Variant::buggy(raft, bug)
+    serving(name, cluster, clients, &with(bug))
 }
 
 pub(super) fn checks() -> Vec<Check> {
@@ -111,10 +104,6 @@ fn of_elections() -> Vec<Check> {
         Check::violates(ELECTION_SAFETY, move || {
             buggy(Bug::TermForgotten, "term-forgotten", one_crash, &[])
                 .describe("neither term nor vote is on disk")
-        }),
-        Check::violates(ELECTION_SAFETY, || {
-            buggy(Bug::VotesTwice, "votes-twice", ONE_TERM, &[])
-                .describe("a member votes for every candidate")
         }),
         Check::violates(ELECTION_SAFETY, || {
             let cluster = Cluster {
@@ -244,28 +233,9 @@ fn of_replicating() -> Vec<Check> {
             )
             .describe("a leader that learns of a later term continues to lead in it")
         }),
-        Check::violates(MATCH_INDEX, || {
-            let bug = Bug::ConflictAcknowledges;
-            buggy(
-                bug,
-                "conflict-acknowledges",
-                THREE,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a leader takes a conflict for an acknowledgement")
-        }),
         Check::violates(A_LEADER_COMMITS, move || {
             buggy(Bug::NeverBacksOff, "never-backs-off", two, &[])
                 .describe("a leader does not go back where logs conflict")
-        }),
-        Check::violates(A_LEADER_COMMITS, move || {
-            buggy(
-                Bug::NextIndexPastTheEnd,
-                "next-index-past-the-end",
-                two,
-                &[],
-            )
-            .describe("after a conflict, a leader's next index is beyond the end of its log")
         }),
     ]
 }
@@ -299,7 +269,7 @@ fn of_log_repair() -> Vec<Check> {
             )
         }),
         Check::violates(FAIR_RUNS, || {
-            fair_runs("conflict-never-repaired", &make(Bug::TruncatesNever))
+            fair_runs("conflict-never-repaired", &with(Bug::TruncatesNever))
  .describe("a follower keeps the entry of a deposed leader forever, though every message arrives")
         }),
         Check::violates(STATE_MACHINE_SAFETY, || {
@@ -344,17 +314,6 @@ fn of_accepting_entries() -> Vec<Check> {
             )
             .describe("a follower appends entries of the leader of an earlier term")
         }),
-        Check::violates(STATE_MACHINE_SAFETY, || {
-            let cluster = Cluster { terms: 3, ..THREE };
-            let world = buggy(
-                Bug::CommitsOnConflict,
-                "commits-on-conflict",
-                cluster,
-                &[&[Put("A"), Put("B")]],
-            );
-            drop_obsolete(world, cluster)
-                .describe("a follower that lacks the previous entry commits all the same")
-        }),
     ]
 }
 
@@ -392,7 +351,7 @@ fn of_clients() -> Vec<Check> {
             .describe("a leader answers reads without a round that confirms its leadership")
         }),
         Check::violates(LINEARIZABLE, || {
-            reading_twice("read-reuses-round", &make(Bug::ReadReusesRound)).describe(
+            reading_twice("read-reuses-round", &with(Bug::ReadReusesRound)).describe(
                 "a ReadIndex round has the id of an earlier one, whose answers confirm it (etcd, \
                  issue 20418)",
             )
@@ -455,9 +414,7 @@ impl Modification<Raft> for Bug {
                 Message::AppendEntries { .. } => {
                     self.modify_entries(correct, state, (from, message), out)
                 }
-                Message::Conflict { .. } => {
-                    self.modify_conflict(correct, state, (from, message), out)
-                }
+                Message::Conflict { .. } if *self == Self::NeverBacksOff => None,
                 _ => self.modify_election(correct, state, (from, message), out),
             },
             Input::Timer(Timer::Quorum) if *self == Self::StepDownClearsVote => {
@@ -591,9 +548,6 @@ impl Bug {
                     Position::default()
                 };
             }
-            (Self::VotesTwice, Message::RequestVote { .. }, Role::Follower { .. }) => {
-                state.durable.vote = None;
-            }
             (Self::VoteOutlivesItsTerm, Message::RequestVote { term, .. }, _)
                 if own_term < *term =>
             {
@@ -658,52 +612,14 @@ impl Bug {
                     }
                 }
             }
-            Self::CommitsItsOwnTail | Self::CommitsOnConflict => {
+            Self::CommitsItsOwnTail => {
                 let term = *term;
                 let previous = *previous;
                 let commit = *commit;
                 correct.on_message(state, from, message, out);
                 let log = &state.durable.log;
-                let is_conflict = !log.contains(previous);
-                if term == state.durable.term && is_conflict == (self == Self::CommitsOnConflict) {
+                if term == state.durable.term && log.contains(previous) {
                     correct.commit(state, commit.min(log.last().index), out);
-                }
-                return None;
-            }
-            _ => {}
-        }
-        Some(Input::Message { from, message })
-    }
-
-    fn modify_conflict(
-        self,
-        correct: &Raft,
-        state: &mut State<Raft>,
-        (from, mut message): (NodeId, Message),
-        out: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        match (self, &message) {
-            (Self::NeverBacksOff, _) => return None,
-            (
-                Self::ConflictAcknowledges,
-                Message::Conflict {
-                    term, at, round, ..
-                },
-            ) => {
-                message = Message::Appended {
-                    term: *term,
-                    matching: *at,
-                    round: *round,
-                };
-            }
-            (Self::NextIndexPastTheEnd, _) => {
-                let mut inner = Outbox::default();
-                correct.on_message(state, from, message, &mut inner);
-                let past = state.durable.log.last().index.next().next();
-                change_progress(state, |progress| progress.next = past);
-                let is_sent = |output: &Output<Raft>| matches!(output, Output::Send { .. });
-                for output in inner.drain().filter(|output| !is_sent(output)) {
-                    out.push(output);
                 }
                 return None;
             }

@@ -14,12 +14,13 @@ use quorate_checker::world::kind;
 use quorate_consensus::raft::{Elections, MemberChange, MemberChanges, Message, Raft, Role, Timer};
 use quorate_machine::{NodeId, NodeSet};
 
-use super::bugs::{Bug, make};
+use super::bugs::Bug;
 use super::members::changing;
 use super::properties::{NOT_DEPOSED, is_leader};
 use super::{
     Candidates, Cluster, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN, TWO_LEADERS, drop_obsolete,
 };
+use crate::prelude::with;
 
 const CAMPAIGNS: &str = "the isolated member requests votes";
 
@@ -106,7 +107,7 @@ pub(super) fn bugs() -> Vec<Check> {
             )
         }),
         Check::violates(NOT_DEPOSED, || {
-            let make = make(Bug::PreVotesForAnyone);
+            let make = with(Bug::PreVotesForAnyone);
             healthy("pre-votes-for-anyone", HEALTHY, &[], &make)
                 .describe("a member that follows a leader would vote for another all the same")
         }),

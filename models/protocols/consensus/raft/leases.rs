@@ -27,10 +27,10 @@ use quorate_consensus::raft::{
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 
 use super::abstraction::{Voters, refinement};
-use super::bugs::make;
 use super::picture::of_member;
 use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
 use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
+use crate::prelude::with;
 
 mod bugs;
 mod history;
@@ -349,35 +349,27 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(LEASE_EXCLUSIVE, || {
-            leased("lease-without-promises", RIVAL, &make(Bug::PromisesNothing))
+            leased("lease-without-promises", RIVAL, &with(Bug::PromisesNothing))
                 .describe("a member that follows a leader votes for another all the same")
         }),
         Check::violates(LEASE_EXCLUSIVE, || {
-            leased("lease-from-answer", ONE_ROUND, &make(Bug::CountsFromAnswer))
+            leased("lease-from-answer", ONE_ROUND, &with(Bug::CountsFromAnswer))
                 .describe("a lease begins with the answer to its round, not with the round")
         }),
         Check::violates(LEASE_EXCLUSIVE, || {
-            leased(
-                "lease-from-stale-reply",
-                TWO_ROUNDS,
-                &make(Bug::AcceptsStaleReply),
-            )
-            .describe("an answer to an earlier round counts for the latest")
-        }),
-        Check::violates(LEASE_EXCLUSIVE, || {
-            leased("promise-forgotten", CRASH, &make(Bug::PromiseForgotten))
+            leased("promise-forgotten", CRASH, &with(Bug::PromiseForgotten))
                 .describe("a member that restarts votes at once, whatever it promised before")
         }),
         Check::violates(LEASE_EXCLUSIVE, || {
             leased(
                 "lease-kept-during-transfer",
                 TRANSFER,
-                &make(Bug::KeepsLease),
+                &with(Bug::KeepsLease),
             )
             .describe("a leader keeps its lease after it has asked the transferee to campaign")
         }),
         Check::violates(LEASE_EXCLUSIVE, || {
-            leased("lease-after-transfer", TRANSFER, &make(Bug::LeasesAgain)).describe(
+            leased("lease-after-transfer", TRANSFER, &with(Bug::LeasesAgain)).describe(
                 "a leader obtains leases after a transfer timed out, and the transferee campaigns \
                  late",
             )

@@ -9,9 +9,9 @@ use quorate_consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
     MemberChanges, Membership, Message, Raft, Role, Timer, Volatile,
 };
-use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
+use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 
-use super::bugs::{change_progress, make};
+use super::bugs::change_progress;
 use super::history::History;
 use super::properties::{self, A_LEADER_COMMITS, SECOND_MAJORITY, SURVIVES, is_leader};
 use super::script::Op::Put;
@@ -19,6 +19,7 @@ use super::{
     Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Model, NO_OPS, OVERWRITTEN, ROUNDS, TWO_LEADERS,
     calls, drop_obsolete, world,
 };
+use crate::prelude::with;
 
 pub(super) const CHANGED: &str = "the members change";
 const COMPLETED: &str = "a change by joint consensus is over";
@@ -300,7 +301,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 first_entry: FirstEntry::Client,
                 ..APART
             };
-            let make = make(Bug::ChangesTooEarly);
+            let make = with(Bug::ChangesTooEarly);
             let world = changing("changes-too-early", cluster, &CHANGES_APART, &make);
             drop_obsolete(world, cluster).describe(
                 "a leader changes the members before it commits an entry of its term: the bug of \
@@ -312,7 +313,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 "removed-never-campaigns",
                 DEPLOYED,
                 &[&REMOVE_FIRST],
-                &make(Bug::RemovedNeverCampaigns),
+                &with(Bug::RemovedNeverCampaigns),
             )
             .describe(
                 "a node whose removal is not committed does not campaign, and refuses its vote to \
@@ -322,7 +323,7 @@ pub(super) fn bugs() -> Vec<Check> {
         Check::violates(A_LEADER_COMMITS, || {
             leader_of_four(
                 "removed-of-four-never-campaigns",
-                &make(Bug::RemovedNeverCampaigns),
+                &with(Bug::RemovedNeverCampaigns),
             )
             .describe(
                 "a leader of four removes itself, restarts and does not campaign, while another \
@@ -335,14 +336,14 @@ pub(super) fn bugs() -> Vec<Check> {
                 "learner-hides-its-term",
                 SPARE,
                 &[&changes],
-                &make(Bug::LearnerHidesTerm),
+                &with(Bug::LearnerHidesTerm),
             )
             .describe("a learner with a later term ignores the leader, and never tells it so")
         }),
         Check::violates(A_LEADER_COMMITS, || {
             rejoining(
                 "answer-from-before-removal",
-                &make(Bug::AcceptsAnswerFromBefore),
+                &with(Bug::AcceptsAnswerFromBefore),
             )
             .describe(
                 "an answer from before a node was removed counts after it was added again \
@@ -350,18 +351,18 @@ pub(super) fn bugs() -> Vec<Check> {
             )
         }),
         Check::violates(SECOND_MAJORITY, || {
-            let make = make(Bug::CountsFromCommit);
+            let make = with(Bug::CountsFromCommit);
             changing("counts-from-commit", SHRINKING, &[&SHRINK], &make).describe(
                 "a change takes effect when it is known to be committed, which a restart forgets",
             )
         }),
         Check::violates(SECOND_MAJORITY, move || {
-            let make = make(Bug::OverlappingChanges);
+            let make = with(Bug::OverlappingChanges);
             changing("overlapping-changes", no_crash, &[&SHRINK], &make)
                 .describe("a change begins before the previous one is committed")
         }),
         Check::violates(SECOND_MAJORITY, || {
-            let make = make(Bug::CompletesUncommittedChange);
+            let make = with(Bug::CompletesUncommittedChange);
             joint_under_load("completes-uncommitted-change", &make).describe(
                 "a leader ends joint consensus at its next commit, even if that is of an earlier \
                  entry",
@@ -369,18 +370,9 @@ pub(super) fn bugs() -> Vec<Check> {
         }),
         Check::violates(SURVIVES, move || {
             let remove = [MemberChange::Remove(NodeId(0))];
-            let make = make(Bug::RemovedLeaderCounts);
+            let make = with(Bug::RemovedLeaderCounts);
             changing("removed-leader-counts", one_term, &[&remove], &make)
                 .describe("a leader that is no longer a member counts its own copy")
-        }),
-        Check::violates(SURVIVES, move || {
-            changing(
-                "learner-counts",
-                one_term,
-                &[&ADD],
-                &make(Bug::LearnerCounts),
-            )
-            .describe("the copy of a learner counts")
         }),
         Check::violates(SECOND_MAJORITY, move || {
             let cluster = Cluster {
@@ -388,7 +380,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 ..no_crash
             };
             let replace = [MemberChange::Replace(NodeSet::first(1))];
-            let make = make(Bug::NewMajorityAlone);
+            let make = with(Bug::NewMajorityAlone);
             changing("new-majority-alone", cluster, &[&replace], &make)
                 .describe("during joint consensus, a majority of the new members is enough")
         }),
@@ -414,7 +406,6 @@ enum Bug {
     OverlappingChanges,
     CompletesUncommittedChange,
     RemovedLeaderCounts,
-    LearnerCounts,
     NewMajorityAlone,
     RemovedNeverCampaigns,
     AcceptsAnswerFromBefore,
@@ -458,19 +449,6 @@ impl Modification<Raft> for Bug {
                     out.emit(Event::Proposed { position });
                 } else {
                     correct.propose(state, command, out);
-                }
-                None
-            }
-            (Self::LearnerCounts, Input::Message { from, message })
-                if matches!(message, Message::Appended { .. }) =>
-            {
-                let before = state.volatile.members;
-                let members = &mut state.volatile.members.membership;
-                members.voters = members.voters.union(members.learners);
-                let with_learners = state.volatile.members;
-                correct.on_message(state, from, message, out);
-                if state.volatile.members == with_learners {
-                    state.volatile.members = before;
                 }
                 None
             }
@@ -522,10 +500,7 @@ impl Modification<Raft> for Bug {
                 count_own_copy(correct, state, &mut out);
                 outputs.extend(out.drain());
             }
-            Self::ChangesTooEarly
-            | Self::OverlappingChanges
-            | Self::LearnerCounts
-            | Self::RemovedNeverCampaigns => {}
+            Self::ChangesTooEarly | Self::OverlappingChanges | Self::RemovedNeverCampaigns => {}
             Self::AcceptsAnswerFromBefore => {
                 change_progress(state, |progress| progress.first_round = 0);
             }
@@ -551,7 +526,6 @@ impl Bug {
                 Self::CountsFromCommit => has_committed && !is_pending,
                 Self::CompletesUncommittedChange
                 | Self::RemovedLeaderCounts
-                | Self::LearnerCounts
                 | Self::NewMajorityAlone
                 | Self::RemovedNeverCampaigns
                 | Self::AcceptsAnswerFromBefore

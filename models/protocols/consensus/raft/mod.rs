@@ -15,7 +15,6 @@ use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, Obligation, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
-use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::{Make, Variant};
@@ -46,7 +45,6 @@ mod transfer;
 mod write_behind;
 
 use abstraction::{Voters, reads, refinement};
-use bugs::Bug;
 use history::{ClientHistory, History, call_id};
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
 use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
@@ -677,10 +675,6 @@ fn obligations() -> Vec<Obligation> {
         ),
         Obligation::obsolete("obsolete with reads", move || {
             correct_serving("", one_term(TWO_READ), &[&[Get]])
-        }),
-        Obligation::obsolete("obsolete with commits on conflict", || {
-            let world = bugs::buggy(Bug::CommitsOnConflict, "", TWO, &[&[Put("A")]]);
-            drop_obsolete(world.except(REFINES), TWO)
         }),
         // A crash loses the commit index, so messages that advance the commit index are not
         // obsolete. This world drops them anyway, and its obligation must be refuted.

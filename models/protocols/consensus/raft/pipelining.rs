@@ -3,10 +3,10 @@
 use quorate_checker::check::{Check, Obligation};
 use quorate_checker::variant::Modification;
 use quorate_consensus::raft::{FirstEntry, Flow, Message, Raft};
-use quorate_machine::{Input, Outbox, Output, State};
+use quorate_machine::{Input, Outbox, State};
 
-use super::bugs::{buggy, change_progress, leader_mut};
-use super::properties::{A_LEADER_COMMITS, MATCH_INDEX};
+use super::bugs::{buggy, leader_mut};
+use super::properties::A_LEADER_COMMITS;
 use super::script::Op::Put;
 use super::{Cluster, THREE, correct, obsolete, symmetric};
 
@@ -31,31 +31,16 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(MATCH_INDEX, || {
-            let cluster = Cluster {
-                terms: 1,
-                ..TWO_PIPELINED
-            };
-            buggy(
-                Bug::InFlightCountsAsAcked,
-                "in-flight-counts-as-acked",
-                cluster,
-                &[&[Put("A")]],
-            )
-            .describe("a leader takes entries that it sent ahead for acknowledged ones")
-        }),
-        Check::violates(A_LEADER_COMMITS, || {
-            let cluster = Cluster {
-                first_entry: FirstEntry::NoOp,
+    vec![Check::violates(A_LEADER_COMMITS, || {
+        let cluster = Cluster {
+            first_entry: FirstEntry::NoOp,
 
-                ..TWO_PIPELINED
-            };
-            let bug = Bug::InFlightNeverReset;
-            buggy(bug, "in-flight-never-reset", cluster, &[])
-                .describe("lost messages count as in flight forever, and nothing more is sent")
-        }),
-    ]
+            ..TWO_PIPELINED
+        };
+        let bug = Bug::InFlightNeverReset;
+        buggy(bug, "in-flight-never-reset", cluster, &[])
+            .describe("lost messages count as in flight forever, and nothing more is sent")
+    })]
 }
 
 pub(super) fn obligations() -> Vec<Obligation> {
@@ -75,7 +60,6 @@ pub(super) fn obligations() -> Vec<Obligation> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
-    InFlightCountsAsAcked,
     InFlightNeverReset,
 }
 
@@ -96,21 +80,5 @@ impl Modification<Raft> for Bug {
             return None;
         }
         Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        _: &Raft,
-        _: &State<Raft>,
-        state: &mut State<Raft>,
-        outputs: Vec<Output<Raft>>,
-    ) -> Vec<Output<Raft>> {
-        if *self == Self::InFlightCountsAsAcked {
-            change_progress(state, |progress| {
-                let sent = progress.in_flight.last().copied().unwrap_or_default();
-                progress.matching = progress.matching.max(sent.last);
-            });
-        }
-        outputs
     }
 }

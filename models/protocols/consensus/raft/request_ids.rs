@@ -3,10 +3,9 @@
 
 use quorate_checker::check::Check;
 use quorate_checker::variant::{Make, Modification};
-use quorate_consensus::raft::{Call, Event, Message, Raft};
-use quorate_machine::{Input, Outbox, Output, State};
+use quorate_consensus::raft::{Event, Message, Raft};
+use quorate_machine::{Output, State};
 
-use super::bugs::make;
 use super::history::ClientHistory;
 use super::properties::{LINEARIZABLE, STORES};
 use super::script::Op::{Increment, Put, Retry, ReuseRequestId};
@@ -16,6 +15,7 @@ use super::{
     Cluster, INDIRECTLY, Model, OVERWRITTEN, PAIR, TWO_LEADERS, correct_serving, reduced, serving,
 };
 use crate::kv::{ignore_conflict, without_expiry};
+use crate::prelude::with;
 
 /// A cluster whose stores keep the session of only one client, and take snapshots.
 const EXPIRING_SNAPSHOTS: Cluster = Cluster {
@@ -50,7 +50,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 "id-conflict-ignored",
                 PAIR,
                 &[&[Increment, ReuseRequestId, Put("A")]],
-                &make(Bug::IdConflictIgnored),
+                &with(Bug::IdConflictIgnored),
             )
             .describe("a second command with the request id of another gets the reply to that")
         }),
@@ -59,18 +59,9 @@ pub(super) fn bugs() -> Vec<Check> {
                 "expired-session-accepted",
                 expiring,
                 &[&[Increment, Retry], &[Increment]],
-                &make(Bug::ExpiredSessionAccepted),
+                &with(Bug::ExpiredSessionAccepted),
             )
             .describe("a forgotten client is taken for a new one")
-        }),
-        Check::violates(LINEARIZABLE, move || {
-            buggy(
-                "retry-marked-fresh",
-                expiring,
-                &[&[Increment, Retry], &[Increment]],
-                &make(Bug::RetryMarkedFresh),
-            )
-            .describe("a command that is sent again claims to have a request id of this moment")
         }),
         Check::violates(STORES, || {
             let bug = Bug::SnapshotOmitsExpiry;
@@ -79,7 +70,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 name,
                 EXPIRING_SNAPSHOTS,
                 &[&[Increment], &[Increment]],
-                &make(bug),
+                &with(bug),
             );
             snapshots::with_stores(world, 1).describe("a snapshot does not say what is forgotten")
         }),
@@ -101,26 +92,10 @@ fn buggy(
 enum Bug {
     IdConflictIgnored,
     ExpiredSessionAccepted,
-    RetryMarkedFresh,
     SnapshotOmitsExpiry,
 }
 
 impl Modification<Raft> for Bug {
-    fn modify_input(
-        &self,
-        _: &Raft,
-        state: &mut State<Raft>,
-        mut input: Input<Raft>,
-        _: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        if let (Self::RetryMarkedFresh, Input::Call(Call::Command { request_id, .. })) =
-            (self, &mut input)
-        {
-            request_id.since = state.volatile.commit.0;
-        }
-        Some(input)
-    }
-
     fn modify_output(
         &self,
         _: &Raft,

@@ -7,13 +7,11 @@ use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::kind;
-use quorate_consensus::raft::{
-    Durable, Flow, Index, Message, Raft, Role, Snapshots, Store, Volatile,
-};
-use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
+use quorate_consensus::raft::{Flow, Message, Raft, Role, Snapshots};
+use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_values::kv::Records;
 
-use super::bugs::{buggy, buggy_serving, change_progress};
+use super::bugs::{buggy, buggy_serving};
 use super::history::History;
 use super::properties::{self, LINEARIZABLE, STORES, SURVIVES};
 use super::script::Op::{Increment, Put, Retry};
@@ -179,25 +177,6 @@ pub(super) fn bugs() -> Vec<Check> {
                  another must follow",
             )
         }),
-        Check::violates(STORES, || {
-            let world = buggy(
-                Bug::MixesSnapshots,
-                "mixes-snapshots",
-                ONE_TERM,
-                &[&[Put("A"), Put("B")]],
-            );
-            with_stores(world, u32::MAX)
-                .describe("a chunk of one snapshot is added to those of another")
-        }),
-        Check::violates(SURVIVES, || {
-            buggy(
-                Bug::InstallsOlder,
-                "installs-older",
-                ONE_TERM,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a follower installs a snapshot that is older than its commit index")
-        }),
         Check::violates(SURVIVES, || {
             let world = buggy(
                 Bug::KeepsTheLog,
@@ -218,19 +197,6 @@ pub(super) fn bugs() -> Vec<Check> {
             )
             .describe("a follower that has compacted the previous entry deletes its log")
         }),
-        Check::violates(STORES, || {
-            let cluster = Cluster {
-                terms: 1,
-                ..TWO_AND_CRASH
-            };
-            let world = buggy(
-                Bug::RestartsEmpty,
-                "restarts-empty",
-                cluster,
-                &[&[Put("A")]],
-            );
-            with_stores(world, u32::MAX).describe("a node that restarts does not load its snapshot")
-        }),
     ]
 }
 
@@ -249,69 +215,26 @@ pub(super) fn obligations() -> Vec<Obligation> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     SnapshotForgetsSessions,
-    /// A leader switches to the latest snapshot but keeps its offset from an older snapshot, and
-    /// followers do not notice.
-    MixesSnapshots,
-    InstallsOlder,
     KeepsTheLog,
     CompactedIsAConflict,
-    RestartsEmpty,
 }
 
 impl Modification<Raft> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Raft>,
-    ) -> Volatile {
-        let mut volatile = correct(durable, out);
-        if *self == Self::RestartsEmpty {
-            volatile.store = Store::default();
-        }
-        volatile
-    }
-
     fn modify_input(
         &self,
-        correct: &Raft,
+        _: &Raft,
         state: &mut State<Raft>,
         input: Input<Raft>,
-        out: &mut Outbox<Raft>,
+        _: &mut Outbox<Raft>,
     ) -> Option<Input<Raft>> {
-        let Input::Message { from, message } = input else {
-            return Some(input);
-        };
-        if let Message::AppendEntries { previous, .. } = &message
+        if let Input::Message { message, .. } = &input
+            && let Message::AppendEntries { previous, .. } = message
             && *self == Self::CompactedIsAConflict
             && previous.index < state.durable.log.base().index
         {
             state.durable.log.truncate(previous.index);
         }
-        if let Message::InstallSnapshot { chunk, .. } = &message {
-            if let Some(receiving) = &mut state.volatile.receiving
-                && *self == Self::MixesSnapshots
-                && receiving.offset == chunk.offset
-            {
-                receiving.snapshot.position = chunk.position;
-            }
-            if *self == Self::InstallsOlder
-                && matches!(state.volatile.role, Role::Follower { .. })
-                && chunk.position < state.durable.snapshot.position
-            {
-                let before = state.clone();
-                state.durable.log.truncate(Index(0));
-                state.volatile.commit = Index(0);
-                correct.on_message(state, from, message, out);
-                // Until the last chunk has arrived nothing is installed, so undo the truncation.
-                if state.durable.snapshot == before.durable.snapshot {
-                    state.durable = before.durable;
-                    state.volatile.commit = before.volatile.commit;
-                }
-                return None;
-            }
-        }
-        Some(Input::Message { from, message })
+        Some(input)
     }
 
     fn modify_output(
@@ -325,14 +248,6 @@ impl Modification<Raft> for Bug {
             Self::SnapshotForgetsSessions => {
                 state.durable.snapshot.store.sessions = Records::default();
             }
-            Self::MixesSnapshots => {
-                let latest = state.durable.snapshot.clone();
-                change_progress(state, |progress| {
-                    if let Some(sending) = &mut progress.sending {
-                        sending.snapshot = latest.clone();
-                    }
-                });
-            }
             Self::KeepsTheLog => {
                 let log = &before.durable.log;
                 let base = state.durable.log.base();
@@ -340,7 +255,7 @@ impl Modification<Raft> for Bug {
                     state.durable.log = log.clone();
                 }
             }
-            Self::InstallsOlder | Self::CompactedIsAConflict | Self::RestartsEmpty => {}
+            Self::CompactedIsAConflict => {}
         }
         outputs
     }

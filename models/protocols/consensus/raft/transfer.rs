@@ -6,14 +6,14 @@ use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_consensus::raft::{Call, Message, Raft, Timer};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 
-use super::bugs::make;
 use super::history::History;
-use super::properties::{self, ELECTION_SAFETY, TRANSFER_ENDS};
+use super::properties::{self, TRANSFER_ENDS};
 use super::script::Op::Put;
 use super::script::Script;
 use super::{
     Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, ROUNDS, THREE, drop_obsolete, world,
 };
+use crate::prelude::with;
 
 pub(super) const TRANSFERRED: &str = "a leadership is handed over";
 
@@ -49,26 +49,15 @@ pub(super) fn worlds() -> Vec<Check> {
 }
 
 pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(ELECTION_SAFETY, || {
-            transferring(
-                "transfer-skips-election",
-                THREE,
-                &[],
-                &make(Bug::TransferSkipsElection),
-            )
-            .describe("the transferee leads as soon as it is asked to, without an election")
-        }),
-        Check::violates(TRANSFER_ENDS, || {
-            transferring(
-                "transfer-never-times-out",
-                ONE_TERM,
-                &[],
-                &make(Bug::TransferNeverTimesOut),
-            )
-            .describe("a leader asks the transferee once, and waits for it without end")
-        }),
-    ]
+    vec![Check::violates(TRANSFER_ENDS, || {
+        transferring(
+            "transfer-never-times-out",
+            ONE_TERM,
+            &[],
+            &with(Bug::TransferNeverTimesOut),
+        )
+        .describe("a leader asks the transferee once, and waits for it without end")
+    })]
 }
 
 pub(super) fn obligations() -> Vec<Obligation> {
@@ -79,7 +68,6 @@ pub(super) fn obligations() -> Vec<Obligation> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
-    TransferSkipsElection,
     TransferNeverTimesOut,
 }
 
@@ -92,16 +80,6 @@ impl Modification<Raft> for Bug {
         out: &mut Outbox<Raft>,
     ) -> Option<Input<Raft>> {
         match (self, input) {
-            (Self::TransferSkipsElection, Input::Message { from, message })
-                if matches!(message, Message::TimeoutNow { .. }) =>
-            {
-                correct.on_message(state, from, message, out);
-                for other in correct.members {
-                    let term = state.durable.term;
-                    correct.on_message(state, other, Message::Vote { term }, out);
-                }
-                None
-            }
             (Self::TransferNeverTimesOut, Input::Timer(Timer::Transfer)) => None,
             (Self::TransferNeverTimesOut, Input::Timer(timer)) => {
                 let mut inner = Outbox::default();

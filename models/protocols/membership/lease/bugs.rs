@@ -5,9 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_membership::lease::{
-    Durable, Epoch, Event, Lease, Message, RequestId, Timer, Volatile,
-};
+use quorate_membership::lease::{Durable, Epoch, Event, Lease, Message, Timer, Volatile};
 
 use crate::prelude::*;
 
@@ -16,20 +14,12 @@ use crate::prelude::*;
 pub(super) enum Bug {
     /// The holder stops after the whole term by its own clock, without a margin for drift.
     IgnoresDrift,
-    /// The holder does not stop by itself.
-    NeverStops,
     /// The holder counts its term from the answer, not from the request.
     CountsFromAnswer,
-    /// The holder accepts the answer to an earlier request as the answer to its latest one.
-    AcceptsStaleReply,
-    /// The authority grants a renewal, but does not restart its timer for the term.
-    RenewalNotExtended,
     /// A restarted authority has lost its grant.
     GrantForgotten,
     /// A restarted holder reuses its request ids.
     IncarnationForgotten,
-    /// The last holder gets the token of its last lease again.
-    TokenReused,
     /// A restarted authority has lost the last token.
     TokenForgotten,
     /// The resource accepts any token.
@@ -42,8 +32,6 @@ pub(super) enum Bug {
     AcceptsStaleAcknowledgement,
     /// The authority never ends a lease.
     NeverExpires,
-    /// A denied node does not ask again.
-    DenialIsFinal,
     /// A request is sent once, and awaited forever.
     NoRetries,
     /// A holder keeps the lease past the end of its term while its write is unanswered.
@@ -83,12 +71,6 @@ impl Modification<Lease> for Bug {
                 let message = self.modify_message(state, from, message, out)?;
                 Some(Input::Message { from, message })
             }
-            (Self::NeverStops, Input::Timer(Timer::Stop(number)))
-                if holding.is_some_and(|one| one.number == number) =>
-            {
-                out.set_timer(Timer::Stop(number)); // The clock must keep ticking.
-                None
-            }
             (Self::WaitsForResource, Input::Timer(Timer::Stop(number)))
                 if holding.is_some_and(|one| one.writing.is_some()) =>
             {
@@ -96,7 +78,6 @@ impl Modification<Lease> for Bug {
                 None
             }
             (Self::NeverExpires, Input::Timer(Timer::Expire))
-            | (Self::DenialIsFinal, Input::Timer(Timer::Reacquire))
             | (Self::NoRetries, Input::Timer(Timer::Retry | Timer::Stop(_))) => None,
             (_, input) => Some(input),
         }
@@ -109,24 +90,13 @@ impl Modification<Lease> for Bug {
         _: &mut State<Lease>,
         mut outputs: Vec<Output<Lease>>,
     ) -> Vec<Output<Lease>> {
-        let place = |is_such: fn(&Output<Lease>) -> bool| outputs.iter().position(is_such);
-        match self {
-            Self::RenewalNotExtended => {
-                let extended = |output: &_| matches!(output, Output::Event(Event::Extended { .. }));
-                if place(extended).is_some() {
-                    outputs.retain(|output| *output != Output::SetTimer(Timer::Expire));
-                }
-            }
-            Self::CountsFromAnswer => {
-                let held = place(|output| matches!(output, Output::Event(Event::Held { .. })));
-                if let Some(held) = held
-                    && let Output::Event(Event::Held { request, .. }) = &outputs[held]
-                {
-                    let stop = Output::SetTimer(Timer::Stop(request.number));
-                    outputs.insert(held, stop);
-                }
-            }
-            _ => {}
+        let is_held = |output: &Output<Lease>| matches!(output, Output::Event(Event::Held { .. }));
+        if *self == Self::CountsFromAnswer
+            && let Some(held) = outputs.iter().position(is_held)
+            && let Output::Event(Event::Held { request, .. }) = &outputs[held]
+        {
+            let stop = Output::SetTimer(Timer::Stop(request.number));
+            outputs.insert(held, stop);
         }
         outputs
     }
@@ -150,11 +120,6 @@ impl Bug {
     ) -> Option<Message> {
         let resource = &mut state.durable.resource;
         match (self, &mut message) {
-            (Self::AcceptsStaleReply, Message::Granted { request, .. }) => {
-                let acquiring = state.volatile.acquiring.as_ref();
-                let last = acquiring.and_then(|acquiring| acquiring.number);
-                request.number = last.unwrap_or(request.number);
-            }
             (Self::AcceptsStaleAcknowledgement, Message::Written { number, .. }) => {
                 let holding = state.volatile.holding.as_ref();
                 *number = holding.map_or(*number, |holding| holding.writes);
@@ -166,23 +131,8 @@ impl Bug {
                 out.send(from, Message::Fenced { epoch });
                 return None;
             }
-            (Self::TokenReused, Message::Request { request, .. })
-                if is_from_the_only_holder(state, from, request) =>
-            {
-                state.durable.authority.epoch.0 -= 1;
-            }
             _ => {}
         }
         Some(message)
     }
-}
-
-/// True if `request` would begin a new lease at `from`, and `from` has held all earlier leases.
-fn is_from_the_only_holder(state: &State<Lease>, from: NodeId, request: &RequestId) -> bool {
-    let authority = &state.durable.authority;
-    let latest = authority.latest.get(&from);
-    let grant = authority.grant.as_ref();
-    grant.is_none_or(|grant| grant.to != from)
-        && authority.latest.len() == 1
-        && latest.is_some_and(|latest| latest < request)
 }

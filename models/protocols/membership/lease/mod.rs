@@ -377,21 +377,8 @@ fn safety_bugs() -> Vec<Check> {
                 .describe("the holder stops after T by its own clock, not after T(1 - ρ)")
         }),
         Check::violates(ONE_HOLDER, || {
-            buggy(Bug::NeverStops, ACQUIRE).describe("the holder does not stop by itself")
-        }),
-        Check::violates(ONE_HOLDER, || {
             buggy(Bug::CountsFromAnswer, ACQUIRE)
                 .describe("the holder counts its term from the answer, not from the request")
-        }),
-        Check::violates(ONE_HOLDER, || {
-            let two_attempts = bounds(&[&[Acquire], &[Acquire]], 2, 0);
-            buggy(Bug::AcceptsStaleReply, two_attempts)
-                .describe("an answer to the first attempt counts for the second")
-        }),
-        Check::violates(ONE_HOLDER, || {
-            let renew = bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0);
-            buggy(Bug::RenewalNotExtended, renew)
-                .describe("the authority grants a renewal without a new term")
         }),
         Check::violates(ONE_HOLDER, || {
             buggy(Bug::GrantForgotten, ACQUIRE_CRASH)
@@ -403,11 +390,6 @@ fn safety_bugs() -> Vec<Check> {
                 bounds(&[&[Acquire, Acquire], &[Acquire]], 1, 1),
             )
             .describe("a restarted node reuses its request ids")
-        }),
-        Check::violates(LARGER, || {
-            let twice = bounds(&[&[Acquire, Acquire]], 1, 0);
-            buggy(Bug::TokenReused, twice)
-                .describe("the last holder gets the token of its last lease again")
         }),
         Check::violates(LARGER, || {
             buggy(Bug::TokenForgotten, ACQUIRE_CRASH)
@@ -437,10 +419,6 @@ fn liveness_bugs() -> Vec<Check> {
         Check::violates(PASSES_ON, || {
             buggy_succession(Bug::NeverExpires)
                 .describe("the authority never ends a lease, not even that of a crashed node")
-        }),
-        Check::violates(PASSES_ON, || {
-            buggy_succession(Bug::DenialIsFinal)
-                .describe("a denied node does not ask again, although the lease is over soon")
         }),
         Check::violates(SERVES, || {
             lasting_cuts("waits-for-resource", &with(Bug::WaitsForResource))

@@ -2,20 +2,16 @@
 
 use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, Outbox, State};
-use quorate_membership::lease::{self, Durable, Epoch, Holder, Holding};
-use quorate_membership::singleton::{Call, Message, Role, Singleton, Timer, Volatile};
+use quorate_membership::lease::{self, Epoch, Holder, Holding};
+use quorate_membership::singleton::{Call, Message, Role, Singleton, Timer};
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     /// A node that runs the service uses the first fencing token without asking for a lease.
     NoLease,
-    /// A restarted authority has lost the last token.
-    TokenForgotten,
     /// The resource accepts any token.
     NoFence,
-    /// A restarted resource has lost the largest accepted token.
-    FenceForgotten,
     /// A node that has decided not to run the service still writes while it holds the lease.
     WritesAfterSteppingAside,
     /// A node asks for the lease only once, and neither renews it nor asks again.
@@ -26,24 +22,6 @@ pub(super) enum Bug {
 }
 
 impl Modification<Singleton> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Singleton>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Singleton>,
-    ) -> Volatile {
-        match self {
-            Self::TokenForgotten => durable.authority.epoch = Epoch(0),
-            Self::FenceForgotten => durable.resource.epoch = Epoch(0),
-            Self::NoLease
-            | Self::NoFence
-            | Self::WritesAfterSteppingAside
-            | Self::AsksOnce
-            | Self::WaitsToBeToldToGiveWay => {}
-        }
-        correct(durable, out)
-    }
-
     fn modify_input(
         &self,
         correct: &Singleton,

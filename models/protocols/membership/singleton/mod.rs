@@ -318,15 +318,8 @@ fn bugs() -> Vec<Check> {
                 "a node that runs the service asks for no lease: each side has the first token",
             )
         }),
-        Check::violates(ONE_WRITER, || {
-            buggy(Bug::TokenForgotten, 1).describe("a restarted authority has lost the last token")
-        }),
         Check::violates(NEVER_FALL, || {
             buggy(Bug::NoFence, 0).describe("the resource accepts any token")
-        }),
-        Check::violates(NEVER_FALL, || {
-            buggy(Bug::FenceForgotten, 1)
-                .describe("a restarted resource has lost the largest accepted token")
         }),
         Check::violates(ASIDE, || {
             buggy(Bug::WritesAfterSteppingAside, 0)

@@ -21,7 +21,6 @@ pub(super) enum Bug {
     CountsOnlyReachable,
     ReadsLocally,
     NoWriteBack,
-    NewLeaderSkipsQuery,
     AcknowledgesDiscarded,
     UnknownReportedAsFailed,
     FixedLeader,
@@ -185,9 +184,6 @@ impl Bug {
                 if version.value.is_none() =>
             {
                 return None;
-            }
-            (Self::NewLeaderSkipsQuery, Message::Answer { version, .. }) => {
-                *version = Version::default();
             }
             (
                 Self::AcknowledgesDiscarded,

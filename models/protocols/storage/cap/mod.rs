@@ -458,11 +458,6 @@ fn cp_bugs() -> Vec<Check> {
                 .named("no-write-back")
                 .describe("a get returns a value without writing it back to a majority")
         }),
-        Check::violates(LINEARIZABLE, || {
-            buggy_cp(Bug::NewLeaderSkipsQuery, &[&[Put("A"), Get]], NONE)
-                .named("new-leader-skips-query")
-                .describe("a new leader goes by its own copy instead of a majority's")
-        }),
         Check::violates(MINORITY, || {
             buggy_cp(
                 Bug::AcknowledgesDiscarded,

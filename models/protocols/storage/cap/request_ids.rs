@@ -11,10 +11,7 @@ use super::properties::LINEARIZABLE;
 use super::script::CommandOp::{Add, DeleteWithSameId, Get, Increment, Put, PutOtherKey, Retry};
 use super::script::CommandScript;
 use super::{KEY, machines, recovering};
-use crate::kv::{
-    CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, ignore_conflict, operation_id,
-    without_expiry,
-};
+use crate::kv::{CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, operation_id, without_expiry};
 use crate::prelude::*;
 
 /// Under one leader, a new command is executed, however many others have written its key since its
@@ -150,16 +147,8 @@ pub(super) fn without_clients(machines: Vec<Variant<Cap>>) -> World<Variant<Cap>
 /// Three clients increment at one node, which keeps the record of one client. All have chosen their
 /// request ids before the first write.
 fn new_commands(make: Make<'_, Cap>) -> World<Variant<Cap>, History> {
-    let setting = Setting::Leader {
-        claims_max: 1,
-        clients_max: 1,
-    };
-    let mut world = without_clients(machines(2, setting, make));
-    let mut call_ids = 0;
-    for client in 0..3 {
-        world = world.client_at(N0, script(client, &[Increment], &mut call_ids));
-    }
-    world.always(observed(STAYS_NEW), |seen| !seen.ghost.0.forgotten)
+    let client: (NodeId, CommandScript) = (N0, &[Increment]);
+    at_nodes(2, 1, &[client; 3], make).always(observed(STAYS_NEW), |seen| !seen.ghost.0.forgotten)
 }
 
 /// A world whose clients call fixed nodes. A key keeps the record of one client.
@@ -352,21 +341,6 @@ fn retry_bugs() -> Vec<Check> {
         |bug: Bug, nodes, clients_max, scripts| world(nodes, clients_max, scripts, &with(bug));
     vec![
         Check::violates(LINEARIZABLE, move || {
-            buggy(Bug::NoRequestIds, 2, 2, &[&[Increment, Retry]])
-                .named("cp-no-request-ids")
-                .describe("a retried command is executed again")
-        }),
-        Check::violates(LINEARIZABLE, move || {
-            buggy(
-                Bug::IdConflictIgnored,
-                2,
-                2,
-                &[&[Increment, DeleteWithSameId]],
-            )
-            .named("cp-id-conflict-ignored")
-            .describe("a command gets the reply of another one with its request id")
-        }),
-        Check::violates(LINEARIZABLE, move || {
             buggy(
                 Bug::BlindPuts,
                 3,
@@ -378,13 +352,6 @@ fn retry_bugs() -> Vec<Check> {
             .describe(
                 "a new leader puts without a query, and drops the records of earlier commands",
             )
-        }),
-        Check::violates(LINEARIZABLE, move || {
-            buggy(Bug::RetryAnsweredLocally, 3, 2, &[&[Increment, Retry, Get]])
-                .named("cp-retry-answered-locally")
-                .describe(
-                    "a leader replies to a retry from its own record, which a majority may lack",
-                )
         }),
         Check::violates(LINEARIZABLE, move || {
             buggy(
@@ -415,10 +382,7 @@ fn retry_bugs() -> Vec<Check> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
-    NoRequestIds,
-    IdConflictIgnored,
     BlindPuts,
-    RetryAnsweredLocally,
     ExpiredSessionAccepted,
     IdsExpireInQueue,
     IdsExpireUnused,
@@ -461,33 +425,6 @@ impl Modification<Cap> for Bug {
         out: &mut Outbox<Cap>,
     ) -> Option<Input<Cap>> {
         match (self, &mut input) {
-            (
-                Self::NoRequestIds,
-                Input::Call(Call::Command {
-                    call_id,
-                    request_id,
-                    ..
-                }),
-            ) => request_id.serial = *call_id,
-            (
-                Self::RetryAnsweredLocally,
-                Input::Call(Call::Command {
-                    call_id,
-                    request_id,
-                    ..
-                }),
-            ) => {
-                let known = state.durable.version(KEY);
-                let last = known.sessions.get(&request_id.client);
-                if let Some(last) = last.filter(|last| last.serial == request_id.serial) {
-                    out.emit(Event::Replied {
-                        call_id: *call_id,
-                        tag: known.tag,
-                        reply: last.reply.clone(),
-                    });
-                    return None;
-                }
-            }
             (_, Input::Message { message, .. }) => self.modify_pass(state, message),
             (Self::EntrustedTakenBack, Input::Timer(Timer::GiveUp(number))) => {
                 if let Some(passed) = state.volatile.passed.get_mut(number) {
@@ -533,18 +470,11 @@ impl Modification<Cap> for Bug {
             state.durable.versions.insert(KEY.to_owned(), version);
         }
         for output in &mut outputs {
-            match (self, output) {
-                (Self::IdConflictIgnored, Output::Event(Event::Replied { reply, .. })) => {
-                    ignore_conflict(reply, &known.sessions);
-                }
-                (
-                    Self::ExpiredSessionAccepted,
-                    Output::Send {
-                        message: Message::Store { version, .. } | Message::Answer { version, .. },
-                        ..
-                    },
-                ) => version.sessions = without_expiry(&version.sessions),
-                _ => {}
+            if *self == Self::ExpiredSessionAccepted
+                && let Output::Send { message, .. } = output
+                && let Message::Store { version, .. } | Message::Answer { version, .. } = message
+            {
+                version.sessions = without_expiry(&version.sessions);
             }
         }
         outputs

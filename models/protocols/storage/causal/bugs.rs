@@ -7,10 +7,8 @@
 
 use quorate_checker::variant::Modification;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
-use quorate_storage::causal::{
-    Call, Causal, Durable, Event, Message, Timer, Update, Version, Volatile,
-};
-use quorate_values::clock::{Stamp, Vector};
+use quorate_storage::causal::{Call, Causal, Durable, Event, Message, Timer, Update, Version};
+use quorate_values::clock::Stamp;
 
 /// A seeded bug. The checks in `mod.rs` and `served.rs` describe each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,26 +17,16 @@ pub(super) enum Bug {
     ReceiptTicks,
     BatchByOneClock,
     DuplicatesHeld,
-    HeldWithoutBound,
     EqualIsConcurrent,
     LaterMembersDropped,
     ArrivalWins,
     SentOnce,
     StampNotSent,
-    FifoForCausal,
     DeliversPastGaps,
-    DependencyOffByOne,
-    SentBeforeCounted,
     SelfDelivery,
-    GapsCounted,
     TruncatesAtTwoAcks,
-    HeldIsAcknowledged,
     ResendsOnlyOwnUpdates,
-    ClockForgotten,
     RankByOwnCount,
-    TokenIgnored,
-    GetNotInToken,
-    PutNotInToken,
     WaitForever,
     DirectAcknowledgementsOnly,
 }
@@ -48,18 +36,6 @@ pub(super) enum Bug {
 const LATER: NodeId = NodeId(2);
 
 impl Modification<Causal> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Causal>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Causal>,
-    ) -> Volatile {
-        if *self == Self::ClockForgotten {
-            durable.clock = Vector::new();
-        }
-        correct(durable, out)
-    }
-
     fn modify_input(
         &self,
         correct: &Causal,
@@ -102,14 +78,6 @@ impl Modification<Causal> for Bug {
                     let is_own = |update: &Update| update.version.origin == correct.me;
                     return !matches!(message, Message::Update(update) if !is_own(update));
                 }
-                (
-                    Self::SentBeforeCounted,
-                    Output::Send {
-                        message: Message::Update(update),
-                        ..
-                    }
-                    | Output::Event(Event::Sent(update)),
-                ) => uncount(update),
                 (Self::SelfDelivery, Output::Event(Event::Sent(update))) => {
                     let to = correct.me;
                     let message = Message::Update(update.clone());
@@ -145,15 +113,11 @@ impl Bug {
         self,
         correct: &Causal,
         state: &mut State<Causal>,
-        mut call: Call,
+        call: Call,
         out: &mut Outbox<Causal>,
     ) -> Option<Call> {
         let clock = state.durable.clock.clone();
         match self {
-            Self::TokenIgnored => {
-                let (Call::Put { token, .. } | Call::Get { token, .. }) = &mut call;
-                *token = Vector::new();
-            }
             Self::EqualIsConcurrent if !clock.is_empty() && *call.token() == clock => {
                 state.volatile.waiting.push(call);
                 return None;
@@ -164,22 +128,6 @@ impl Bug {
                 state.durable.clock = known.collect();
                 correct.on_call(state, call, out);
                 state.durable.clock.merge(&clock);
-                return None;
-            }
-            Self::GetNotInToken | Self::PutNotInToken => {
-                let given = call.token().clone();
-                let mut outbox = Outbox::default();
-                correct.on_call(state, call, &mut outbox);
-                for mut output in outbox.drain() {
-                    match (self, &mut output) {
-                        (Self::GetNotInToken, Output::Event(Event::Got { token, .. }))
-                        | (Self::PutNotInToken, Output::Event(Event::Done { token, .. })) => {
-                            token.clone_from(&given);
-                        }
-                        _ => {}
-                    }
-                    out.push(output);
-                }
                 return None;
             }
             _ => {}
@@ -226,34 +174,13 @@ impl Bug {
             Self::DuplicatesHeld if !is_new => {
                 held.insert(rank, update.clone());
             }
-            Self::HeldWithoutBound if is_new && !is_next => {
-                held.insert(rank, update.clone());
-            }
             Self::StampNotSent => {
                 update.version.stamp = [(origin, dot.counter)].into_iter().collect();
                 return false;
             }
-            Self::FifoForCausal if clock.get(origin) + 1 == dot.counter => {
-                deliver(correct, state, update, out);
-            }
             Self::DeliversPastGaps if is_new => deliver(correct, state, update, out),
-            Self::DependencyOffByOne if is_next => {
-                let mut others = stamp.iter().filter(|(node, _)| *node != origin);
-                if !others.any(|(node, count)| clock.get(node) == count) {
-                    return false;
-                }
-                held.insert(rank, update.clone());
-            }
             Self::SelfDelivery if from == correct.me => {
                 out.emit(Event::Delivered(update.clone()));
-            }
-            Self::GapsCounted if is_new && !is_next => {
-                held.insert(rank, update.clone());
-                state.durable.clock.merge(&stamp);
-            }
-            Self::HeldIsAcknowledged if is_new && !is_next => {
-                out.send(from, Message::Acknowledge(stamp));
-                return false;
             }
             _ => return false,
         }
@@ -310,14 +237,4 @@ fn rank_by_own_count(
         }
     }
     state.durable.store = store;
-}
-
-/// Lowers the origin's count in the update's stamp by one, as if the stamp had been made before the
-/// update was counted.
-fn uncount(update: &mut Update) {
-    let Version { origin, stamp, .. } = &mut update.version;
-    let counts = stamp
-        .iter()
-        .map(|(node, count)| (node, count - u64::from(node == *origin)));
-    *stamp = counts.filter(|(_, count)| *count > 0).collect();
 }

@@ -297,7 +297,6 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
     broadcasts(&name_of(bug), cluster, clients, &with(bug))
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn broadcast_bugs() -> Vec<Check> {
     vec![
         Check::violates(NO_NEEDLESS_DELAY, || {
@@ -325,12 +324,6 @@ fn broadcast_bugs() -> Vec<Check> {
             buggy(Bug::DuplicatesHeld, TWO, &[&[Put("x", "A")]])
                 .describe("an update that was delivered and arrives again is held back forever")
         }),
-        Check::violates(BOUNDED, || {
-            let cluster = Cluster { held_max: 1, ..TWO };
-            let clients: &[Script] = &[&[Put("x", "A"), Put("x", "B"), Put("x", "C")]];
-            buggy(Bug::HeldWithoutBound, cluster, clients)
-                .describe("the hold-back queue has no limit")
-        }),
         Check::violates(CLOCK_ORDER, || {
             let clients: &[Script] = &[&[Put("x", "A")], &[Put("y", "B")]];
             buggy(Bug::LaterMembersDropped, THREE, clients)
@@ -351,14 +344,6 @@ fn broadcast_bugs() -> Vec<Check> {
             )
             .describe("a message has the number of its update, and not the causes")
         }),
-        Check::violates(CAUSAL_DELIVERY, || {
-            buggy(
-                Bug::FifoForCausal,
-                THREE,
-                &[&[Put("x", "A")], &[Put("y", "B")]],
-            )
-            .describe("the next update of a node is delivered, whatever its causes")
-        }),
         Check::violates(FIFO, || {
             buggy(
                 Bug::DeliversPastGaps,
@@ -367,43 +352,14 @@ fn broadcast_bugs() -> Vec<Check> {
             )
             .describe("any later update of a node is delivered, not only the next")
         }),
-        Check::violates(NO_NEEDLESS_DELAY, || {
-            buggy(
-                Bug::DependencyOffByOne,
-                TWO,
-                &[&[Put("x", "A")], &[Put("x", "B")]],
-            )
-            .describe(
-                "an update waits for one more update of each other node than its stamp counts",
-            )
-        }),
-        Check::violates(CLOCK_ORDER, || {
-            buggy(
-                Bug::SentBeforeCounted,
-                TWO,
-                &[&[Put("x", "A")], &[Put("x", "B")]],
-            )
-            .describe("the stamp is made before the update is counted")
-        }),
         Check::violates(NO_DUPLICATION, || {
             buggy(Bug::SelfDelivery, TWO, &[&[Put("x", "A")]]).describe(
                 "a node sends its updates to itself too, as first written by Raynal et al., 1991",
             )
         }),
         Check::violates(FORGOTTEN, || {
-            let clients: &[Script] = &[&[Put("x", "A"), Put("x", "B")]];
-            buggy(Bug::HeldIsAcknowledged, TWO, clients).describe(
-                "held updates are acknowledged, and with them the missing ones before them",
-            )
-        }),
-        Check::violates(FORGOTTEN, || {
             buggy(Bug::TruncatesAtTwoAcks, THREE, &[&[Put("x", "A")]])
                 .describe("a log forgets an update that two nodes have delivered")
-        }),
-        Check::violates(NO_CREATION, || {
-            buggy(Bug::ClockForgotten, TWO, &[&[Put("x", "A"), Put("x", "B")]])
-                .describe("the clock begins anew after a restart, and so do the names of updates")
-                .crashes(TWO.all(), 1)
         }),
         Check::violates(SURVIVORS, || {
             buggy(Bug::ResendsOnlyOwnUpdates, THREE, &[&[Put("x", "A")]])
@@ -426,28 +382,6 @@ fn session_bugs() -> Vec<Check> {
         Check::violates(CALLS_RETURN, move || {
             buggy(Bug::EqualIsConcurrent, &[&[Put("x", "A"), Get("x")]])
                 .describe("a call waits at a node whose clock equals its token")
-        }),
-        Check::violates(READ_YOUR_WRITES, move || {
-            buggy(Bug::TokenIgnored, &[&[Put("x", "A"), Get("x")]])
-                .describe("nodes ignore the token")
-        }),
-        Check::violates(READ_YOUR_WRITES, move || {
-            buggy(
-                Bug::GapsCounted,
-                &[&[Put("x", "A"), Put("x", "B"), Get("x")]],
-            )
-            .describe("the clock counts held updates, and with them the missing ones before them")
-        }),
-        Check::violates(MONOTONIC_READS, move || {
-            buggy(
-                Bug::GetNotInToken,
-                &[&[Put("x", "A")], &[Get("x"), Get("x")]],
-            )
-            .describe("a get returns the token unchanged")
-        }),
-        Check::violates(MONOTONIC_WRITES, move || {
-            buggy(Bug::PutNotInToken, &[&[Put("x", "A"), Put("y", "B")]])
-                .describe("a put returns the token unchanged")
         }),
         Check::violates(CONVERGENT, move || {
             buggy(

@@ -12,8 +12,7 @@
 
 use quorate_storage::database::{
     Call, Cell, Database, Decision, Durable, Event, Fence, Hint, Level, Message, OperationId,
-    Outcome, Pending, Phase, Placement, Read, Repair, Request, Stamp, Table, Task, Timer, Token,
-    Volatile, Write,
+    Pending, Phase, Placement, Repair, Request, Stamp, Table, Task, Timer, Token, Volatile, Write,
 };
 
 use super::KEY;
@@ -32,8 +31,6 @@ pub(super) enum Bug {
     QuorumOfTheUnsuspected,
     /// A read returns first and repairs afterwards.
     RepairAfterTheAnswer,
-    /// A repeated answer counts again.
-    ReplyCountedTwice,
     /// A replica stores the cell that arrives last, whatever its stamp.
     StoreUnconditionally,
     /// Lost messages are not sent again.
@@ -42,12 +39,8 @@ pub(super) enum Bug {
     WritesWaitForAll,
     /// After a restart, operation numbers are reused.
     IncarnationForgotten,
-    /// Of two writes with equal times, the one that arrived first stays.
-    NoTieBreak,
     /// A hint is stored only after the first timeout, not when the write begins.
     HintsOnlyOnTimeout,
-    /// A hint is dropped when the first replica has acknowledged the write.
-    HintForgottenTooEarly,
     /// A delete removes the key, and leaves no tombstone.
     NoTombstones,
     /// Tombstones are collected after a timeout, even if some replicas lack them.
@@ -62,8 +55,6 @@ pub(super) enum Bug {
     IgnoresAcceptedValue,
     /// A replica accepts a ballot that is older than the one it has promised.
     AcceptsLowerBallot,
-    /// A compare-and-set returns as soon as one replica has accepted its proposal.
-    AnsweredWhenProposed,
     /// A transaction that changes nothing returns without a propose phase.
     NoOpSkipsPropose,
     /// A replica that stores a chosen version forgets the ballot in which it accepted it.
@@ -125,8 +116,8 @@ impl Modification<Database> for Bug {
                 Some(Input::Timer(Timer::Retry(number)))
             }
             (_, Input::Message { from, message }) => {
-                let (from, message) = self.modify_message(correct, state, from, message, out)?;
-                let message = self.modify_ballot(state, message, out)?;
+                let message = self.modify_message(correct, state, from, message, out)?;
+                let message = self.modify_ballot(state, message);
                 Some(Input::Message { from, message })
             }
             (_, input) => Some(input),
@@ -170,9 +161,8 @@ impl Modification<Database> for Bug {
 }
 
 impl Bug {
-    /// Applies the bug to a message of a plain read, a write or a repair. Returns the sender and
-    /// the message, possibly altered, for the correct machine to handle, or `None` if the bug has
-    /// consumed the message.
+    /// Applies the bug to a message of a plain read, a write or a repair. Returns the message,
+    /// possibly altered, for the correct machine to handle, or `None` if the bug has consumed it.
     fn modify_message(
         self,
         correct: &Database,
@@ -180,7 +170,7 @@ impl Bug {
         from: NodeId,
         mut message: Message,
         out: &mut Outbox<Database>,
-    ) -> Option<(NodeId, Message)> {
+    ) -> Option<Message> {
         let table = &mut state.durable.table;
         match (self, &mut message) {
             (Self::StampPerReplica, Message::Write { writes, .. }) => {
@@ -204,10 +194,6 @@ impl Bug {
                 return None;
             }
             (
-                Self::ReplyCountedTwice,
-                Message::Data { operation, .. } | Message::Written { operation },
-            ) => return Some((uncounted(correct, state, *operation, from), message)),
-            (
                 Self::StoreUnconditionally | Self::FenceIgnored | Self::NoTombstones,
                 Message::Write {
                     operation, writes, ..
@@ -220,23 +206,9 @@ impl Bug {
                 out.send(from, Message::Written { operation });
                 return None;
             }
-            (
-                Self::NoTieBreak,
-                Message::Write { writes: cells, .. } | Message::Entries { cells, .. },
-            ) => {
-                for (key, cell) in cells {
-                    let time = |cell: &Cell| cell.stamp().map(|stamp| stamp.time);
-                    if time(&table.cell(key)) == time(cell) {
-                        *cell = table.cell(key);
-                    }
-                }
-            }
-            (Self::HintForgottenTooEarly, Message::Written { operation }) => {
-                state.durable.hints.remove(operation);
-            }
             _ => {}
         }
-        Some((from, message))
+        Some(message)
     }
 
     /// Applies a write to `table` as a replica with this bug does: without comparing stamps, by
@@ -257,18 +229,12 @@ impl Bug {
         }
     }
 
-    /// Applies the bug to a message of a transaction. Returns the message, possibly altered, for
-    /// the correct machine to handle, or `None` if the bug has consumed it.
-    fn modify_ballot(
-        self,
-        state: &mut State<Database>,
-        mut message: Message,
-        out: &mut Outbox<Database>,
-    ) -> Option<Message> {
+    /// Applies the bug to a message of a transaction, which the correct machine then handles.
+    fn modify_ballot(self, state: &mut State<Database>, mut message: Message) -> Message {
         let transaction = |operation: &OperationId| {
             let pending = state.volatile.pending.get(&operation.number)?;
             match &pending.task {
-                Task::Transact(transaction) => Some((pending.call_id, transaction)),
+                Task::Transact(transaction) => Some(transaction),
                 _ => None,
             }
         };
@@ -281,7 +247,7 @@ impl Bug {
                     ..
                 },
             ) => {
-                if transaction(operation).is_some_and(|(_, it)| it.request == Request::Read) {
+                if transaction(operation).is_some_and(|it| it.request == Request::Read) {
                     *accepted = None;
                 }
             }
@@ -291,42 +257,9 @@ impl Bug {
                     promise.promised = promise.promised.min(*ballot);
                 }
             }
-            (Self::AnsweredWhenProposed, Message::Accepted { operation, ballot }) => {
-                if let Some((call_id, _)) =
-                    transaction(operation).filter(|(_, it)| it.ballot == *ballot)
-                {
-                    let outcome = Outcome::Applied;
-                    out.emit(Event::Transacted { call_id, outcome });
-                    out.cancel_timer(Timer::Retry(operation.number));
-                    state.volatile.pending.remove(&operation.number);
-                }
-                return None;
-            }
             _ => {}
         }
-        Some(message)
-    }
-}
-
-/// If `from` was already counted, returns a replica that has not answered, so that the repeated
-/// answer counts again. Otherwise returns `from`.
-fn uncounted(
-    correct: &Database,
-    state: &State<Database>,
-    operation: OperationId,
-    from: NodeId,
-) -> NodeId {
-    let pending = state.volatile.pending.get(&operation.number);
-    let counted = match pending.map(|pending| &pending.task) {
-        Some(Task::Read(Read { answered, .. })) => *answered,
-        Some(Task::Write(Write { stored, .. })) => *stored,
-        Some(Task::Repair(Repair { holders, .. })) => *holders,
-        Some(Task::Transact(_)) | None => return from,
-    };
-    let others = correct.placement.members().difference(counted);
-    match others.iter().next() {
-        Some(other) if counted.contains(from) => other,
-        Some(_) | None => from,
+        message
     }
 }
 

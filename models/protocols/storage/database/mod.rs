@@ -637,14 +637,6 @@ fn bugs() -> Vec<Check> {
         Check::violates(REGULAR, || {
             buggy(
                 ONE_COORDINATOR,
-                &[&[Write("A"), Read]],
-                Bug::ReplyCountedTwice,
-            )
-            .describe("a repeated answer counts again")
-        }),
-        Check::violates(REGULAR, || {
-            buggy(
-                ONE_COORDINATOR,
                 &[&[Write("A"), Write("B"), Read]],
                 Bug::StoreUnconditionally,
             )

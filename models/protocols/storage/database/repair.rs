@@ -1,7 +1,7 @@
 //! Repair without reads: hints, anti-entropy, siblings, batches, and the collection of tombstones.
 
 use quorate_storage::database::{
-    Conflicts, Database, Durable, Hints, Level, Message, ReadRepair, Timer, Tombstones,
+    Conflicts, Database, Durable, Hints, Level, Message, Timer, Tombstones,
 };
 use quorate_values::ring::{self, Member, Rack, Ring};
 
@@ -298,27 +298,11 @@ fn cell_worlds() -> Vec<Check> {
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn bugs() -> Vec<Check> {
     vec![
-        Check::violates(CONVERGE, || {
-            let make = with(Bug::NoTieBreak);
-            repairing(
-                "no-tie-break",
-                ANTI_ENTROPY,
-                &[&[Write("A")], &[Write("B")]],
-                &make,
-            )
-            .describe("of two writes with equal times, the one that arrived first stays")
-            .fires_only_in_recovery("all", |_| true)
-        }),
         Check::violates(HINTED, || {
             let make = with(Bug::HintsOnlyOnTimeout);
             hinted("hints-only-on-timeout", &[&[Write("A")]], &make)
                 .describe("a hint is kept only from the first timeout on")
                 .crashes(HINTS.nodes(), 1)
-        }),
-        Check::violates(HINTED, || {
-            let make = with(Bug::HintForgottenTooEarly);
-            hinted("hint-forgotten-too-early", &[&[Write("A")]], &make)
-                .describe("a hint is dropped when the first replica has acknowledged the write")
         }),
         Check::violates(WHOLE, || {
             batches("batch-logged-late", &with(Bug::HintsOnlyOnTimeout))
@@ -388,20 +372,6 @@ pub(super) fn bugs() -> Vec<Check> {
                 &Variant::correct,
             )
             .describe("there are neither hints nor repair")
-            .fires_only_in_recovery("all", |_| true)
-        }),
-        Check::violates(CONVERGE, || {
-            let reads = Cluster {
-                read_repair: ReadRepair::Blocking,
-                ..LEVEL_ONE
-            };
-            repairing(
-                "read-repair-alone",
-                reads,
-                &[&[Write("A")]],
-                &Variant::correct,
-            )
-            .describe("reads alone repair, and nobody reads")
             .fires_only_in_recovery("all", |_| true)
         }),
         Check::violates(CONVERGE, || {

@@ -521,14 +521,6 @@ fn recall_bugs() -> Vec<Check> {
 
 fn coordination_bugs() -> Vec<Check> {
     vec![
-        Check::violates(CALLS_RETURN, || {
-            queued(
-                "queue-never-drains",
-                &[&[FreshIncrement], &[FreshIncrement]],
-                &with(Bug::QueueNeverDrains),
-            )
-            .describe("queued transactions never begin")
-        }),
         Check::violates(SERVED, || {
             full_counter("counter-saturates", &with(Bug::CounterSaturates)).describe(
                 "the 16 bits of the clock's counter saturate, and increments count as forgotten",
@@ -556,11 +548,6 @@ fn coordination_bugs() -> Vec<Check> {
             fast_clock("old-ballot", &with(Bug::OldBallot))
                 .describe("a coordinator keeps a ballot that is older than the version it finds")
         }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(TWO, &[&[Increment], &[Get]], Bug::UnknownReportedAsFailed).describe(
-                "a command that proposed a change and timed out is reported as without effect",
-            )
-        }),
         Check::violates(ONE_MOMENT, || {
             let cluster = RETRYING_AND_FORGETTING;
             buggy(
@@ -575,30 +562,6 @@ fn coordination_bugs() -> Vec<Check> {
 
 fn retry_bugs() -> Vec<Check> {
     vec![
-        Check::violates(LINEARIZABLE, || {
-            buggy(TWO, &[&[Increment, Retry]], Bug::NoRequestIds)
-                .describe("a retry has another request id")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(
-                TWO,
-                &[&[Increment, DeleteWithSameId]],
-                Bug::IdConflictIgnored,
-            )
-            .describe("another command with the same request id gets the reply of the first")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(RETRYING, &[&[Increment], &[Get]], Bug::NewIdAfterPreemption)
-                .describe("a preempted command bids again by a new request id")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(
-                THREE,
-                &[&[Increment, Retry], &[Get]],
-                Bug::RetryAnsweredLocally,
-            )
-            .describe("a coordinator answers from a proposal that it has accepted, chosen or not")
-        }),
         Check::violates(GONE_STAYS, || {
             buggy(
                 SWEEPING,

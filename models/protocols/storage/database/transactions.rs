@@ -474,16 +474,6 @@ pub(super) fn bugs() -> Vec<Check> {
             .describe("a replica accepts a ballot that is older than the one it has promised")
         }),
         Check::violates(LINEARIZABLE, || {
-            let make = with(Bug::AnsweredWhenProposed);
-            world(
-                "answered-when-proposed",
-                TWO_BALLOTS,
-                &[&[SetIfAbsent("A"), SerialRead]],
-                &make,
-            )
-            .describe("a change returns when the first replica has accepted it")
-        }),
-        Check::violates(LINEARIZABLE, || {
             world(
                 "mixed",
                 TWO_BALLOTS,

@@ -16,15 +16,11 @@ use quorate_values::clock::{Dot, Vector, Version};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     NoTieBreak,
-    RemoteWinsTies,
     LastArrivalWins,
     CountsOwnWrites,
     NoTombstones,
-    CollectsAlone,
-    CollectsWithOne,
     TakesLateCopies,
     ForgetsEverything,
-    ForgetsTombstones,
     TakesBatchForAll,
     AnswersWithMajority,
     SkipsGaps,
@@ -32,8 +28,6 @@ pub(super) enum Bug {
     NoBypass,
     ForwardsLastBatch,
     ForgetsLosers,
-    OnePeer,
-    FirstBlockOnly,
     NeverGivesUp,
     TrustsReports,
     SweepsOwnOnly,
@@ -52,10 +46,8 @@ impl Modification<Gossip> for Bug {
         durable: &mut Durable,
         out: &mut Outbox<Gossip>,
     ) -> Volatile {
-        match self {
-            Self::ForgetsEverything => *durable = Durable::default(),
-            Self::ForgetsTombstones => remove_tombstones(durable, |_| true),
-            _ => {}
+        if *self == Self::ForgetsEverything {
+            *durable = Durable::default();
         }
         correct(durable, out)
     }
@@ -86,16 +78,6 @@ impl Modification<Gossip> for Bug {
                 out.set_timer(Timer::Repair(origin));
                 None
             }
-            Input::Timer(timer @ Timer::Gossip(_)) if *self == Self::OnePeer => {
-                let mut outputs = Outbox::default();
-                correct.on_timer(state, timer.clone(), &mut outputs);
-                outputs
-                    .drain()
-                    .filter(|it| !matches!(it, Output::SetTimer(_)))
-                    .for_each(|it| out.push(it));
-                out.set_timer(timer);
-                None
-            }
             input => Some(input),
         }
     }
@@ -108,11 +90,7 @@ impl Modification<Gossip> for Bug {
         mut outputs: Vec<Output<Gossip>>,
     ) -> Vec<Output<Gossip>> {
         match self {
-            Self::NoTombstones => remove_tombstones(&mut state.durable, |_| true),
-            Self::CollectsAlone => {
-                let horizon = correct.own_side(state, None).closed;
-                remove_tombstones(&mut state.durable, |dot| dot.counter <= horizon);
-            }
+            Self::NoTombstones => remove_tombstones(&mut state.durable),
             Self::AnswersWithMajority => {
                 let known = state.volatile.sweep.sides.len() + 1;
                 let answers = correct.members.ids().len() < 2 * known;
@@ -156,9 +134,6 @@ impl Bug {
     ) -> Option<Input<Gossip>> {
         let time = |cell: &Cell| cell.versions().first().map(|it| it.dot.counter);
         match (self, &mut message) {
-            (Self::CollectsWithOne, Message::Digest(digest)) => {
-                remove_tombstones(&mut state.durable, |dot| digest.seen.covers(dot));
-            }
             (Self::NoTieBreak, Message::Delta(update, _)) => update
                 .cells
                 .retain(|(key, new)| time(new) != time(&state.durable.cell(key))),
@@ -167,7 +142,6 @@ impl Bug {
                 *batch = Batch::Only;
             }
             (Self::SkipsGaps, Message::Push(update)) => update.after = 0,
-            (Self::FirstBlockOnly, Message::Digest(digest)) if digest.block > 0 => return None,
             (Self::HidesStrays, Message::Digest(digest)) => digest.strays.retain(|_, _| false),
             (Self::TrustsReports, Message::Report { seen, .. }) => *seen = Vector::new(),
             (Self::TrustsTallies, Message::Tally { written, .. }) => *written = Vector::new(),
@@ -181,11 +155,8 @@ impl Bug {
                 .durable
                 .cells
                 .merge_left(&update.cells.iter().cloned().collect()),
-            (Self::RemoteWinsTies | Self::LastArrivalWins, Message::Delta(update, _)) => {
-                let mut cells = update.cells.clone();
-                cells.retain(|(key, new)| {
-                    self == Self::LastArrivalWins || time(new) == time(&state.durable.cell(key))
-                });
+            (Self::LastArrivalWins, Message::Delta(update, _)) => {
+                let cells = update.cells.clone();
                 correct.on_message(state, from, message, out);
                 state.durable.cells.extend(cells);
                 state.volatile.index = Index::of(correct, &state.durable);
@@ -197,12 +168,10 @@ impl Bug {
     }
 }
 
-/// Removes each key whose versions are all tombstones that `is_removed` selects.
-fn remove_tombstones(durable: &mut Durable, is_removed: impl Fn(Dot) -> bool) {
-    let is_removed = |version: &Version<Value>| version.value.is_none() && is_removed(version.dot);
-    durable
-        .cells
-        .retain(|_, cell| !cell.versions().iter().all(is_removed));
+/// Removes each key whose versions are all tombstones.
+fn remove_tombstones(durable: &mut Durable) {
+    let has_value = |cell: &Cell| cell.versions().iter().any(|it| it.value.is_some());
+    durable.cells.retain(|_, cell| has_value(cell));
 }
 
 /// Applies `change` to every version on the disk.

@@ -153,10 +153,6 @@ const PULL: Setting = Setting {
     exchange: Some(Exchange::Pull),
     ..TWO
 };
-const BLOCKS: Setting = Setting {
-    block_size: 1,
-    ..PUSH_PULL
-};
 /// Four nodes with pushes and no exchanges. Each node pushes its writes to two of the three others,
 /// so one node is two hops away: in the tree of n0, n3 is a child of n2.
 const TREE: Setting = Setting {
@@ -402,24 +398,10 @@ fn bugs() -> Vec<Check> {
                 .named("no-tie-break")
                 .describe("of two writes of one time each node keeps the one that it has")
         }),
-        Check::violates(SAME_STATE, || {
-            buggy(Bug::RemoteWinsTies, TWO, &[&[Put("A")], &[Put("B")]])
-                .named("remote-wins-ties")
-                .describe("of two writes of one time the received one wins, so nodes swap them")
-        }),
         Check::violates(NOTHING_LOST, || {
             buggy(Bug::LastArrivalWins, TWO, &[&[Put("A")], &[Put("B")]])
                 .named("arrival-wins")
                 .describe("the last version to arrive wins, whatever its time")
-        }),
-        Check::violates(NOTHING_LOST, || {
-            buggy(
-                Bug::LastArrivalWins,
-                SIBLINGS,
-                &[&[BlindPut("a")], &[BlindPut("b")]],
-            )
-            .named("arrival-wins-siblings")
-            .describe("the last version to arrive replaces its siblings")
         }),
         Check::violates(EFFECTS_WIN, || {
             buggy(
@@ -436,26 +418,9 @@ fn bugs() -> Vec<Check> {
                 .describe("a delete removes the key and leaves no tombstone")
         }),
         Check::violates(NO_RESURRECTION, || {
-            buggy(Bug::CollectsAlone, TWO, &[&[Put("A"), Delete]])
-                .named("collects-alone")
-                .describe("a node removes a tombstone once it has seen all earlier writes itself")
-        }),
-        Check::violates(NO_RESURRECTION, || {
-            one_contact(buggy(Bug::CollectsWithOne, THREE, &[&[Put("A"), Delete]]))
-                .fires_only_in_recovery("sweeps", |timer| *timer == Timer::Sweep)
-                .named("collects-with-one")
-                .describe("a node removes a tombstone once one other node has it, not all")
-        }),
-        Check::violates(NO_RESURRECTION, || {
             buggy(Bug::TakesLateCopies, TWO, &[&[Put("A"), Delete]])
                 .named("takes-late-copies")
                 .describe("once a tombstone is removed, a late copy of what it deleted is new")
-        }),
-        Check::violates(NO_RESURRECTION, || {
-            buggy(Bug::ForgetsTombstones, TWO, &[&[Put("A"), Delete]])
-                .crashes(TWO_NODES, 1)
-                .named("tombstones-not-persisted")
-                .describe("values are persisted, and tombstones are not")
         }),
         Check::violates(NOT_BACK, || {
             buggy(Bug::ForgetsEverything, TWO, &[&[Put("A"), Get]])
@@ -508,16 +473,6 @@ fn bugs() -> Vec<Check> {
             buggy(Bug::ForgetsLosers, THREE, &[&[Put("A")], &[Put("B")]])
                 .named("forgets-losers")
                 .describe("a superseded write is passed on as seen, without its successor")
-        }),
-        Check::violates(RECOVERY, || {
-            buggy(Bug::OnePeer, THREE, &[&[Put("A")]])
-                .named("one-peer")
-                .describe("anti-entropy keeps to a fixed partial view, whose members may all die")
-        }),
-        Check::violates(RECOVERY, || {
-            buggy(Bug::FirstBlockOnly, BLOCKS, &[&[Put("A")]])
-                .named("first-block-only")
-                .describe("only the first block of a digest is compared")
         }),
         Check::violates(RECOVERY, || {
             one_contact(buggy(

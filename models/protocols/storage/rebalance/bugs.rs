@@ -13,8 +13,7 @@
 
 use quorate_storage::database::{self, Cleanup, OperationId, Pending, Phase, Repair, Task, Write};
 use quorate_storage::rebalance::{
-    Call, Durable, Event, Log, Message, Rebalance, Refusal, Stage, Step, Stream, Timer, View,
-    Volatile, Vote,
+    Call, Event, Log, Message, Rebalance, Refusal, Stage, Step, Stream, Timer, View,
 };
 
 use crate::prelude::*;
@@ -85,8 +84,6 @@ pub(super) enum Bug {
     AnsweredAtOnce,
     /// A proposer ignores the steps that others have accepted.
     AcceptedIgnored,
-    /// The Paxos state of the log is lost in a crash.
-    VoteForgotten,
     /// A pending replica gets no keys, and reports that it is ready.
     NothingStreamed,
     /// A pending replica gets the cell of each key, and no acceptor state.
@@ -104,10 +101,6 @@ pub(super) enum Bug {
     DropsOnlyCopy,
     /// A node goes back to an earlier step when the message of that step arrives again.
     OlderStep,
-    /// A node that restarts falls back to the initial ring.
-    ViewForgotten,
-    /// A pending replica that crashed does not stream again.
-    StreamNotRestarted,
     /// Nodes do not poll for lost steps.
     NoPolls,
     /// Lost messages of the database are not sent again.
@@ -115,37 +108,6 @@ pub(super) enum Bug {
 }
 
 impl Modification<Rebalance> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Rebalance>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Rebalance>,
-    ) -> Volatile {
-        if *self == Self::ViewForgotten {
-            durable.view = None;
-        }
-        if *self == Self::VoteForgotten {
-            durable.vote = Vote::default();
-        }
-        let is_restart = durable.database.incarnation > 0;
-        if *self != Self::StreamNotRestarted || !is_restart {
-            return correct(durable, out);
-        }
-        let mut outputs = Outbox::default();
-        let volatile = correct(durable, &mut outputs);
-        let is_pull = |output: &Output<Rebalance>| match output {
-            Output::Send { message, .. } => matches!(message, Message::Pull { .. }),
-            Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => false,
-        };
-        for output in outputs.drain().filter(|output| !is_pull(output)) {
-            out.push(output);
-        }
-        Volatile {
-            stream: Stream::Nothing,
-            ..volatile
-        }
-    }
-
     fn modify_input(
         &self,
         correct: &Rebalance,

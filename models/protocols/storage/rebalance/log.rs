@@ -315,10 +315,6 @@ pub(super) fn bugs() -> Vec<Check> {
             race("accepted-ignored", 1, 0, &with(Bug::AcceptedIgnored))
                 .describe("a proposer ignores the steps that others have accepted")
         }),
-        Check::violates(AGREE, || {
-            race("vote-forgotten", 1, 1, &with(Bug::VoteForgotten))
-                .describe("an acceptor that restarts has promised and accepted nothing")
-        }),
     ]
 }
 

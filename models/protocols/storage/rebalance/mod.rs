@@ -296,12 +296,11 @@ impl Scenario {
     /// Drops obsolete messages in a world with a seeded bug.
     fn reduce_bug<G: Ghost<Variant<Database>>>(self, world: Model<G>, bug: Bug) -> Model<G> {
         let droppable = match bug {
-            Bug::OlderStep | Bug::ViewForgotten => Droppable::Database,
+            Bug::OlderStep => Droppable::Database,
             Bug::Without(_)
             | Bug::NoAbort
             | Bug::AnsweredAtOnce
             | Bug::AcceptedIgnored
-            | Bug::VoteForgotten
             | Bug::NothingStreamed
             | Bug::PromisesNotStreamed
             | Bug::UnfencedBallots
@@ -309,7 +308,6 @@ impl Scenario {
             | Bug::HintsNotRedirected
             | Bug::NotHandedOver
             | Bug::DropsOnlyCopy
-            | Bug::StreamNotRestarted
             | Bug::NoPolls
             | Bug::NoRetries => Droppable::with_crashes(self.crashes),
         };

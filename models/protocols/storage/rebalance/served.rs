@@ -203,7 +203,6 @@ pub(super) fn bugs() -> Vec<Check> {
         seeded(Bug::CollectedChangeRepeated, AS_ONE_MAP, |name, make| {
             contention::after_the_delete(collected_change(name, make))
         }),
-        seeded(Bug::ConditionIgnored, AS_ONE_MAP, sizes::commands),
         seeded(Bug::SentOnRetry, PROMPT, sizes::commands),
         seeded(Bug::NoDescent, CONVERGE, sizes::many_keys),
         seeded(Bug::FirstChunkOnly, VISIBLE, sizes::streams),

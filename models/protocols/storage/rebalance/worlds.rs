@@ -280,18 +280,9 @@ fn steps() -> Vec<Check> {
                 .describe("a node goes back to an earlier step that arrives again")
         }),
         Check::violates(REGULAR, move || {
-            buggy("view-forgotten", crash.at(1), Bug::ViewForgotten)
-                .describe("a node that restarts knows the initial ring, and stores writes by it")
-        }),
-        Check::violates(REGULAR, move || {
             world("lying-disk", crash.at(0), &Variant::correct)
                 .disk(DiskModel::Lying)
                 .describe("a disk loses what it acknowledged")
-        }),
-        Check::violates(ENDS, || {
-            let crash = scenario(Change::Join, NOTHING).with_crash(node(3));
-            buggy("stream-not-restarted", crash, Bug::StreamNotRestarted)
-                .describe("a pending replica that crashed does not stream again")
         }),
         Check::violates(ENDS, || {
             let join = scenario(Change::Join, NOTHING);

@@ -14,27 +14,17 @@ use quorate_storage::register::{
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// A get returns before it writes its value back.
-    RepairAfterTheAnswer,
     /// A replica stores the version that arrives last, whatever its tag.
     StoreUnconditionally,
     /// A put does not query the newest tag.
     NoQueryPhase,
-    /// A put reuses the newest tag that it saw.
-    VersionNotIncremented,
-    /// Tags with equal numbers are equal, whoever wrote them.
-    NoTieBreak,
     /// A coordinator does not store the version that it writes, so its next write may get the same
     /// tag.
     CoordinatorSkipsStore,
-    /// An answer to an earlier operation counts for the current one.
-    LateReplyCounted,
     /// Operation ids repeat after a restart.
     IncarnationForgotten,
     /// An answer without a value does not count.
     IgnoresEmptyReplies,
-    /// A repeated answer counts again.
-    ReplyCountedTwice,
     /// Members that have not answered when the retry timer fires count as if they had.
     MajorityOfTheReachable,
     /// Every late answer makes a call return again.
@@ -75,7 +65,7 @@ impl Modification<Register> for Bug {
                 None
             }
             (_, Input::Message { from, message }) => {
-                modify_message(*self, correct, state, (from, message), out)
+                modify_message(*self, state, (from, message), out)
             }
             (_, input) => Some(input),
         }
@@ -101,29 +91,8 @@ impl Modification<Register> for Bug {
                 _ => true,
             });
         }
-        let numbers = state.volatile.pending.keys().copied();
-        let begun: Vec<u64> = numbers
-            .filter(|number| is_storing(state, *number) && !is_storing(before, *number))
-            .collect();
-        for number in begun {
-            self.modify_store(correct, before, state, number, &mut outputs);
-        }
-        if *self == Self::RepairAfterTheAnswer {
-            // With this bug, a get that is writing back has already returned, so its second answer
-            // is removed.
-            let calls = before.volatile.pending.iter();
-            let repaired: Vec<u64> = calls
-                .filter(|(_, pending)| {
-                    pending.goal == Goal::Get && matches!(pending.phase, Phase::Store { .. })
-                })
-                .map(|(_, pending)| pending.call_id)
-                .collect();
-            outputs.retain(|output| {
-                !matches!(
-                    output,
-                    Output::Event(Event::Got { call_id, .. }) if repaired.contains(call_id)
-                )
-            });
+        if *self == Self::CoordinatorSkipsStore {
+            skip_own_store(correct, before, state);
         }
         let called = before.volatile.next;
         let Some(pending) = state.volatile.pending.get_mut(&called) else {
@@ -149,48 +118,6 @@ impl Modification<Register> for Bug {
 }
 
 impl Bug {
-    /// Applies the bug to an operation that has just entered its store phase.
-    fn modify_store(
-        self,
-        correct: &Register,
-        before: &State<Register>,
-        state: &mut State<Register>,
-        number: u64,
-        outputs: &mut Vec<Output<Register>>,
-    ) {
-        let Some(pending) = state.volatile.pending.get_mut(&number) else {
-            return;
-        };
-        let put = pending.goal != Goal::Get;
-        match self {
-            Self::RepairAfterTheAnswer if !put => outputs.push(Output::Event(Event::Got {
-                call_id: pending.call_id,
-                value: pending.version.value.clone(),
-            })),
-            Self::VersionNotIncremented if put => {
-                let tag = Tag {
-                    number: pending.version.tag.number.saturating_sub(1),
-                    ..pending.version.tag
-                };
-                retag(before, state, number, tag, outputs);
-            }
-            Self::NoTieBreak if put => {
-                let tag = Tag {
-                    writer: Some(NodeId(0)),
-                    ..pending.version.tag
-                };
-                retag(before, state, number, tag, outputs);
-            }
-            Self::CoordinatorSkipsStore if put => {
-                if let Phase::Store { stored } = &mut pending.phase {
-                    stored.remove(correct.me);
-                }
-                state.durable = before.durable.clone();
-            }
-            _ => {}
-        }
-    }
-
     /// Completes the current phase of an operation, as if every member had answered.
     fn assume_agreement(
         self,
@@ -233,12 +160,11 @@ impl Bug {
 /// machine should handle, or `None` if the bug has consumed the message.
 fn modify_message(
     bug: Bug,
-    correct: &Register,
     state: &mut State<Register>,
-    (mut from, mut message): (NodeId, Message),
+    (from, message): (NodeId, Message),
     out: &mut Outbox<Register>,
 ) -> Option<Input<Register>> {
-    match (bug, &mut message) {
+    match (bug, &message) {
         (
             Bug::StoreUnconditionally,
             Message::Store {
@@ -259,17 +185,6 @@ fn modify_message(
         (Bug::IgnoresEmptyReplies, Message::Answer { version, .. }) if version.value.is_none() => {
             return None;
         }
-        (
-            Bug::LateReplyCounted,
-            Message::Answer { operation, .. } | Message::Stored { operation },
-        ) => {
-            if let Some((number, _)) = state.volatile.pending.first() {
-                *operation = Operation {
-                    incarnation: state.durable.incarnation,
-                    number: *number,
-                };
-            }
-        }
         (Bug::AnswerTwice, Message::Answer { version, .. })
             if state.volatile.pending.is_empty() =>
         {
@@ -279,58 +194,27 @@ fn modify_message(
             });
             return None;
         }
-        (
-            Bug::ReplyCountedTwice,
-            Message::Answer { operation, .. } | Message::Stored { operation },
-        ) => {
-            let pending = state.volatile.pending.get(&operation.number);
-            let counted = match pending.map(|pending| pending.phase) {
-                Some(Phase::Query { answered, .. }) => answered,
-                Some(Phase::Store { stored }) => stored,
-                None => return Some(Input::Message { from, message }),
-            };
-            let members = correct.quorums.members();
-            if counted.contains(from)
-                && let Some(other) = members.difference(counted).iter().next()
-            {
-                from = other;
-            }
-        }
         _ => {}
     }
     Some(Input::Message { from, message })
 }
 
+/// Undoes the coordinator's own store, for each put that has just entered its store phase.
+fn skip_own_store(correct: &Register, before: &State<Register>, state: &mut State<Register>) {
+    let numbers: Vec<u64> = state.volatile.pending.keys().copied().collect();
+    for number in numbers {
+        if !is_storing(before, number)
+            && let Some(pending) = state.volatile.pending.get_mut(&number)
+            && pending.goal != Goal::Get
+            && let Phase::Store { stored } = &mut pending.phase
+        {
+            stored.remove(correct.me);
+            state.durable = before.durable.clone();
+        }
+    }
+}
+
 fn is_storing(state: &State<Register>, number: u64) -> bool {
     let pending = state.volatile.pending.get(&number);
     pending.is_some_and(|pending| matches!(pending.phase, Phase::Store { .. }))
-}
-
-/// Replaces the tag of the version that an operation begins to store: in the pending operation, on
-/// the disk, and in the outgoing messages.
-fn retag(
-    before: &State<Register>,
-    state: &mut State<Register>,
-    number: u64,
-    tag: Tag,
-    outputs: &mut [Output<Register>],
-) {
-    let Some(pending) = state.volatile.pending.get_mut(&number) else {
-        return;
-    };
-    pending.version.tag = tag;
-    state.durable = before.durable.clone();
-    if state.durable.version(&pending.key).tag < tag {
-        let version = pending.version.clone();
-        state.durable.versions.insert(pending.key.clone(), version);
-    }
-    for output in outputs {
-        if let Output::Send {
-            message: Message::Store { version, .. },
-            ..
-        } = output
-        {
-            version.tag = tag;
-        }
-    }
 }

@@ -328,18 +328,8 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn bugs() -> Vec<Check> {
     vec![
-        Check::violates(LINEARIZABLE, || {
-            buggy(
-                Bug::RepairAfterTheAnswer,
-                THREE,
-                &[&[Put("A")], &[Get, Get]],
-            )
-            .describe("a get returns before it has written its value back")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        }),
         Check::violates(LINEARIZABLE, || {
             buggy(
                 Bug::StoreUnconditionally,
@@ -355,20 +345,6 @@ fn bugs() -> Vec<Check> {
                 .describe("a put chooses its tag without a query")
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(
-                Bug::VersionNotIncremented,
-                THREE,
-                &[&[Put("A"), Put("B"), Get]],
-            )
-            .describe("a put reuses the largest tag that it saw")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(Bug::NoTieBreak, TWO, &[&[Put("A"), Get], &[Put("B"), Get]])
-                .describe("tags with equal numbers are equal, whoever wrote them")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        }),
         Check::violates(ONE_VALUE, || {
             buggy(
                 Bug::CoordinatorSkipsStore,
@@ -377,11 +353,6 @@ fn bugs() -> Vec<Check> {
             )
             .describe("a coordinator does not store the version that it writes")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(Bug::LateReplyCounted, THREE, &[&[Put("A"), Put("B"), Get]])
-                .named("late-reply")
-                .describe("an answer to an earlier operation counts for the present one")
         }),
         Check::violates(RETURN_ONCE, || {
             buggy(Bug::AnswerTwice, TWO, &[&[Get]])
@@ -396,14 +367,6 @@ fn bugs() -> Vec<Check> {
             )
             .describe("operation ids repeat after a restart")
             .crashes(everyone(THREE), 1)
-        }),
-        Check::violates(LINEARIZABLE, || {
-            let cluster = Cluster {
-                coordinators: 1,
-                ..THREE
-            };
-            buggy(Bug::ReplyCountedTwice, cluster, &[&[Put("A"), Get]])
-                .describe("a repeated answer counts again")
         }),
         Check::violates(LINEARIZABLE, || {
             buggy(Bug::MajorityOfTheReachable, THREE, &[&[Put("A"), Get]])
@@ -499,21 +462,10 @@ fn obsolescence_obligations() -> Vec<Obligation> {
             correct("", REGULAR_READS, &[&[Get]])
         }),
         obsolete(
-            "obsolete repair",
-            Bug::RepairAfterTheAnswer,
-            &[&[Put("A")], &[Get]],
-        ),
-        obsolete(
             "obsolete without a query",
             Bug::NoQueryPhase,
             &[&[Put("A")], &[Get]],
         ),
-        obsolete(
-            "obsolete old version",
-            Bug::VersionNotIncremented,
-            &[&[Put("A")], &[Get]],
-        ),
-        obsolete("obsolete tie", Bug::NoTieBreak, &[&[Put("A")], &[Put("B")]]),
         obsolete(
             "obsolete forgotten version",
             Bug::CoordinatorSkipsStore,

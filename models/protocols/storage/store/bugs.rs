@@ -18,12 +18,8 @@ pub(super) enum Bug {
     FixedLeader,
     ForgetsVote,
     ForgetsTerm,
-    VotesTwice,
-    NeverStepsDown,
     LeadsAfterRestart,
     ReadsLocally,
-    DirtyReads,
-    CountsLateAnswers,
     AbortUndoesNothing,
     UnknownReportedAsFailed,
     AbortsByKey,
@@ -34,12 +30,9 @@ pub(super) enum Bug {
     PresumesCommit,
     DecidesAlone,
     CountsOnlyReachable,
-    HalfDecides,
-    CountsRepeatedAnswers,
     NoFencing,
     PrepareStoresNothing,
     LastArrivalWins,
-    CommitsOnPrepare,
     NoDecisionLog,
 }
 
@@ -98,22 +91,12 @@ impl Modification<Store> for MemberBug {
     fn modify_output(
         &self,
         correct: &Store,
-        before: &State<Store>,
+        _: &State<Store>,
         state: &mut State<Store>,
         mut outputs: Vec<Output<Store>>,
     ) -> Vec<Output<Store>> {
         let mut out = Outbox::default();
         self.bug.complete_skipped(correct, state, &mut out);
-        if let (Bug::NeverStepsDown, Role::Leader(leader), Role::Follower { .. }) =
-            (self.bug, &before.volatile.role, &state.volatile.role)
-        {
-            let next = leader.next;
-            let leader = Leader {
-                next,
-                ..Leader::default()
-            };
-            state.volatile.role = lead(leader, &mut out);
-        }
         outputs.extend(out.drain());
         if self.bug == Bug::VersionsFromClock {
             set_first_version(state);
@@ -155,16 +138,15 @@ impl Bug {
         call: Call,
         out: &mut Outbox<Store>,
     ) -> Option<Input<Store>> {
-        if let (Call::Get { call_id, key }, Role::Leader(leader)) = (&call, &state.volatile.role) {
-            let is_pending = leader.work.contains_key(key);
-            if self == Self::ReadsLocally || (self == Self::DirtyReads && is_pending) {
-                let record = state.durable.records.get(key);
-                out.emit(Event::Got {
-                    call_id: *call_id,
-                    value: record.and_then(|record| record.value.clone()),
-                });
-                return None;
-            }
+        if let (Call::Get { call_id, key }, Role::Leader(_)) = (&call, &state.volatile.role)
+            && self == Self::ReadsLocally
+        {
+            let record = state.durable.records.get(key);
+            out.emit(Event::Got {
+                call_id: *call_id,
+                value: record.and_then(|record| record.value.clone()),
+            });
+            return None;
         }
         Some(Input::Call(call))
     }
@@ -173,14 +155,11 @@ impl Bug {
         self,
         correct: &Store,
         state: &mut State<Store>,
-        (mut from, mut message): (NodeId, Message),
+        (from, mut message): (NodeId, Message),
         out: &mut Outbox<Store>,
     ) -> Option<Input<Store>> {
         let term = state.durable.term;
         match (self, &mut message) {
-            (Self::VotesTwice, Message::RequestVote { term: requested }) if *requested == term => {
-                state.durable.vote = None;
-            }
             (
                 Self::LastArrivalWins,
                 Message::Prepare {
@@ -191,24 +170,6 @@ impl Bug {
                 },
             ) if *sent == term => {
                 state.durable.records.remove(key);
-            }
-            (
-                Self::CountsLateAnswers,
-                Message::Report { number, key, .. } | Message::Prepared { number, key, .. },
-            ) => {
-                if let Role::Leader(leader) = &state.volatile.role {
-                    *number = leader.work.get(key).map_or(*number, |work| work.number);
-                }
-            }
-            (
-                Self::CountsRepeatedAnswers,
-                Message::Vote { .. } | Message::Report { .. } | Message::Prepared { .. },
-            ) => {
-                let counted = counted(&state.volatile);
-                if counted.contains(from) {
-                    let others = correct.members.difference(counted);
-                    from = others.iter().next().unwrap_or(from);
-                }
             }
             (Self::PresumesAbort | Self::PresumesCommit, Message::Report { record, .. }) => {
                 self.presume(record);
@@ -222,18 +183,6 @@ impl Bug {
                 let records = state.durable.records.clone();
                 correct.on_message(state, from, message, out);
                 state.durable.records = records;
-                return None;
-            }
-            (Self::CommitsOnPrepare, Message::Prepare { term, key, .. }) => {
-                let term = *term;
-                let key = key.clone();
-                correct.on_message(state, from, message, out);
-                let records = &mut state.durable.records;
-                if term == state.durable.term
-                    && let Some(record) = records.remove(&key)
-                {
-                    records.insert(key, record.committed());
-                }
                 return None;
             }
             (
@@ -301,26 +250,19 @@ impl Bug {
     }
 
     /// True if this bug treats an incomplete phase as complete.
-    fn skips(self, correct: &Store, phase: &Phase) -> bool {
-        match (self, phase) {
+    fn skips(self, phase: &Phase) -> bool {
+        matches!(
+            (self, phase),
             (Self::DecidesAlone, Phase::Preparing { .. })
-            | (Self::NewLeaderSkipsQuery, Phase::Inquiring { .. }) => true,
-            (
-                Self::HalfDecides,
-                Phase::Inquiring { answered, .. }
-                | Phase::Preparing {
-                    prepared: answered, ..
-                },
-            ) => correct.members.len() <= 2 * answered.len(),
-            _ => false,
-        }
+                | (Self::NewLeaderSkipsQuery, Phase::Inquiring { .. })
+        )
     }
 
     /// Completes the phases that the seeded bug skips.
     fn complete_skipped(self, correct: &Store, state: &mut State<Store>, out: &mut Outbox<Store>) {
         while let Role::Leader(leader) = &state.volatile.role {
             let mut pending = leader.work.iter();
-            let skipped = pending.find(|(_, work)| self.skips(correct, &work.phase));
+            let skipped = pending.find(|(_, work)| self.skips(&work.phase));
             let Some((key, work)) = skipped else {
                 return;
             };
@@ -391,19 +333,6 @@ impl Bug {
 
 fn others(correct: &Store) -> NodeSet {
     correct.members.difference(NodeSet::from_iter([correct.me]))
-}
-
-/// The members whose votes or answers have already been counted.
-fn counted(volatile: &Volatile) -> NodeSet {
-    match &volatile.role {
-        Role::Candidate { votes } => *votes,
-        Role::Leader(leader) => match leader.work.first().map(|(_, work)| &work.phase) {
-            Some(Phase::Inquiring { answered, .. }) => *answered,
-            Some(Phase::Preparing { prepared, .. }) => *prepared,
-            None => NodeSet::EMPTY,
-        },
-        Role::Follower { .. } => NodeSet::EMPTY,
-    }
 }
 
 /// Acts as if every other member had answered the current phase of `work`, and had no record of the

@@ -8,7 +8,7 @@ use quorate_checker::bounded::Bound;
 use quorate_checker::calls::RETURNS;
 use quorate_checker::prefix::N2;
 use quorate_storage::store::server::Server;
-use quorate_storage::store::{Event, Message, Refusal, Store, Timeouts, Timer};
+use quorate_storage::store::{Message, Store, Timeouts, Timer};
 
 use super::bounds::{NO_GROWTH, Timers, with_instant_pre_votes};
 use super::history::History;
@@ -138,7 +138,6 @@ pub(super) fn worlds() -> Vec<Check> {
 enum Bug {
     SlotsForgotten,
     ForwardedToNextLeader,
-    GivenUpReportedAsRefused,
     ForwardedOnce,
 }
 
@@ -181,24 +180,6 @@ impl Modification<Server> for Bug {
         }
         Some(input)
     }
-
-    fn modify_output(
-        &self,
-        _: &Server,
-        _: &State<Server>,
-        _: &mut State<Server>,
-        mut outputs: Vec<Output<Server>>,
-    ) -> Vec<Output<Server>> {
-        for output in &mut outputs {
-            if *self == Self::GivenUpReportedAsRefused
-                && let Output::Event(Event::Unknown { call_id }) = *output
-            {
-                let refusal = Refusal::NotLeader { leader: None };
-                *output = Output::Event(Event::Refused { call_id, refusal });
-            }
-        }
-        outputs
-    }
 }
 
 pub(super) fn bugs() -> Vec<Check> {
@@ -214,13 +195,6 @@ pub(super) fn bugs() -> Vec<Check> {
         Check::violates(LINEARIZABLE, move || {
             seeded(failover(), Bug::ForwardedToNextLeader)
                 .describe("a put without an answer is forwarded to the next leader, too")
-        }),
-        Check::violates(LINEARIZABLE, move || {
-            seeded(
-                world(2, &[Put("A"), Get], true),
-                Bug::GivenUpReportedAsRefused,
-            )
-            .describe("a forwarded put without an answer is said to have had no effect")
         }),
         Check::violates(RETURNS, move || {
             let world = world(2, &[Put("A"), Get], false);

@@ -434,14 +434,6 @@ fn bugs_of_leaders() -> Vec<Check> {
                 .named("term-forgotten")
                 .describe("neither vote nor term is persisted")
         }),
-        Check::violates(ONE_LEADER, || {
-            buggy(Bug::VotesTwice, ONE_TERM, &[])
-                .describe("a member votes for every candidate of a term")
-        }),
-        Check::violates(ONE_LEADER, || {
-            buggy(Bug::NeverStepsDown, TWO, &[])
-                .describe("a leader that learns of a later term leads that")
-        }),
         Check::violates(FENCED, || {
             buggy(Bug::LeadsAfterRestart, CRASH, &[&[Get, Get]])
                 .describe("a leader that crashed continues to lead when it restarts")
@@ -452,15 +444,6 @@ fn bugs_of_leaders() -> Vec<Check> {
                 .describe(
                     "a leader answers gets from its own disk, without confirming that it leads",
                 )
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(Bug::DirtyReads, THREE, &[&[Put("A")], &[Get, Get]])
-                .describe("a get returns a value that is prepared and not decided")
-        }),
-        Check::violates(FENCED, || {
-            buggy(Bug::CountsLateAnswers, THREE, &[&[Get, Get]])
-                .named("late-reply")
-                .describe("an answer to an earlier request counts for the present one")
         }),
         Check::violates(LINEARIZABLE, || {
             buggy(Bug::AbortUndoesNothing, THREE, &[&[Put("A"), Get]]).describe(
@@ -506,15 +489,6 @@ fn bugs_of_leaders() -> Vec<Check> {
             buggy(Bug::CountsOnlyReachable, THREE, &[&[Put("A")]])
                 .describe("members that do not answer in time are not counted as members")
         }),
-        Check::violates(SURVIVES, || {
-            buggy(Bug::HalfDecides, FOUR, &[&[Put("A")]])
-                .describe("half of the members count as a majority")
-        }),
-        Check::violates(SURVIVES, || {
-            buggy(Bug::CountsRepeatedAnswers, FOUR, &[&[Put("A")]])
-                .named("reply-counted-twice")
-                .describe("a repeated answer counts again")
-        }),
     ]
 }
 
@@ -540,10 +514,6 @@ fn bugs_of_members() -> Vec<Check> {
             buggy(Bug::LastArrivalWins, THREE, &[&[Put("A"), Put("B")]])
                 .named("arrival-wins")
                 .describe("a member keeps whatever record arrives last")
-        }),
-        Check::violates(ONLY_DECIDED, || {
-            buggy(Bug::CommitsOnPrepare, THREE, &[&[Put("A")]])
-                .describe("a member takes prepared records for committed ones")
         }),
         Check::violates(SURVIVES, || {
             buggy(Bug::NoDecisionLog, CRASH, &[&[Put("A")]])

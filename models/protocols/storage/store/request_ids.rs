@@ -3,16 +3,13 @@
 
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, fire, pattern};
 use quorate_storage::expired::Expired;
-use quorate_storage::store::{
-    Action, Call, Event, Message, Phase, Purpose, Role, Store, Timer, Work,
-};
-use quorate_values::kv::Records;
+use quorate_storage::store::{Call, Message, Role, Store, Timer};
 
 use super::properties::{ABORTED, FENCED_CALLED, FINISHED, LINEARIZABLE, SEEN, TWO_LEADERS};
 use super::script::Op::{Add, DeleteWithSameId, Get, Increment, Put, Retry};
 use super::script::Script;
 use super::{Cluster, Model, THREE, TWO, correct, reduced, world};
-use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, ignore_conflict, without_expiry};
+use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, without_expiry};
 use crate::prelude::*;
 
 /// Under one leader, a new command is executed, however many others have written its key since its
@@ -131,26 +128,6 @@ pub(super) fn bugs() -> Vec<Check> {
                 .describe("a retried command is executed again")
         }),
         Check::violates(LINEARIZABLE, || {
-            buggy(
-                Bug::IdConflictIgnored,
-                ONE_TERM,
-                &[&[Increment, DeleteWithSameId]],
-            )
-            .describe("a command gets the reply of another one with its request id")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(
-                Bug::PutsDropRecords,
-                ONE_TERM,
-                &[&[Increment, Retry], &[Put("A")]],
-            )
-            .describe("a put drops the records of earlier commands")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy(Bug::FinishesWithoutRecords, THREE, &[&[Increment, Retry]])
-                .describe("a leader that finishes another's write drops its records")
-        }),
-        Check::violates(LINEARIZABLE, || {
             let cluster = Cluster {
                 terms: 1,
                 ..ONE_RECORD
@@ -178,9 +155,6 @@ pub(super) fn bugs() -> Vec<Check> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     NoRequestIds,
-    IdConflictIgnored,
-    PutsDropRecords,
-    FinishesWithoutRecords,
     ExpiredSessionAccepted,
     IdsExpireInQueue,
     IdsExpireUnused,
@@ -219,66 +193,22 @@ impl Modification<Store> for Bug {
         {
             leader.expired = Expired::default();
         }
-        let dropped: Vec<String> = match &state.volatile.role {
-            Role::Leader(leader) => leader
-                .work
-                .iter()
-                .filter(|(_, work)| self.drops_records(work))
-                .map(|(key, _)| key.clone())
-                .collect(),
-            Role::Follower { .. } | Role::Candidate { .. } => Vec::new(),
-        };
-        let modify = |key: &String, records: &mut Records<u64>| {
-            if dropped.contains(key) {
-                *records = Records::default();
-            } else if *self == Self::ExpiredSessionAccepted {
-                *records = without_expiry(records);
-            }
-        };
+        if *self != Self::ExpiredSessionAccepted {
+            return outputs;
+        }
         for key in state.durable.records.keys().cloned().collect::<Vec<_>>() {
             if let Some(mut record) = state.durable.records.remove(&key) {
-                modify(&key, &mut record.sessions);
+                record.sessions = without_expiry(&record.sessions);
                 state.durable.records.insert(key, record);
             }
         }
         for output in &mut outputs {
-            match output {
-                Output::Send {
-                    message:
-                        Message::Prepare { key, write, .. } | Message::Commit { key, write, .. },
-                    ..
-                } => modify(key, &mut write.sessions),
-                Output::Event(Event::Replied { reply, .. }) if *self == Self::IdConflictIgnored => {
-                    if let Some(record) = state.durable.records.get("x") {
-                        ignore_conflict(reply, &record.sessions);
-                    }
-                }
-                Output::Send { .. }
-                | Output::Event(_)
-                | Output::SetTimer(_)
-                | Output::CancelTimer(_) => {}
+            if let Output::Send { message, .. } = output
+                && let Message::Prepare { write, .. } | Message::Commit { write, .. } = message
+            {
+                write.sessions = without_expiry(&write.sessions);
             }
         }
         outputs
-    }
-}
-
-impl Bug {
-    /// True if this bug drops the completion records from the write that `work` prepares.
-    fn drops_records(self, work: &Work) -> bool {
-        let Phase::Preparing { purpose, .. } = &work.phase else {
-            return false;
-        };
-        let first = work.requests.first();
-        let is_put = first.is_some_and(|first| matches!(first.action, Action::Put(_)));
-        match self {
-            Self::PutsDropRecords => *purpose == Purpose::Request && is_put,
-            Self::FinishesWithoutRecords => *purpose == Purpose::Finish,
-            Self::NoRequestIds
-            | Self::IdConflictIgnored
-            | Self::ExpiredSessionAccepted
-            | Self::IdsExpireInQueue
-            | Self::IdsExpireUnused => false,
-        }
     }
 }

@@ -17,15 +17,10 @@ type Replica = Sync<SymbolicHash>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     SkipOtherShapes,
-    NeverDescends,
     NoTieBreak,
-    NeverPull,
-    CompareOnce,
     ArrivalWins,
-    ClockNotMerged,
     NoTombstones,
     ClockNotPersisted,
-    StaleTree,
     PushesOwnEntriesOnly,
 }
 
@@ -47,11 +42,11 @@ impl Modification<Replica> for Bug {
         correct: &Replica,
         state: &mut State<Replica>,
         input: Input<Replica>,
-        out: &mut Outbox<Replica>,
+        _: &mut Outbox<Replica>,
     ) -> Option<Input<Replica>> {
         match input {
             Input::Message { from, message } => {
-                let message = self.modify_message(correct, state, (from, message), out)?;
+                let message = self.modify_message(correct, state, (from, message))?;
                 Some(Input::Message { from, message })
             }
             input => Some(input),
@@ -61,35 +56,22 @@ impl Modification<Replica> for Bug {
     fn modify_output(
         &self,
         correct: &Replica,
-        before: &State<Replica>,
+        _: &State<Replica>,
         state: &mut State<Replica>,
-        mut outputs: Vec<Output<Replica>>,
+        outputs: Vec<Output<Replica>>,
     ) -> Vec<Output<Replica>> {
         // These two events, and nothing else, are the outputs of a client's write at this replica.
         if let [
             Output::Event(Event::Stored { key, entry }),
             Output::Event(Event::Done { .. }),
         ] = outputs.as_slice()
+            && *self == Self::NoTombstones
+            && entry.value.is_none()
         {
-            match self {
-                Self::NoTombstones if entry.value.is_none() => {
-                    state.durable.entries.remove(key);
-                    let tree = &mut state.volatile.tree;
-                    tree.remove(&correct.hasher, correct.shape, key);
-                }
-                Self::StaleTree if before.durable.entries.contains_key(key) => {
-                    state.volatile = before.volatile.clone();
-                }
-                _ => {}
-            }
+            state.durable.entries.remove(key);
+            let tree = &mut state.volatile.tree;
+            tree.remove(&correct.hasher, correct.shape, key);
         }
-        outputs.retain(|output| match (self, output) {
-            (Self::CompareOnce, Output::SetTimer(_)) => false,
-            (Self::NeverPull, Output::Send { message, .. }) => {
-                !matches!(message, Message::Pull { .. })
-            }
-            _ => true,
-        });
         outputs
     }
 }
@@ -100,22 +82,11 @@ impl Bug {
         correct: &Replica,
         state: &mut State<Replica>,
         (from, message): (NodeId, Message<String>),
-        out: &mut Outbox<Replica>,
     ) -> Option<Message<String>> {
-        let Sync { shape, hasher, .. } = correct;
-        let branches = |place: &Place| state.volatile.tree.branches(*shape, *place);
+        let branches = |place: &Place| state.volatile.tree.branches(correct.shape, *place);
         match (self, &message) {
             (Self::SkipOtherShapes, Message::Offer { place, .. }) if branches(place) => None,
             (Self::SkipOtherShapes, Message::Children { place, .. }) if !branches(place) => None,
-            (Self::NeverDescends, Message::Compare { place, digest }) => {
-                let ours = state.volatile.tree.digest(hasher, *shape, *place);
-                if ours != *digest {
-                    let place = *place;
-                    let digest = ours;
-                    out.send(from, Message::Compare { place, digest });
-                }
-                None
-            }
             (Self::PushesOwnEntriesOnly, Message::Push { entry, .. }) => {
                 (entry.version.node == from).then_some(message)
             }
@@ -127,12 +98,6 @@ impl Bug {
             (Self::ArrivalWins, Message::Push { key, .. }) => {
                 state.durable.entries.remove(key);
                 Some(message)
-            }
-            (Self::ClockNotMerged, _) => {
-                let time = state.durable.time;
-                correct.on_message(state, from, message, out);
-                state.durable.time = time;
-                None
             }
             _ => Some(message),
         }

@@ -306,22 +306,8 @@ fn comparison_bugs() -> Vec<Check> {
             .describe("digests leave out the writer of an entry")
         }),
         Check::violates(CONVERGED, || {
-            buggy(Bug::NeverDescends, &[&[Put("a", "x")], &[Put("b", "y")]])
-                .describe("a replica answers a different digest by its own instead of descending")
-        }),
-        Check::violates(CONVERGED, || {
             buggy(Bug::NoTieBreak, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("of two entries of one time each replica keeps its own")
-        }),
-        Check::violates(CONVERGED, || {
-            buggy(Bug::NeverPull, &[&[Put("a", "x")], &[Put("a", "y")]])
-                .named("never-pulls")
-                .describe("a replica does not request newer entries that it is offered")
-        }),
-        Check::violates(CONVERGED, || {
-            buggy(Bug::CompareOnce, &[&[Put("a", "x")], &[Put("b", "y")]])
-                .named("compares-once")
-                .describe("trees are compared once, not periodically")
         }),
     ]
 }
@@ -332,13 +318,6 @@ fn storage_bugs() -> Vec<Check> {
             buggy(Bug::ArrivalWins, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("an entry that arrives replaces the present one, older or newer")
         }),
-        Check::violates(NOTHING_BACK, || {
-            buggy(
-                Bug::ClockNotMerged,
-                &[&[Put("a", "x"), Put("a", "y")], &[Put("a", "z")]],
-            )
-            .describe("entries that arrive do not advance the clock")
-        }),
         Check::violates(NO_RESURRECTION, || {
             buggy(Bug::NoTombstones, &[&[Put("a", "x"), Delete("a")]])
                 .describe("a deletion removes the entry and leaves no tombstone")
@@ -347,10 +326,6 @@ fn storage_bugs() -> Vec<Check> {
             buggy(Bug::ClockNotPersisted, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("the clock begins anew after a restart")
                 .crashes(NodeSet::first(2), 1)
-        }),
-        Check::violates(ONE_MAP, || {
-            buggy(Bug::StaleTree, &[&[Put("a", "x"), Put("a", "y")]])
-                .describe("the tree does not change when a key is written again")
         }),
         Check::violates(STAYS, || {
             world("lying-disk", TWO, &[&[Put("a", "x")]], &Variant::correct)

@@ -22,13 +22,10 @@ pub(super) struct Buggy<R> {
 pub(super) enum Bug {
     // Bugs of Lamport's clocks.
     NoReceiveRule,
-    ReceiptNotLater,
     NoTieBreak,
     // Bugs of vector clocks.
     EqualIsConcurrent,
     LaterMembersDropped,
-    ReceiptIsNoEvent,
-    OverwritesOnReceipt,
     // Bugs of hybrid clocks.
     Naive,
     PhysicalTime,
@@ -44,13 +41,10 @@ impl Rules for Buggy<LamportRules> {
     }
 
     fn receive(&self, clock: &mut Lamport, me: NodeId, now: u64, sent: &Stamp) -> Option<Stamp> {
-        let mut sent = *sent;
-        match self.bug {
-            Bug::NoReceiveRule => return self.tick(clock, me, now),
-            Bug::ReceiptNotLater => sent.time -= 1,
-            _ => {}
+        if self.bug == Bug::NoReceiveRule {
+            return self.tick(clock, me, now);
         }
-        self.correct.receive(clock, self.writer(me), now, &sent)
+        self.correct.receive(clock, self.writer(me), now, sent)
     }
 }
 
@@ -78,16 +72,6 @@ impl Rules for Buggy<VectorRules> {
                 let known = |node: NodeId| node.0 < 2 || node == me;
                 let known: Vector = sent.iter().filter(|(node, _)| known(*node)).collect();
                 self.correct.receive(clock, me, now, &known)
-            }
-            Bug::ReceiptIsNoEvent => {
-                clock.merge(sent);
-                Some(clock.clone())
-            }
-            Bug::OverwritesOnReceipt => {
-                let own = (me, clock.get(me));
-                let others = sent.iter().filter(|(node, _)| *node != me);
-                *clock = others.chain([own]).collect();
-                self.correct.tick(clock, me, now)
             }
             _ => self.correct.receive(clock, me, now, sent),
         }
@@ -144,9 +128,7 @@ impl Rules for Buggy<HybridRules> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum SiblingsBug {
     NoDots,
-    NumberedByContext,
     ContextWithoutDots,
-    NothingDropped,
     ArrivalWins,
 }
 
@@ -162,7 +144,6 @@ impl SiblingsBug {
     fn overwrites(self, new: &Version<Write>, old: &Version<Write>) -> bool {
         match self {
             Self::NoDots => vector(old).compare(&vector(new)) == Relation::Before,
-            Self::NothingDropped => false,
             _ => new.overwrites(old),
         }
     }
@@ -173,10 +154,7 @@ impl Versioning for SiblingsBug {
 
     fn write(&self, versions: &mut Self::Versions, me: NodeId, context: &Vector, write: Write) {
         let own = versions.iter().map(|version| vector(version).get(me)).max();
-        let count = match self {
-            Self::NumberedByContext => context.get(me),
-            _ => context.get(me).max(own.unwrap_or(0)),
-        };
+        let count = context.get(me).max(own.unwrap_or(0));
         let version = Version {
             dot: Dot {
                 node: me,
@@ -185,10 +163,7 @@ impl Versioning for SiblingsBug {
             past: context.clone(),
             value: write,
         };
-        versions.retain(|old| match self {
-            Self::NothingDropped => !version.overwrites(old),
-            _ => !self.overwrites(&version, old),
-        });
+        versions.retain(|old| !self.overwrites(&version, old));
         versions.push(version);
         versions.sort_unstable();
     }

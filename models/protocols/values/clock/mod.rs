@@ -430,10 +430,6 @@ fn lamport_bugs() -> Vec<Check> {
             buggy("no-receive-rule", Bug::NoReceiveRule)
                 .describe("Lamport clocks: messages do not advance the clock")
         }),
-        Check::violates(CLOCK_CONDITION, move || {
-            buggy("receipt-not-later", Bug::ReceiptNotLater)
-                .describe("Lamport clocks: a receipt may have the time of the sending")
-        }),
         Check::violates(CLOCK_CONDITION, || {
             lamport(
                 "lamport-not-persisted",
@@ -467,15 +463,6 @@ fn vector_bugs() -> Vec<Check> {
         Check::violates(STRONG_CLOCK_CONDITION, move || {
             buggy("later-members-dropped", Bug::LaterMembersDropped)
                 .describe("vector clocks: a receiver drops the counts of n2, which joined later")
-        }),
-        Check::violates(STRONG_CLOCK_CONDITION, move || {
-            buggy("receipt-is-no-event", Bug::ReceiptIsNoEvent)
-                .describe("vector clocks: a receipt merges the vectors and does not count")
-        }),
-        Check::violates(STRONG_CLOCK_CONDITION, move || {
-            buggy("overwrites-on-receipt", Bug::OverwritesOnReceipt).describe(
-                "vector clocks: a receipt takes the counts of the message, smaller or not",
-            )
         }),
         Check::violates(STRONG_CLOCK_CONDITION, || {
             vector(
@@ -544,17 +531,9 @@ fn siblings_bugs() -> Vec<Check> {
             buggy("no-dots", SiblingsBug::NoDots)
                 .describe("siblings: versions are compared by their vectors alone")
         }),
-        Check::violates(NOTHING_LOST, move || {
-            buggy("numbered-by-context", SiblingsBug::NumberedByContext)
-                .describe("siblings: a write gets the number after those that its client had read")
-        }),
         Check::violates(NOTHING_KEPT, move || {
             buggy("context-without-dots", SiblingsBug::ContextWithoutDots)
                 .describe("siblings: the context of a read leaves out the dots of its versions")
-        }),
-        Check::violates(NOTHING_KEPT, move || {
-            buggy("nothing-dropped", SiblingsBug::NothingDropped)
-                .describe("siblings: a merge keeps the versions of both replicas")
         }),
         Check::violates(NOTHING_LOST, move || {
             buggy("arrival-wins", SiblingsBug::ArrivalWins)

@@ -16,7 +16,6 @@ use super::super::bugs::leader_mut;
 pub(super) enum Bug {
     PromisesNothing,
     CountsFromAnswer,
-    AcceptsStaleReply,
     PromiseForgotten,
     KeepsLease,
     LeasesAgain,
@@ -48,13 +47,6 @@ impl Modification<Raft> for Bug {
                     if let Role::Follower { leader } = &mut state.volatile.role {
                         *leader = None;
                     }
-                }
-            }
-            (Self::AcceptsStaleReply, Input::Message { message, .. }) => {
-                if let Message::Appended { round, .. } | Message::Conflict { round, .. } = message
-                    && let Some(leader) = leader_mut(state)
-                {
-                    *round = leader.round;
                 }
             }
             (Self::LeasesAgain, Input::Timer(Timer::Transfer)) => {

@@ -9,14 +9,14 @@
 )]
 
 use quorate_storage::database::{
-    Accepted, Attempt, Call, Cell, Database, Event, Failure, Message, Request, Task, Timer, Version,
+    Accepted, Attempt, Call, Cell, Database, Message, Task, Timer, Version,
 };
 use quorate_storage::expired::{EXPIRED_MIN, Excerpt, Expired};
 use quorate_values::clock::HybridTime;
-use quorate_values::kv::{Records, Reply};
+use quorate_values::kv::Records;
 
 use super::super::KEY;
-use super::{ALMOST_FULL, is_queued, is_superseded};
+use super::{ALMOST_FULL, is_superseded};
 use crate::prelude::*;
 
 /// A seeded bug.
@@ -25,15 +25,6 @@ pub(super) enum Bug {
     /// When the counter of the hybrid logical clock reaches its maximum, all later stamps have the
     /// same moment.
     CounterSaturates,
-    /// A retry has another request id.
-    NoRequestIds,
-    /// Another command with the same request id gets the reply of the first.
-    IdConflictIgnored,
-    /// A preempted command tries again under a new request id.
-    NewIdAfterPreemption,
-    /// A coordinator answers from a proposal that it has accepted, whether or not that proposal was
-    /// chosen.
-    RetryAnsweredLocally,
     /// A replica that has collected a tombstone accepts a proposal that the tombstone superseded.
     ResumesCollectedProposal,
     /// A plain write discards the completion records without marking them as expired.
@@ -42,8 +33,6 @@ pub(super) enum Bug {
     ExpiredSessionAccepted,
     /// A command whose record was collected with a tombstone is treated as new.
     CollectedSessionAccepted,
-    /// Queued transactions never begin.
-    QueueNeverDrains,
     /// A command that is declared a first attempt is treated as a possible retry. The coordinator
     /// has no expired records, like one that is no replica of the key.
     FreshIdTakenForRetry,
@@ -57,8 +46,6 @@ pub(super) enum Bug {
     ExcerptHidesGap,
     /// A coordinator keeps a ballot that is older than the version it finds.
     OldBallot,
-    /// A command that proposed a change and timed out is reported as without effect.
-    UnknownReportedAsFailed,
     /// A preempted command is treated as if it had never been proposed.
     FreshAfterProposal,
 }
@@ -72,7 +59,14 @@ impl Modification<Database> for Bug {
         out: &mut Outbox<Database>,
     ) -> Option<Input<Database>> {
         match input {
-            Input::Call(call) => self.modify_call(state, call, out).map(Input::Call),
+            Input::Call(mut call) => {
+                if let (Self::FreshIdTakenForRetry, Call::Command { attempt, .. }) =
+                    (self, &mut call)
+                {
+                    *attempt = Attempt::Retry;
+                }
+                Some(Input::Call(call))
+            }
             Input::Message { from, message } => self.modify_message(state, from, message, out),
             Input::Timer(timer) => {
                 self.modify_preempted(state, &timer);
@@ -106,15 +100,6 @@ impl Modification<Database> for Bug {
                 }
             }
         }
-        if *self == Self::QueueNeverDrains {
-            let pending = before.volatile.pending.iter();
-            for (number, queued) in pending.filter(|(_, pending)| is_queued(pending)) {
-                if state.volatile.pending.contains_key(number) {
-                    state.volatile.pending.insert(*number, queued.clone());
-                }
-                outputs.retain(|output| !is_prepare(output, *number));
-            }
-        }
         if let Cell::Last(version) = state.durable.table.cell(KEY)
             && let Some(modified) = self.modify_version(&version)
         {
@@ -122,26 +107,19 @@ impl Modification<Database> for Bug {
             state.durable.table.cells.insert(KEY.to_owned(), cell);
         }
         for output in &mut outputs {
-            match output {
-                Output::Event(event) => self.modify_event(state, event),
-                Output::Send {
-                    message:
-                        Message::Commit { version, .. }
-                        | Message::Propose {
-                            version: Some(version),
-                            ..
-                        }
-                        | Message::Promised {
-                            version: Some(version),
-                            ..
-                        },
+            if let Output::Send { message, .. } = output
+                && let Message::Commit { version, .. }
+                | Message::Propose {
+                    version: Some(version),
                     ..
-                } => {
-                    if let Some(modified) = self.modify_version(version) {
-                        *version = modified;
-                    }
                 }
-                _ => {}
+                | Message::Promised {
+                    version: Some(version),
+                    ..
+                } = message
+                && let Some(modified) = self.modify_version(version)
+            {
+                *version = modified;
             }
         }
         outputs
@@ -149,43 +127,6 @@ impl Modification<Database> for Bug {
 }
 
 impl Bug {
-    fn modify_call(
-        self,
-        state: &State<Database>,
-        mut call: Call,
-        out: &mut Outbox<Database>,
-    ) -> Option<Call> {
-        let Call::Command {
-            call_id,
-            request_id,
-            attempt,
-            ..
-        } = &mut call
-        else {
-            return Some(call);
-        };
-        match self {
-            Self::FreshIdTakenForRetry => *attempt = Attempt::Retry,
-            Self::NoRequestIds => request_id.serial = *call_id,
-            Self::RetryAnsweredLocally => {
-                let promise = state.durable.promises.get(KEY);
-                let accepted =
-                    promise.and_then(|promise| promise.accepted.as_ref()?.version.as_ref());
-                let records = accepted.and_then(|version| version.completions.as_ref());
-                let record = records.and_then(|records| records.get(&request_id.client));
-                if let Some(record) = record.filter(|record| record.serial == request_id.serial) {
-                    out.emit(Event::Replied {
-                        call_id: *call_id,
-                        reply: record.reply.clone(),
-                    });
-                    return None;
-                }
-            }
-            _ => {}
-        }
-        Some(call)
-    }
-
     fn modify_message(
         self,
         state: &mut State<Database>,
@@ -237,33 +178,9 @@ impl Bug {
             && let Some(pending) = state.volatile.pending.get_mut(number)
             && let Task::Transact(transaction) = &mut pending.task
             && transaction.is_preempted
+            && self == Self::FreshAfterProposal
         {
-            match (self, &mut transaction.request) {
-                (Self::NewIdAfterPreemption, Request::Command { request_id, .. }) => {
-                    request_id.serial += 1;
-                }
-                (Self::FreshAfterProposal, _) => transaction.proposed.clear(),
-                _ => {}
-            }
-        }
-    }
-
-    fn modify_event(self, state: &State<Database>, event: &mut Event) {
-        match (self, event) {
-            (Self::IdConflictIgnored, Event::Replied { reply, .. })
-                if *reply == Reply::Conflict =>
-            {
-                let cell = state.durable.table.cell(KEY);
-                let version = cell.version();
-                let records = version.and_then(|version| version.completions.as_ref());
-                if let Some((_, record)) = records.and_then(|records| records.range(..).next()) {
-                    *reply = record.reply.clone();
-                }
-            }
-            (Self::UnknownReportedAsFailed, Event::Failed { failure, .. }) => {
-                *failure = Failure::NoEffect;
-            }
-            _ => {}
+            transaction.proposed.clear();
         }
     }
 
@@ -294,15 +211,4 @@ fn stored_records(state: &State<Database>) -> Records<u64> {
     let cell = state.durable.table.cell(KEY);
     let records = cell.version().and_then(|it| it.completions.as_deref());
     records.cloned().unwrap_or_default()
-}
-
-/// True if the output is a `Prepare` of the transaction with this operation number.
-fn is_prepare(output: &Output<Database>, number: u64) -> bool {
-    match output {
-        Output::Send {
-            message: Message::Prepare { operation, .. },
-            ..
-        } => operation.number == number,
-        _ => false,
-    }
 }

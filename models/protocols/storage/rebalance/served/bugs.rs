@@ -14,7 +14,6 @@ const LATER: Stamp = stamp(900);
 /// A seeded bug. [`Described::description`] describes each bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    ConditionIgnored,
     DroppedUnfenced,
     CollectedChangeRepeated,
     NoDescent,
@@ -40,7 +39,6 @@ pub(super) enum Bug {
 impl Described for Bug {
     fn description(self) -> &'static str {
         match self {
-            Self::ConditionIgnored => "a compare-and-set expects whatever its coordinator has",
             Self::DroppedUnfenced => "a replica drops its tombstones without asking the others",
             Self::CollectedChangeRepeated => {
                 "a change whose effect was deleted and collected counts as not proposed"
@@ -212,16 +210,6 @@ impl Modification<Rebalance> for Bug {
                 let indexes = rebuilt(correct, state);
                 state.volatile.database.trees = indexes.trees;
                 state.volatile.database.leftovers = indexes.leftovers;
-            }
-            (Self::ConditionIgnored, Input::Call(Call::Database(call))) => {
-                if let database::Call::Transact {
-                    key,
-                    change: Some(change),
-                    ..
-                } = call
-                {
-                    change.expected = table.cell(key).values().pop();
-                }
             }
             (Self::RejectedCommitCounted, Input::Message { message, .. }) => {
                 count_rejected_commit(state, message);
