@@ -41,12 +41,18 @@ fn no_member_of_a_cluster_on_several_hosts_gets_a_loopback_address() {
 }
 
 #[test]
-fn members_that_init_puts_on_one_host_get_ports_of_their_own() {
+fn members_on_one_host_get_ports_of_their_own_and_keep_them_when_they_move() {
     let directory = TempDir::new().unwrap();
     let mut init = quorate("init six --protocol=raft --host=::1 --host=::1 --host=::1");
     assert_eq!(run(init.current_dir(&directory)).status, 0);
+    let mut rekey = quorate("rekey six 1 --host=localhost");
+    assert_eq!(run(rekey.current_dir(&directory)).status, 0);
     let settings = fs::read_to_string(directory.path().join("six/n0.toml")).unwrap();
-    for address in ["[::1]:7000", "[::1]:7002", "[::1]:6381"] {
+    let moved = ["localhost:7001", "localhost:6380"];
+    for address in ["[::1]:7000", "[::1]:7002", "[::1]:6381"]
+        .iter()
+        .chain(&moved)
+    {
         assert!(settings.contains(address), "{settings}");
     }
 }

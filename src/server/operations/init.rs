@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::iter;
 use std::net::IpAddr;
 
 use crate::operations::bootstrap;
@@ -140,18 +141,20 @@ fn member(id: u64, host: Option<&str>) -> Member {
 /// Returns a member on `host` whose ports come after those of the `neighbours` members that are
 /// already there.
 fn member_at(id: u64, host: &str, neighbours: u64) -> Member {
-    let at = |port: u16| {
-        let port = u64::from(port) + neighbours;
-        if host.contains(':') {
-            format!("[{host}]:{port}")
-        } else {
-            format!("{host}:{port}")
-        }
-    };
+    let at = |port: u16| address_at(host, u64::from(port) + neighbours);
     Member {
         id,
         address: at(PORT),
         clients: Some(at(CLIENTS_PORT)),
+    }
+}
+
+/// Joins a host and a port. An IPv6 address gets brackets.
+fn address_at(host: &str, port: impl fmt::Display) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }
 
@@ -335,8 +338,8 @@ pub(crate) fn extend(
 }
 
 /// Gives a member a new key in all settings files in a directory that [`init`] created, and moves
-/// the member to `host` if one is given. The file of the old key is kept. Comments in the settings
-/// files are lost. Returns instructions for the operator's next steps.
+/// the member to `host`, with its ports, if one is given. The file of the old key is kept. Comments
+/// in the settings files are lost. Returns instructions for the operator's next steps.
 ///
 /// # Errors
 ///
@@ -359,8 +362,11 @@ pub(crate) fn rekey(
             key: key.clone(),
         });
         for moved in settings.members.iter_mut().flatten() {
-            if moved.id == id && host.is_some() {
-                *moved = member(id, host);
+            if let Some(host) = host.filter(|_| moved.id == id) {
+                for address in iter::once(&mut moved.address).chain(&mut moved.clients) {
+                    let port = address.rsplit_once(':').unwrap_or_default().1;
+                    *address = address_at(host, port);
+                }
             }
         }
         if host.is_some() {

@@ -4,7 +4,7 @@
 //! procedure keeps no state of its own, so it can be run again after an interruption.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,8 @@ use crate::settings::timeouts::command_timeout;
 
 /// The pause between the attempts of a step.
 const PAUSE: Duration = Duration::from_millis(50);
+/// The time after which a person at a terminal is told why a step waits.
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The time that a [`survey`] waits for a member.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -405,10 +407,18 @@ impl<'a> Operator<'a> {
         mut attempt: impl FnMut(&mut Self) -> Result<T, OperatorError>,
     ) -> Result<T, OperatorError> {
         let started = Instant::now();
+        let mut must_explain = io::stderr().is_terminal();
         loop {
             match attempt(self) {
                 Ok(result) => return Ok(result),
-                Err(Unavailable(_)) if started.elapsed() < self.timeout => thread::sleep(PAUSE),
+                Err(Unavailable(why)) if started.elapsed() < self.timeout => {
+                    if must_explain && started.elapsed() > PATIENCE {
+                        must_explain = false;
+                        // The procedure must go on even if the terminal has gone.
+                        let _ = writeln!(io::stderr(), "waiting: {why}");
+                    }
+                    thread::sleep(PAUSE);
+                }
                 Err(Unavailable(why)) => {
                     return Err(Unavailable(format!("{step} timed out: {why}")));
                 }
