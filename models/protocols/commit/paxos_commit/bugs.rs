@@ -8,9 +8,9 @@
 
 use quorate_checker::variant::Modification;
 use quorate_commit::paxos_commit::{
-    Ballot, Durable, Message, PaxosCommit, Phase, Timer, Values, Volatile,
+    Ballot, Durable, Leading, Message, PaxosCommit, Phase, Timer, Values, Volatile,
 };
-use quorate_commit::two_phase_commit::{Branch, Event, Outcome, Transaction};
+use quorate_commit::two_phase_commit::{Branch, Event, Outcome, Transaction, Vote};
 use quorate_machine::{Input, Machine as _, Map, NodeId, NodeSet, Outbox, Output, State};
 
 /// A seeded bug.
@@ -21,16 +21,30 @@ pub(super) enum Bug {
     AcceptorForgets,
     /// An acceptor does not record its promises.
     AcceptsLowerBallot,
+    /// Acceptors treat all ballots of one round as equal, whichever node leads them.
+    BallotsShared,
     /// An acceptor does not answer a leader that was preempted.
     RefusesSilently,
 
     // Leaders.
+    /// A leader skips phase 1 and proposes *aborted*.
+    NoPhaseOne,
     /// A leader proposes *aborted* whatever the promises contain.
     AbortsWhatWasChosen,
     /// A leader proposes *prepared* where no value was accepted.
     PreparedWithoutVote,
+    /// A leader proposes the value accepted in the lowest ballot.
+    LowestBallot,
+    /// A leader counts each acceptance for two acceptors.
+    CountedTwice,
     /// A leader counts acceptances of its earlier ballots.
     CountsEarlierBallots,
+    /// A leader commits when one participant is prepared.
+    OneInstance,
+    /// A leader that restarts uses the ballots of its last incarnation again.
+    BallotsReused,
+    /// A leader that was preempted tries the same ballot again.
+    NeverRaisesBallot,
     /// Only the coordinator leads.
     OneLeader,
     /// No message is sent again.
@@ -39,6 +53,9 @@ pub(super) enum Bug {
     // Participants.
     /// A participant aborts after a timeout although it voted yes.
     AbortInDoubt,
+    /// A participant proposes *aborted* in ballot 0 after a timeout, although it proposed
+    /// *prepared*.
+    ProposesTwice,
     /// A participant forgets its yes votes in a crash.
     VoteForgotten,
     /// A participant that restarts in doubt sets no timer.
@@ -86,7 +103,9 @@ impl Modification<PaxosCommit> for Bug {
     ) -> Option<Input<PaxosCommit>> {
         match input {
             Input::Message { from, mut message } => {
-                self.modify_answer(&state.volatile, &mut message);
+                self.modify_acceptor(&mut state.durable, &message);
+                self.modify_promise(&mut state.volatile, &mut message);
+                self.modify_acceptance(correct, &mut state.volatile, from, &mut message);
                 self.modify_participant(state, &message, out);
                 self.modify_result(correct, state, from, message, out)
                     .map(|message| Input::Message { from, message })
@@ -101,41 +120,71 @@ impl Modification<PaxosCommit> for Bug {
 
     fn modify_output(
         &self,
-        _: &PaxosCommit,
+        correct: &PaxosCommit,
         _: &State<PaxosCommit>,
-        _: &mut State<PaxosCommit>,
+        state: &mut State<PaxosCommit>,
         mut outputs: Vec<Output<PaxosCommit>>,
     ) -> Vec<Output<PaxosCommit>> {
-        if *self == Self::RefusesSilently {
-            outputs.retain(|output| {
-                !matches!(
-                    output,
-                    Output::Send {
-                        message: Message::Overtaken { .. },
-                        ..
-                    }
-                )
-            });
+        let asked = outputs.iter().find_map(|output| match output {
+            Output::Send {
+                message: Message::Phase1a { transaction, .. },
+                ..
+            } => Some(*transaction),
+            _ => None,
+        });
+        match (self, asked) {
+            (Self::NoPhaseOne, Some(transaction)) => {
+                outputs.retain(|output| {
+                    !is_sent(output, |sent| matches!(sent, Message::Phase1a { .. }))
+                });
+                if let Some(leading) = state.volatile.leading.get_mut(&transaction) {
+                    leading.phase_2(Values::default().or_aborted(leading.participants));
+                }
+                // Firing the timer makes the leader send the request of its new phase.
+                let mut out = Outbox::default();
+                correct.on_timer(state, Timer::Lead(transaction), &mut out);
+                outputs.extend(out.drain());
+            }
+            (Self::RefusesSilently, _) => {
+                outputs.retain(|output| {
+                    !is_sent(output, |sent| matches!(sent, Message::Overtaken { .. }))
+                });
+            }
+            _ => {}
         }
         outputs
     }
 }
 
 impl Bug {
-    /// Changes a promise or an acceptance before a leader handles it.
-    fn modify_answer(self, volatile: &Volatile, message: &mut Message) {
-        let leading = &volatile.leading;
-        match (self, message) {
-            (
-                Self::CountsEarlierBallots,
-                Message::Phase2b {
-                    transaction,
-                    ballot,
-                    ..
-                },
-            ) => {
-                *ballot = leading.get(transaction).map_or(*ballot, |it| it.ballot);
+    /// Changes the state of an acceptor before it handles a leader's request.
+    fn modify_acceptor(self, durable: &mut Durable, message: &Message) {
+        let (Message::Phase1a {
+            transaction,
+            ballot,
+        }
+        | Message::Phase2a {
+            transaction,
+            ballot,
+            ..
+        }) = message
+        else {
+            return;
+        };
+        if let (Self::BallotsShared, Some(known)) = (self, durable.acceptances.get_mut(transaction))
+        {
+            for other in [&mut known.promised, &mut known.accepted] {
+                if other.round() == ballot.round() {
+                    *other = *ballot;
+                }
             }
+        }
+    }
+
+    /// Changes a promise, or a message that reports a higher ballot, before a leader handles it.
+    fn modify_promise(self, volatile: &mut Volatile, message: &mut Message) {
+        let leading = &mut volatile.leading;
+        match (self, message) {
             (Self::AbortsWhatWasChosen, Message::Phase1b { values, .. }) => {
                 *values = Values::default();
             }
@@ -153,6 +202,72 @@ impl Bug {
                         aborted: NodeSet::EMPTY,
                     });
                 }
+            }
+            (
+                Self::LowestBallot,
+                Message::Phase1b {
+                    transaction,
+                    accepted,
+                    values,
+                    ..
+                },
+            ) => {
+                if let Some(leading) = leading.get_mut(transaction) {
+                    prefer_lowest(leading, accepted, values);
+                }
+            }
+            (
+                Self::NeverRaisesBallot,
+                Message::Overtaken {
+                    transaction,
+                    ballot,
+                    ..
+                },
+            ) => {
+                if let Some(leading) = leading.get_mut(transaction)
+                    && leading.ballot == *ballot
+                {
+                    *leading = Leading::phase_1(leading.participants, *ballot);
+                    // Make the correct machine ignore the message, as one that belongs to another
+                    // ballot.
+                    *ballot = Ballot::Zero;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Changes an acceptance before a leader handles it.
+    fn modify_acceptance(
+        self,
+        correct: &PaxosCommit,
+        volatile: &mut Volatile,
+        from: NodeId,
+        message: &mut Message,
+    ) {
+        let Message::Phase2b {
+            transaction,
+            ballot,
+            values,
+        } = message
+        else {
+            return;
+        };
+        let Some(leading) = volatile.leading.get_mut(transaction) else {
+            return;
+        };
+        match self {
+            Self::CountedTwice if leading.ballot == *ballot => {
+                let mut others = correct.acceptors.members();
+                others.remove(from);
+                if let Some(other) = others.iter().next() {
+                    leading.accepted(other, *values);
+                }
+            }
+            Self::CountsEarlierBallots => *ballot = leading.ballot,
+            Self::OneInstance if !values.prepared.is_empty() => {
+                values.prepared = leading.participants;
+                values.aborted = NodeSet::EMPTY;
             }
             _ => {}
         }
@@ -246,6 +361,15 @@ impl Bug {
             (Self::NoRetries, Timer::Lead(_)) => {
                 return matches!(phase, Some(Phase::One { .. } | Phase::Two { .. }));
             }
+            (Self::ProposesTwice, Timer::Lead(_)) if phase.is_none() => {
+                propose_abort(correct, transaction, in_doubt.unwrap_or_default(), out);
+                return false;
+            }
+            (Self::BallotsReused, _) => {
+                let incarnation = std::mem::replace(&mut state.durable.incarnation, 1);
+                correct.on_timer(state, timer.clone(), out);
+                state.durable.incarnation = incarnation;
+            }
             (Self::DuplicateResetsTimer, Timer::Retry(_)) if in_doubt.is_some() => {
                 correct.on_timer(state, timer.clone(), out);
                 out.set_timer(Timer::Lead(transaction));
@@ -256,9 +380,31 @@ impl Bug {
     }
 }
 
+fn is_sent(output: &Output<PaxosCommit>, is_it: fn(&Message) -> bool) -> bool {
+    matches!(output, Output::Send { message, .. } if is_it(message))
+}
+
 fn forget_votes(durable: &mut Durable) {
     let known = &mut durable.branches.known;
     known.retain(|_, branch| !matches!(branch, Branch::Prepared { .. }));
+}
+
+/// Proposes *aborted* in ballot 0, in which this participant proposed *prepared*.
+fn propose_abort(
+    correct: &PaxosCommit,
+    transaction: Transaction,
+    participants: NodeSet,
+    out: &mut Outbox<PaxosCommit>,
+) {
+    if participants.contains(correct.me) {
+        let proposal = Message::Phase2a {
+            transaction,
+            participants,
+            ballot: Ballot::Zero,
+            values: Values::vote(correct.me, Vote::No),
+        };
+        out.broadcast(correct.acceptors.members(), &proposal);
+    }
 }
 
 /// Aborts at this participant, whatever the others do.
@@ -271,5 +417,26 @@ fn abort(state: &mut State<PaxosCommit>, transaction: Transaction, out: &mut Out
             transaction,
             outcome,
         });
+    }
+}
+
+/// Makes a leader prefer the values of the lowest ballot. Compares a new promise (`accepted` and
+/// `values`) with the best one so far, and overwrites the one of the higher ballot with the other.
+/// The correct machine then proposes the values of the lower ballot.
+fn prefer_lowest(leading: &mut Leading, accepted: &mut Ballot, values: &mut Values) {
+    let Phase::One {
+        accepted: highest,
+        values: found,
+        ..
+    } = &mut leading.phase
+    else {
+        return;
+    };
+    if *accepted < *highest && !values.instances().is_empty() {
+        *highest = *accepted;
+        *found = *values;
+    } else if *highest < *accepted && !found.instances().is_empty() {
+        *accepted = *highest;
+        *values = *found;
     }
 }

@@ -93,6 +93,10 @@ pub(super) const TWO_ACCEPTORS: Cluster = Cluster {
     ..LONE
 };
 
+/// A participant, a coordinator, and two acceptors. Phase 1 needs one acceptor, and phase 2 needs
+/// both.
+pub(super) const FLEXIBLE: Cluster = TWO_ACCEPTORS.with_quorums(1, 2);
+
 /// Two participants, a coordinator, and one acceptor.
 pub(super) const QUARTET: Cluster = Cluster {
     participants: 2,

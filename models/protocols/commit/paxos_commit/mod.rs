@@ -27,7 +27,7 @@ use crate::two_phase_commit::script::Script;
 pub use abstraction::{OneTransaction, SPECIFICATION, refinement};
 use bugs::Bug;
 use cluster::{
-    ALL, Acceptors, Cluster, DUO, FIVE, LONE, PAIR, QUARTET, THREE, TRIO, TWO_ACCEPTORS,
+    ALL, Acceptors, Cluster, DUO, FIVE, FLEXIBLE, LONE, PAIR, QUARTET, THREE, TRIO, TWO_ACCEPTORS,
 };
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{VOTES_KEPT, is_alive, restarting, stopping, with_lasting_cuts};
@@ -237,6 +237,10 @@ fn acceptor_bugs() -> Vec<Check> {
             buggy(Bug::AcceptsLowerBallot, PAIR, &[&[Transact("A")]])
                 .describe("an acceptor accepts values in lower ballots than it has promised")
         }),
+        Check::violates(AC1, || {
+            buggy(Bug::BallotsShared, PAIR, &[&[Transact("A")]])
+                .describe("two leaders of one round have the same ballot")
+        }),
         Check::violates(RECOVERY, || {
             buggy(Bug::RefusesSilently, PAIR, &[&[Transact("A")]])
                 .describe("an acceptor does not answer a preempted leader, which waits forever")
@@ -247,6 +251,10 @@ fn acceptor_bugs() -> Vec<Check> {
 fn leader_bugs() -> Vec<Check> {
     vec![
         Check::violates(AC1, || {
+            buggy(Bug::NoPhaseOne, TRIO, &[&[Transact("A")]])
+                .describe("a leader proposes without asking for accepted values")
+        }),
+        Check::violates(AC1, || {
             buggy(Bug::AbortsWhatWasChosen, TRIO, &[&[Transact("A")]])
                 .describe("a leader proposes to abort whatever values were accepted before")
         }),
@@ -255,8 +263,28 @@ fn leader_bugs() -> Vec<Check> {
                 .describe("a leader proposes \"prepared\" for participants that have not voted")
         }),
         Check::violates(AC1, || {
+            buggy(Bug::LowestBallot, PAIR, &[&[Transact("A")]])
+                .describe("a leader proposes the value accepted in the lowest ballot")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::CountedTwice, LONE, &[&[Transact("A")]])
+                .describe("a leader counts each acceptance for two acceptors")
+        }),
+        Check::violates(AC1, || {
             buggy_reduced(Bug::CountsEarlierBallots, LONE.with_rounds(2))
                 .describe("a leader counts acceptances of its earlier ballots")
+        }),
+        Check::violates(AC2, || {
+            buggy(Bug::OneInstance, DUO, &[&[Transact("A")]])
+                .describe("a leader commits when one participant is prepared")
+        }),
+        Check::violates(AC1, || {
+            buggy_reduced(Bug::BallotsReused, FLEXIBLE.with_crashes(1))
+                .describe("a leader that restarts uses the ballots of its last incarnation again")
+        }),
+        Check::violates(RECOVERY, || {
+            buggy(Bug::NeverRaisesBallot, PAIR, &[&[Transact("A")]])
+                .describe("a leader that was preempted tries the same ballot again")
         }),
         Check::violates(RECOVERY, || {
             let cluster = THREE.with_crashes(1);
@@ -281,6 +309,11 @@ fn participant_bugs() -> Vec<Check> {
         Check::violates(AC1, || {
             buggy(Bug::AbortInDoubt, PAIR, &[&[Transact("A")]])
                 .describe("a participant aborts after a time-out although it voted yes")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::ProposesTwice, LONE, &[&[Transact("A")]]).describe(
+                "a participant proposes both values in ballot 0: to abort, after a time-out",
+            )
         }),
         Check::violates(AC1, || {
             let cluster = DUO.with_crashes(1);

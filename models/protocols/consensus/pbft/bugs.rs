@@ -12,11 +12,12 @@ use std::mem;
 
 use quorate_checker::variant::Modification;
 use quorate_consensus::pbft::{
-    Assignment, Certificate, Durable, Keys as _, Message, NewView, Pbft, Prepare, Sequence, Signed,
-    Stage, TimeoutReset, Timer, ViewChange, ViewStatus, Volatile, Watermarks, client,
+    Assignment, Certificate, Durable, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
+    Signature, Signed, Stage, TimeoutReset, Timer, View, ViewChange, ViewStatus, Volatile,
+    Watermarks, client,
 };
 use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State, handle};
-use quorate_values::kv::Records;
+use quorate_values::kv::{Records, Reply};
 
 use super::Replica;
 use super::symbolic::{Symbolic, enough};
@@ -32,10 +33,22 @@ pub(super) enum Bug {
     VotesWithoutDigest,
     /// A second pre-prepare for a sequence number replaces the first.
     SecondOrderReplaces,
+    /// A pre-prepare of an earlier view is accepted as one of this view.
+    StaleOrders,
     /// A replica accepts pre-prepares only if it is the primary itself.
     ReceiverIsPrimary,
+    /// A replica stays in its view after it has sent a view change.
+    StaysAfterLeaving,
+    /// Certificates are not verified.
+    CertificatesUnchecked,
+    /// The orders in a new-view message are not compared with the certificates in that message.
+    OrdersTrusted,
     /// View changes contain no certificates.
     NothingCarried,
+    /// View changes contain certificates of committed batches only.
+    OnlyCommittedCarried,
+    /// View changes contain no certificates of executed batches.
+    ExecutedNotCarried,
     /// View changes contain certificates of the previous view only.
     OneViewCarried,
     /// Of two certificates for a sequence number, the one from the earlier view wins.
@@ -54,8 +67,14 @@ pub(super) enum Bug {
     ExecutesOutOfOrder,
     /// Replicas keep no sessions.
     RequestsForgotten,
+    /// A second request with the same id gets the reply to the first.
+    IdConflictIgnored,
     /// A client accepts an answer to another request with the same id.
     AnswersWithoutDigest,
+    /// A request of a forgotten session is executed again.
+    ExpiredSessionAccepted,
+    /// A restart forgets the accepted orders.
+    OrdersForgotten,
     /// Pre-prepares are accepted for any sequence number.
     NoWatermarks,
     /// A transferred state is not compared with its checkpoint.
@@ -97,6 +116,9 @@ impl Modification<Replica> for Bug {
         durable: &mut Durable,
         out: &mut Outbox<Replica>,
     ) -> Volatile {
+        if *self == Self::OrdersForgotten {
+            durable.slots = Map::default();
+        }
         let mut volatile = correct(durable, out);
         if *self == Self::CheckpointVoteForgotten {
             volatile.checkpoints = Map::default();
@@ -118,6 +140,15 @@ impl Modification<Replica> for Bug {
             (Self::NoViewChange, Input::Timer(timer @ Timer::Suspect { .. }))
             | (Self::NoRetransmission, Input::Timer(timer @ Timer::Resend)) => {
                 out.set_timer(timer);
+                None
+            }
+            (Self::StaysAfterLeaving, Input::Timer(timer)) => {
+                let mut next = state.clone();
+                correct.on_timer(&mut next, timer, out);
+                let is_primary = correct.sizes.primary(next.durable.view) == correct.me;
+                if next.durable.view == state.durable.view || is_primary {
+                    *state = next;
+                }
                 None
             }
             (Self::RequestsUnlimited, input) => {
@@ -161,6 +192,10 @@ impl Modification<Replica> for Bug {
         state: &mut State<Replica>,
         mut outputs: Vec<Output<Replica>>,
     ) -> Vec<Output<Replica>> {
+        if *self == Self::ExpiredSessionAccepted {
+            let sessions = &mut state.durable.service.sessions;
+            *sessions = crate::kv::without_expiry(sessions);
+        }
         if *self == Self::TimesOutAlone
             && before.durable.view < state.durable.view
             && state.durable.status == ViewStatus::Changing
@@ -177,16 +212,25 @@ impl Modification<Replica> for Bug {
             state.volatile.loans = Map::default();
         }
         for output in &mut outputs {
-            if let Output::Send {
-                message: Message::ViewChange(change),
-                ..
-            } = output
-            {
-                self.drop_certificates(&mut change.value);
+            match output {
+                Output::Send {
+                    message: Message::Answer(answer),
+                    ..
+                } if *self == Self::IdConflictIgnored && answer.value.reply == Reply::Conflict => {
+                    let mut sessions = before.durable.service.sessions.range(..);
+                    if let Some((_, last)) = sessions.next() {
+                        answer.value.reply = last.reply.clone();
+                    }
+                }
+                Output::Send {
+                    message: Message::ViewChange(change),
+                    ..
+                } => self.drop_certificates(&before.durable, &mut change.value),
+                _ => {}
             }
         }
         if let Some(own) = state.volatile.view_changes.get_mut(&correct.me) {
-            self.drop_certificates(&mut own.value);
+            self.drop_certificates(&before.durable, &mut own.value);
         }
         outputs
     }
@@ -194,13 +238,21 @@ impl Modification<Replica> for Bug {
 
 impl Bug {
     /// Removes certificates from a replica's own view change.
-    fn drop_certificates(self, change: &mut ViewChange) {
+    fn drop_certificates(self, durable: &Durable, change: &mut ViewChange) {
+        let executed = durable.service.executed;
         let view = change.view;
         change.prepared.retain(|certificate| {
             let assignment = certificate.assignment;
             match self {
                 Self::NothingCarried => false,
+                Self::ExecutedNotCarried => executed < assignment.sequence,
                 Self::OneViewCarried => assignment.view.0 + 1 == view.0,
+                Self::OnlyCommittedCarried => {
+                    let slot = durable.slots.get(&assignment.sequence);
+                    slot.is_some_and(|slot| {
+                        slot.digest == assignment.digest && slot.stage == Stage::Committed
+                    })
+                }
                 _ => true,
             }
         });
@@ -302,6 +354,10 @@ impl Bug {
                     state.volatile.votes.remove(&sequence);
                 }
             }
+            (Self::StaleOrders, Message::PrePrepare { order, .. }) => {
+                order.by = sizes.primary(durable.view);
+                order.value.0.view = durable.view;
+            }
             (Self::VotesWithoutDigest, Message::Prepare(prepare)) => {
                 adopt_digest(durable, &mut prepare.value.0);
             }
@@ -335,6 +391,9 @@ impl Bug {
                 stable.checkpoint.digest = correct.keys.digest(page);
                 stable.proof = enough();
             }
+            (Self::CertificatesUnchecked, Message::ViewChange(change)) => {
+                validate(&mut change.value);
+            }
             (Self::OrdersLeftOut, Message::NewView(new_view))
                 if new_view.value.pre_prepares.is_empty() =>
             {
@@ -346,10 +405,27 @@ impl Bug {
                 trusting.on_message(state, from, message, out);
                 return None;
             }
-            (Self::OldestCertificateWins, Message::NewView(new_view)) => {
-                let changes = new_view.value.changes.values();
+            (_, Message::NewView(new_view)) => self.modify_new_view(&mut new_view.value),
+            _ => {}
+        }
+        Some(message)
+    }
+
+    fn modify_new_view(self, new_view: &mut NewView) {
+        match self {
+            Self::CertificatesUnchecked => each_change(new_view, validate),
+            Self::OrdersTrusted => {
+                let orders = new_view.pre_prepares.iter();
+                let prepared: Vec<_> = orders.map(|(order, _)| earlier(order)).collect();
+                each_change(new_view, |change| {
+                    change.stable = None;
+                    change.prepared.clone_from(&prepared);
+                });
+            }
+            Self::OldestCertificateWins => {
+                let changes = new_view.changes.values();
                 let oldest = oldest(changes.flat_map(|change| &change.value.prepared));
-                each_change(&mut new_view.value, |change| {
+                each_change(new_view, |change| {
                     change
                         .prepared
                         .retain(|one| oldest.contains(&one.assignment));
@@ -357,7 +433,6 @@ impl Bug {
             }
             _ => {}
         }
-        Some(message)
     }
 }
 
@@ -390,6 +465,26 @@ fn count_for_another(correct: &Replica, volatile: &Volatile, prepare: &mut Signe
             && !has_voted(volatile, sequence, *node)
     });
     prepare.by = other.unwrap_or(prepare.by);
+}
+
+/// Makes the certificates of a view change valid.
+fn validate(change: &mut ViewChange) {
+    for certificate in &mut change.prepared {
+        certificate.pre_prepare = Signature::default();
+        certificate.prepares = enough();
+    }
+}
+
+/// A valid certificate for the order, dated to the previous view.
+fn earlier(order: &Assignment) -> Certificate {
+    Certificate {
+        assignment: Assignment {
+            view: View(order.view.0.saturating_sub(1)),
+            ..*order
+        },
+        pre_prepare: Signature::default(),
+        prepares: enough(),
+    }
 }
 
 fn each_change(new_view: &mut NewView, modify: impl Fn(&mut ViewChange)) {

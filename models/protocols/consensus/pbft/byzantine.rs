@@ -22,9 +22,9 @@
 //!
 //! Correct replicas refuse all other messages at once, so those messages change nothing: forged
 //! signatures, invalid certificates and quorums, and new views with other orders. For worlds whose
-//! replicas skip these checks, [`Forger::forges`] adds some such messages. The other worlds that
-//! use this forger assume that correct replicas do refuse them. The worlds of [`super::served`]
-//! send them from a list, and check that they do no harm.
+//! replicas skip these checks, [`Forger::forges`] adds such messages. The other worlds that use
+//! this forger assume that correct replicas do refuse them. The worlds of [`super::served`] send
+//! them from a list, and check that they do no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +61,7 @@ pub(super) struct Forger {
     pub(super) reads: Vec<(NodeId, Request)>,
     /// The replies that Byzantine replicas give to the `reads`.
     pub(super) readings: Vec<Reply>,
-    /// Whether Byzantine nodes forge the signatures of others and send states without a proof.
+    /// Whether Byzantine nodes forge the signatures of others and send invalid certificates.
     pub(super) forges: bool,
     /// Whether Byzantine nodes send view changes, new views and checkpoints, not only orders and
     /// votes.
@@ -256,14 +256,23 @@ impl Forger {
                 .unwrap_or_default();
             let mut backups = prepares.union(self.byzantine).intersection(sizes.replicas);
             backups.remove(primary);
-            if is_ordered && sizes.prepares <= backups.len() {
-                let here = certificates.entry(assignment.sequence).or_default();
-                here.push(Certificate {
-                    assignment,
-                    pre_prepare: Signature::default(),
-                    prepares: enough(),
-                });
-            }
+            let is_proven = is_ordered && sizes.prepares <= backups.len();
+            let proof = match (is_proven, self.forges) {
+                (true, _) => enough(),
+                (false, true) => Proof::default(),
+                (false, false) => continue,
+            };
+            let here = certificates.entry(assignment.sequence).or_default();
+            let pre_prepare = if is_ordered {
+                Signature::default()
+            } else {
+                forged()
+            };
+            here.push(Certificate {
+                assignment,
+                pre_prepare,
+                prepares: proof,
+            });
         }
         certificates
     }
@@ -360,23 +369,39 @@ impl Forger {
         let mut new_views = BTreeMap::new();
         for changes in quorums {
             let obliged = self.correct.obligations(&changes);
-            let pre_prepares = obliged.1.iter().map(|(sequence, digest)| {
-                let assignment = Assignment {
-                    view,
-                    sequence: *sequence,
-                    digest: *digest,
-                };
-                (assignment, Signature::default())
-            });
-            let new_view = NewView {
-                view,
-                changes,
-                pre_prepares: pre_prepares.collect(),
+            let orders = if self.forges {
+                self.any_orders()
+            } else {
+                vec![obliged.1.clone()]
             };
-            let first = new_views.entry(obliged);
-            first.or_insert_with(|| self.signed(me, new_view));
+            for orders in orders {
+                let pre_prepares = orders.iter().map(|(sequence, digest)| {
+                    let assignment = Assignment {
+                        view,
+                        sequence: *sequence,
+                        digest: *digest,
+                    };
+                    (assignment, Signature::default())
+                });
+                let new_view = NewView {
+                    view,
+                    changes: changes.clone(),
+                    pre_prepares: pre_prepares.collect(),
+                };
+                let key = (obliged.clone(), orders);
+                let first = new_views.entry(key);
+                first.or_insert_with(|| self.signed(me, new_view));
+            }
         }
         new_views.into_values().collect()
+    }
+
+    /// The orders that a forged new view may carry: none, or any batch at the first sequence
+    /// number.
+    fn any_orders(&self) -> Vec<Vec<(Sequence, Digest)>> {
+        let batches = self.batches.iter();
+        let some = batches.map(|batch| vec![(Sequence(1), self.correct.keys.digest(batch))]);
+        std::iter::once(Vec::new()).chain(some).collect()
     }
 
     /// Signs each checkpoint that a correct replica has signed, and a copy of it with a false

@@ -109,6 +109,10 @@ fn signatures() -> Vec<Check> {
 
 fn votes() -> Vec<Check> {
     let one_view = |bug| Cluster::four(0, 1).with(bug);
+    let crash = Cluster {
+        crashes: 1,
+        ..one_view(Bug::OrdersForgotten)
+    };
     // With five replicas a batch needs three prepares, and the Byzantine replica's prepare counts
     // for two of them.
     let five = Cluster::new(Sizes::of(5), &[0], 1);
@@ -125,14 +129,45 @@ fn votes() -> Vec<Check> {
         unreduced("second-order-replaces", one_view(Bug::SecondOrderReplaces))
             .describe("a second pre-prepare for a sequence number replaces the first")
             .violates(UNIQUE),
+        unreduced("stale-orders", Cluster::four(0, 2).with(Bug::StaleOrders))
+            .describe("a pre-prepare of an earlier view is accepted in this view")
+            .violates(UNIQUE),
+        unreduced("orders-forgotten", crash)
+            .describe("a restart forgets the accepted orders")
+            .violates(UNIQUE),
     ]
 }
 
 fn view_changes() -> Vec<Check> {
     let two_views = |bug| Cluster::four(0, 2).with(bug);
+    let forging = |bug| Cluster {
+        forges: true,
+        ..Cluster::four(1, 2).with(bug)
+    };
     vec![
         check("nothing-carried", two_views(Bug::NothingCarried))
             .describe("view changes contain no certificates")
+            .violates(AGREEMENT),
+        check(
+            "only-committed-carried",
+            two_views(Bug::OnlyCommittedCarried),
+        )
+        .describe("view changes contain certificates of committed batches only")
+        .violates(AGREEMENT),
+        check("executed-not-carried", two_views(Bug::ExecutedNotCarried))
+            .describe("view changes contain no certificates of executed batches")
+            .violates(AGREEMENT),
+        check("stays-after-leaving", two_views(Bug::StaysAfterLeaving))
+            .describe("a replica continues in a view after its view change")
+            .violates(AGREEMENT),
+        check(
+            "certificates-unchecked",
+            forging(Bug::CertificatesUnchecked),
+        )
+        .describe("certificates are not verified")
+        .violates(AGREEMENT),
+        check("orders-trusted", forging(Bug::OrdersTrusted))
+            .describe("the orders of a new view are not compared with its certificates")
             .violates(AGREEMENT),
         check(
             "one-view-carried",
@@ -218,6 +253,14 @@ fn request_ids() -> Vec<Check> {
     vec![
         Check::violates(LINEARIZABLE, move || {
             clients(
+                "id-conflict-ignored",
+                &shared(Bug::IdConflictIgnored),
+                &[&[Increment, Put("A")]],
+            )
+            .describe("a second request with the same id gets the reply to the first")
+        }),
+        Check::violates(LINEARIZABLE, move || {
+            clients(
                 "answers-without-digest",
                 &shared(Bug::AnswersWithoutDigest),
                 &[&[Increment, Put("A")]],
@@ -236,6 +279,15 @@ fn request_ids() -> Vec<Check> {
                 &[&[Increment, Increment], &[]],
             )
             .describe("a client retries at another node, which signs the request as its own")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            let cluster = Cluster::one_session().with(Bug::ExpiredSessionAccepted);
+            clients(
+                "expired-session-accepted",
+                &cluster,
+                &[&[Increment, Increment], &[Increment]],
+            )
+            .describe("a request of a forgotten session is executed again")
         }),
     ]
 }
