@@ -9,15 +9,21 @@ use quorate_machine::{
 };
 use quorate_models::pbft::Symbolic;
 use quorate_protocols::consensus::pbft::{
-    Assignment, BATCH_BYTES_MAX, Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable,
-    Event, Keys, Kind, Message, NewView, OPERATION_BYTES_MAX, Page, Pbft, PrePrepare, Prepare,
-    Proof, Reads, Refusal, Request, Sequence, Service, Signature, Signed, Sizes, Stable, Stage,
-    Statement, Timer, View, ViewChange, ViewStatus, Watermarks,
+    Assignment, Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable, Event, Keys, Kind,
+    Message, NewView, OPERATION_BYTES_MAX, Page, Pbft, PrePrepare, Prepare, Proof, Reads, Refusal,
+    Request, Sequence, Service, Signature, Signed, Sizes, Stable, Stage, Statement, Timer, View,
+    ViewChange, ViewStatus, Watermarks,
 };
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use serde::Serialize;
 
+mod catching_up;
+mod cluster;
+mod forgeries;
+mod load;
+mod mishaps;
 mod promises;
+mod storm;
 
 #[test]
 fn two_quorums_share_a_correct_replica_and_correct_replicas_form_one() {
@@ -91,36 +97,9 @@ fn assignment(view: u64, sequence: u64, digest: Digest) -> Assignment {
     }
 }
 
-fn prepare() -> Prepare {
-    Prepare(assignment(0, 1, Digest([7; 32])))
-}
-
 fn signatures(nodes: &[u64], kind: Kind) -> Vec<(NodeId, Signature)> {
     let one = |node: &u64| (NodeId(*node), Signature(signature(NodeId(*node), kind)));
     nodes.iter().map(one).collect()
-}
-
-#[test]
-fn a_proof_counts_each_backup_once_and_nobody_else() {
-    let keys = NamedKeys(NodeId(0));
-    let backups: NodeSet = [1, 2, 3].map(NodeId).into_iter().collect();
-    let proves = |nodes: &[u64], kind| {
-        let proof = Proof(signatures(nodes, kind));
-        keys.proves(&proof, &prepare(), backups, 2)
-    };
-    assert!(proves(&[1, 3], Kind::Prepare));
-    assert!(!proves(&[1, 1], Kind::Prepare), "nobody counts twice");
-    assert!(!proves(&[1, 0], Kind::Prepare), "the primary is no backup");
-    assert!(
-        !proves(&[1, 9], Kind::Prepare),
-        "a node that is no replica has no vote"
-    );
-    assert!(!proves(&[1], Kind::Prepare), "one vote is not two");
-    assert!(
-        !proves(&[1, 2, 3], Kind::Prepare),
-        "no more signatures than needed"
-    );
-    assert!(!proves(&[1, 2], Kind::Commit), "a commit is no prepare");
 }
 
 fn replica(me: u64) -> Pbft<NamedKeys> {
@@ -180,37 +159,6 @@ fn receive(
 }
 
 #[test]
-fn a_message_with_an_invalid_signature_has_no_effect() {
-    let machine = replica(1);
-    let state = boot(&machine, Durable::default()).state;
-    let batch = Batch(vec![increment(9, 1)]);
-    let ordered = digest(&batch);
-    let mut unsigned = increment(9, 1);
-    unsigned.signature = Signature::default();
-    let mut forged = signed(0, PrePrepare(assignment(0, 1, ordered)));
-    forged.signature = Signature(signature(NodeId(2), Kind::PrePrepare));
-    let (with_order, _) = receive(&machine, state.clone(), 0, order(0, 1, &batch));
-    let mut vote = signed(2, Prepare(assignment(0, 1, ordered)));
-    vote.by = NodeId(3);
-    for (before, message) in [
-        (&state, Message::Request(unsigned.clone())),
-        (
-            &state,
-            Message::PrePrepare {
-                order: forged,
-                batch: batch.clone(),
-            },
-        ),
-        (&state, order(0, 1, &Batch(vec![unsigned]))),
-        (&with_order, Message::Prepare(vote)),
-    ] {
-        let (after, outputs) = receive(&machine, before.clone(), 2, message);
-        assert_eq!(&after, before, "no state changed");
-        assert!(outputs.is_empty(), "nothing was sent: {outputs:?}");
-    }
-}
-
-#[test]
 fn one_order_of_the_primary_is_accepted_for_each_sequence_number_within_the_watermarks() {
     let machine = replica(1);
     let state = boot(&machine, Durable::default()).state;
@@ -235,35 +183,6 @@ fn one_order_of_the_primary_is_accepted_for_each_sequence_number_within_the_wate
     assert_eq!(after, state, "a second order is refused");
 }
 
-#[test]
-fn a_primary_orders_requests_up_to_the_high_watermark() {
-    let machine = replica(0);
-    let mut state = boot(&machine, Durable::default()).state;
-    let mut ordered = Vec::new();
-    for client in [6, 7, 8, 9, 10] {
-        let (after, outputs) = receive(
-            &machine,
-            state,
-            client,
-            Message::Request(increment(client, 1)),
-        );
-        state = after;
-        for output in outputs {
-            if let Output::Send {
-                to: NodeId(1),
-                message: Message::PrePrepare { order, batch },
-            } = output
-            {
-                ordered.push((order.value.0.sequence.0, batch.0.len()));
-            }
-        }
-    }
-    // The window of four is full: the fifth waits for a checkpoint.
-    assert_eq!(ordered, [(1, 1), (2, 1), (3, 1), (4, 1)]);
-    assert_eq!(state.volatile.pending.len(), 5);
-}
-
-/// A view change with these certificates for the first sequence number, by view and digest.
 /// Lets n1 execute a batch in view 0. True if that gives the primary more time.
 fn execute(state: &mut State<Pbft<NamedKeys>>, sequence: u64, batch: &Batch) -> bool {
     let vote = assignment(0, sequence, digest(batch));
@@ -318,6 +237,7 @@ fn votes_for_an_executed_batch_that_is_ordered_again_are_requested() {
     )));
 }
 
+/// A view change with these certificates for the first sequence number, by view and digest.
 fn view_change(by: u64, view: u64, prepared: &[(u64, Digest)]) -> (NodeId, Signed<ViewChange>) {
     let certificate = |(then, digest): &(u64, Digest)| Certificate {
         assignment: assignment(*then, 1, *digest),
@@ -392,71 +312,6 @@ fn a_certificate_is_carried_through_views_that_prepare_nothing() {
         };
         assert_eq!(certificate.assignment, assignment(0, 1, ordered));
     }
-}
-
-#[test]
-fn batches_are_bounded_at_primaries_and_backups() {
-    let machine = replica(1);
-    let state = boot(&machine, Durable::default()).state;
-    let three = Batch(vec![increment(7, 1), increment(8, 1), increment(9, 1)]);
-    let (after, sent) = receive(&machine, state.clone(), 0, order(0, 1, &three));
-    assert!(after == state && sent.is_empty(), "at most two requests");
-    let put = |client, bytes| {
-        let request_id = RequestId::new(0, 1);
-        let operation = Operation::Put {
-            key: "x".into(),
-            value: "v".repeat(bytes),
-        };
-        signed(
-            client,
-            Request {
-                request_id,
-                operation,
-            },
-        )
-    };
-    let large = put(9, BATCH_BYTES_MAX);
-    let large = order(0, 1, &Batch(vec![large]));
-    let (after, sent) = receive(&machine, state.clone(), 0, large);
-    assert!(after == state && sent.is_empty(), "at most so many bytes");
-    let large = Message::Request(put(9, OPERATION_BYTES_MAX));
-    let (after, sent) = receive(&machine, state.clone(), 9, large);
-    assert!(
-        after == state && sent.is_empty(),
-        "a request that fits no batch is not forwarded"
-    );
-    // A primary fills its batches.
-    let primary = Pbft {
-        batch_requests_max: 20,
-        batch_bytes_max: 32 << 10,
-        ..replica(0)
-    };
-    let mut state = boot(&primary, Durable::default()).state;
-    let mut ordered = Vec::new();
-    // The first four requests fill the window; the others wait.
-    for client in 10..30 {
-        let request = Message::Request(put(client, 4_000));
-        let (after, _) = receive(&primary, state, client, request);
-        state = after;
-    }
-    assert_eq!(state.volatile.pending.len(), 20);
-    state.durable.slots = Durable::default().slots;
-    state.durable.view = View(4);
-    let (_, sent) = receive(&primary, state, 30, Message::Request(put(30, 4_000)));
-    for output in sent {
-        if let Output::Send {
-            to: NodeId(1),
-            message: Message::PrePrepare { batch, .. },
-        } = output
-        {
-            ordered.push(batch.0.len());
-        }
-    }
-    assert_eq!(
-        ordered,
-        [8, 8, 5],
-        "eight requests of 4,001 bytes fit 32 KiB"
-    );
 }
 
 #[test]

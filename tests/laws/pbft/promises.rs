@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::consensus::pbft::{
-    Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable, Kind, Message, NewView,
-    OPERATION_BYTES_MAX, Pbft, PrePrepare, Prepare, Proof, Request, Sequence, Signed, Sizes, Timer,
-    View, ViewChange, ViewStatus,
+    Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable, Kind, Message, NewView, Pbft,
+    PrePrepare, Prepare, Proof, Request, Sequence, Signed, Sizes, Timer, View, ViewChange,
+    ViewStatus,
 };
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+use quorate_protocols::values::transaction;
 use quorate_protocols::values::wall_clock::Comparison;
 
 use super::{
@@ -84,41 +85,52 @@ fn new_view(nodes: &[u64], batch: &Batch) -> NewView {
 }
 
 #[test]
-fn only_its_primary_with_a_quorum_starts_a_view() {
-    let node = Node::new(replica(2));
-    let batch = Batch(vec![increment(9, 1)]);
-    let start = |by, nodes: &[u64]| signed(by, new_view(nodes, &batch));
-    let forged = Signed {
-        by: NodeId(1),
-        ..start(3, &[0, 1, 3])
-    };
-    let too_few = [start(1, &[1]), start(1, &[0, 1])];
-    for refused in too_few.into_iter().chain([start(3, &[0, 1, 3]), forged]) {
-        assert!(node.ignores(1, Message::NewView(refused)));
+fn a_backup_that_lacks_a_carried_batch_takes_no_other_and_executes_it_on_arrival() {
+    // The batch may also arrive with the order for another sequence number.
+    for sequence in [1, 2] {
+        let mut node = Node::new(replica(2));
+        let carried = Batch(vec![increment(9, 1)]);
+        let start = signed(1, new_view(&[0, 1, 3], &carried));
+        node.receive(1, Message::NewView(start));
+        let order = |sequence, batch: Batch| Message::PrePrepare {
+            order: signed(1, PrePrepare(assignment(1, sequence, digest(&batch)))),
+            batch,
+        };
+        for other in [Batch::default(), Batch(vec![increment(8, 1)])] {
+            assert!(node.ignores(1, order(1, other)));
+        }
+        let vote = assignment(1, 1, digest(&carried));
+        for by in [0, 3] {
+            node.receive(by, Message::Prepare(signed(by, Prepare(vote))));
+        }
+        for by in [1, 3] {
+            node.receive(by, Message::Commit(signed(by, Commit(vote))));
+        }
+        node.receive(1, order(sequence, carried));
+        assert_eq!(node.state.durable.service.executed, Sequence(1));
+        // Others refuse a view change whose certificate has more prepares than needed.
+        let (_, certificate) = node.state.durable.certificates.first().unwrap();
+        assert_eq!(certificate.prepares.0.len(), node.machine.sizes.prepares);
     }
-    assert!(!node.ignores(1, Message::NewView(start(1, &[0, 1, 3]))));
 }
 
+/// A faulty primary may order one batch several times.
 #[test]
-fn a_backup_that_lacks_a_carried_batch_takes_no_other_and_executes_it_on_arrival() {
-    let mut node = Node::new(replica(2));
-    let carried = Batch(vec![increment(9, 1)]);
-    let start = signed(1, new_view(&[0, 1, 3], &carried));
-    node.receive(1, Message::NewView(start));
-    let order = |batch: Batch| Message::PrePrepare {
-        order: signed(1, PrePrepare(assignment(1, 1, digest(&batch)))),
-        batch,
-    };
-    for other in [Batch::default(), Batch(vec![increment(8, 1)])] {
-        assert!(node.ignores(1, order(other)));
+fn a_batch_outlives_a_checkpoint_if_it_is_ordered_again_after_it() {
+    let mut node = Node::new(replica(1));
+    let batch = Batch(vec![increment(9, 1)]);
+    execute(&mut node.state, 1, &batch);
+    execute(&mut node.state, 2, &batch);
+    node.receive(0, order(0, 3, &batch));
+    let snapshot = node.state.durable.snapshots.get(&Sequence(2));
+    let checkpoint = snapshot.unwrap().checkpoint();
+    for by in [0, 2] {
+        node.receive(by, Message::Checkpoint(signed(by, checkpoint)));
     }
-    let vote = assignment(1, 1, digest(&carried));
-    node.receive(3, Message::Prepare(signed(3, Prepare(vote))));
-    for by in [1, 3] {
-        node.receive(by, Message::Commit(signed(by, Commit(vote))));
-    }
-    node.receive(1, order(carried));
-    assert_eq!(node.state.durable.service.executed, Sequence(1));
+    let vote = Prepare(assignment(0, 3, digest(&batch)));
+    let outputs = node.receive(2, Message::Prepare(signed(2, vote)));
+    let commits = pick!(outputs, Output::Send { message: Message::Commit(it), .. } => it);
+    assert!(!commits.is_empty());
 }
 
 #[test]
@@ -175,33 +187,6 @@ fn a_read_sees_every_write_that_was_prepared_before_it() {
     }
 }
 
-#[test]
-fn a_faulty_client_gets_no_work_or_memory_beyond_the_limits() {
-    let mut node = Node::new(replica(1));
-    for sequence in 1..=2 {
-        let batch = Batch(vec![increment(5, sequence)]);
-        execute(&mut node.state, sequence, &batch);
-    }
-    let snapshot = node.state.durable.snapshots.get(&Sequence(2));
-    let checkpoint = snapshot.unwrap().checkpoint();
-    for by in [0, 2] {
-        node.receive(by, Message::Checkpoint(signed(by, checkpoint)));
-    }
-    let index = 0;
-    for for_replicas in [Message::Fetch { checkpoint, index }, status(0, &[])] {
-        assert!(!node.ignores(3, for_replicas.clone()));
-        assert!(node.ignores(9, for_replicas));
-    }
-    let get = |bytes| {
-        let key = "k".repeat(bytes);
-        request(9, Operation::Get { key })
-    };
-    for message in [Message::Read, Message::Request] {
-        assert!(!node.ignores(9, message(get(1))));
-        assert!(node.ignores(9, message(get(OPERATION_BYTES_MAX + 1))));
-    }
-}
-
 /// A replica sends its status ten times a second, so needless copies would fill a slow link.
 #[test]
 fn a_status_is_answered_with_a_bounded_amount_of_the_long_batches_that_its_sender_can_use() {
@@ -248,6 +233,23 @@ fn a_clock_is_trusted_as_soon_as_one_of_the_agreeing_clocks_must_be_right() {
             let faults = (count - 1) / 3;
             assert_eq!(is_trusted, agreeing >= faults, "{agreeing} of {count}");
         }
+    }
+}
+
+/// Otherwise a faulty client could choose a time for which backups wait, and which the primary
+/// drops. The primary's clock is behind, by no more than the tolerance.
+#[test]
+fn the_primary_admits_each_time_that_a_backup_admits() {
+    let admits = |me, clock, time| {
+        let node = Node::new(replica(me));
+        let mut batch = transaction::Batch::new(time, [].into());
+        batch.is_time_trusted = true;
+        let message = Message::Request(request(9, Operation::Batch(batch)));
+        let proposal = node.machine.proposal(&node.state, &message).unwrap();
+        Comparison::new(100).admits(proposal, clock, 0, node.machine.clock_witnesses())
+    };
+    for time in (5_000..5_500).step_by(50) {
+        assert!(!admits(1, 5_100, time) || admits(0, 5_000, time), "{time}");
     }
 }
 
