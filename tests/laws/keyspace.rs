@@ -6,11 +6,15 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use quorate_protocols::consensus::raft::KeyValues;
 use quorate_protocols::values::bytes::Bytes;
-use quorate_protocols::values::keyspace::{EXPIRED_MAX, Keyspace, Limits, Usage, WATCHES_MAX};
+use quorate_protocols::values::keyspace::{
+    EXPIRED_MAX, Keyspace, Limits, Packing, Usage, WATCHES_MAX,
+};
 use quorate_protocols::values::kv::{Operation, Record, Records, Reply};
 use quorate_protocols::values::transaction::{
-    Abort, Action, Batch, Condition, Expiry, Outcome, Verdict,
+    Abort, Action, Batch, Condition, Expiry, Outcome, Transaction, Verdict,
 };
+
+mod histories;
 
 /// Executes one logged transaction with this action on each key.
 fn run(
@@ -120,10 +124,13 @@ fn a_snapshot_of_strings_is_a_keyspace() {
 
 #[test]
 fn a_pattern_gets_a_bounded_number_of_steps() {
-    let keyspace = &mut Keyspace::default();
-    run(keyspace, 0, ["a".repeat(9000)], Action::Increment(1));
-    let scan = Action::Scan(1, format!("*{}b", "a".repeat(900)).into());
-    assert_eq!(run(keyspace, 0, [""], scan), [Err(Abort::TooLarge)]);
+    // To match the longer pattern to its end would take hours.
+    for (key_bytes, pattern_bytes) in [(9000, 900), (2 << 20, 1 << 20)] {
+        let keyspace = &mut Keyspace::default();
+        run(keyspace, 0, ["a".repeat(key_bytes)], Action::Increment(1));
+        let scan = Action::Scan(1, format!("*{}b", "a".repeat(pattern_bytes)).into());
+        assert_eq!(run(keyspace, 0, [""], scan), [Err(Abort::TooLarge)]);
+    }
 }
 
 fn put(value: &str) -> Action {
@@ -148,7 +155,15 @@ fn a_flush_keeps_only_the_quota_and_the_watches_of_absent_keys() {
     run(keyspace, 0, [""], Action::SetQuota(1 << 20));
     run(keyspace, 0, 0..5000, put("v"));
     run(keyspace, 0, 4000..6000, Action::Watch);
+    // The empty key is a suffix of every other key, and of the keyspace's own rows.
+    let lookalikes = (1..20).map(|length| "x".repeat(length));
+    run(keyspace, 0, [""], put("v"));
+    run(keyspace, 0, [""], Action::Watch);
+    run(keyspace, 0, lookalikes.clone(), Action::Watch);
     run(keyspace, 0, [""], Action::Flush);
+    for key in lookalikes {
+        assert!(keyspace.stamp(&key.into()).is_some());
+    }
     assert_eq!(keyspace.usage().data_bytes, 0);
     assert_eq!(keyspace.quota(), 1 << 20);
     for key in 4000..6000 {
@@ -232,4 +247,77 @@ fn deadlines_pass_the_quota_but_not_the_ceiling() {
         Reply::Batch(verdicts.into())
     );
     assert_eq!(keyspace.usage().data_bytes, limits.ceiling_bytes);
+}
+
+/// A member answers nobody while it executes a batch. Each of these steps has a short outcome, but
+/// walks over 1,000 keys or more.
+#[test]
+fn a_batch_of_laborious_steps_ends_early() {
+    let mut keyspace = Keyspace::default();
+    let expiring = Action::Expire(Condition::Always, Expiry::In(5));
+    run(&mut keyspace, 0, 0..1001, put("v"));
+    run(&mut keyspace, 0, 0..1001, expiring);
+    run(&mut keyspace, 0, 2000..3000, Action::Watch);
+    let limits = Limits {
+        expired_max: 1,
+        batch_cost_max: 1000,
+        ..Limits::DEPLOYED
+    };
+    let scan = || Action::Scan(u64::MAX, "[a-z]".into());
+    for (now, action) in [(0, scan()), (9, scan()), (0, Action::Flush)] {
+        let steps: Transaction = [(Bytes::default(), action)].into();
+        let batch = Batch {
+            is_logged: true,
+            ..Batch::new(now, [steps.clone(), steps].into())
+        };
+        let reply = keyspace
+            .clone()
+            .execute_within(&Operation::Batch(batch), &limits);
+        assert!(matches!(reply, Reply::Batch(verdicts) if verdicts.len() == 1));
+    }
+}
+
+/// Each entry takes over 200 bytes besides its content, and each write copies and journals one.
+#[test]
+fn short_rows_share_entries_of_a_moderate_size() {
+    let Packing {
+        entries_min,
+        page_bytes_max,
+    } = Limits::DEPLOYED.packing;
+    let assert_packed = |keyspace: &Keyspace| {
+        let sizes = || keyspace.rows().values().map(|content| content.len());
+        assert!(sizes().all(|bytes| bytes <= 2 * page_bytes_max));
+        let pages_max = 2 + 4 * sizes().sum::<usize>() / page_bytes_max;
+        assert!(keyspace.rows().len() <= entries_min + pages_max);
+    };
+    let keyspace = &mut Keyspace::default();
+    let keys = || (0..3000).map(|key| format!("{key:020}"));
+    run(keyspace, 0, keys(), put("v"));
+    assert_packed(keyspace);
+    let most = keys().filter(|key| !key.ends_with('0'));
+    run(keyspace, 0, most, Action::Delete(Condition::Always));
+    assert_packed(keyspace);
+    run(keyspace, 0, 0..500, Action::Watch);
+    run(keyspace, 0, [""], Action::Flush);
+    assert_packed(keyspace);
+}
+
+/// Only such a batch waits for new readings of the other members' clocks.
+#[test]
+fn a_batch_counts_from_now_if_its_time_matters_before_any_deadline() {
+    let mut keyspace = Keyspace::default();
+    let expire = |expiry| Action::Expire(Condition::Always, expiry);
+    run(&mut keyspace, 0, ["x"], put("v"));
+    run(&mut keyspace, 0, ["x"], expire(Expiry::At(50)));
+    let expiries = [Expiry::In, Expiry::At, Expiry::Extend, Expiry::Renew];
+    let reads = [Action::Get, Action::TimeToLive, Action::Deadline];
+    for action in expiries.map(|it| expire(it(60))).into_iter().chain(reads) {
+        let at = |now| {
+            let mut after = keyspace.clone();
+            (run(&mut after, now, ["x"], action.clone()), after)
+        };
+        let steps = [("y".into(), Action::Get), ("x".into(), action.clone())];
+        let batch = Batch::new(0, [steps.into()].into());
+        assert_eq!(batch.counts_from_now(), at(1) != at(2), "{action:?}");
+    }
 }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use quorate_machine::{CallId, Input, NodeId, NodeSet, Output, State, Step, boot, step};
+use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Output, State, Step, boot, step};
 use quorate_protocols::storage::store::{
     Call, Durable, Event, KEY_BYTES_MAX, KEYS_MAX, Message, Operation, REQUESTS_MAX, Record,
     Refusal, Reply, Role, Status, Store, Term, Timeouts, Timer, VALUE_BYTES_MAX, Write,
@@ -13,8 +13,10 @@ use quorate_protocols::values::kv::{self, Records};
 use super::kv::strategies::{operation, records, request_id};
 use crate::prelude::*;
 
+mod clients;
 mod server;
 mod slow;
+mod storm;
 
 fn machine(me: u64, members: usize) -> Store {
     Store {
@@ -450,6 +452,33 @@ fn a_leader_that_is_busy_refuses_more() {
         members.replies(0).last(),
         Some(&refused(u64::MAX, Refusal::Busy))
     );
+    assert!(members.machines[0].holds(&members.states[0]));
+}
+
+#[test]
+fn the_shortest_consistent_timeouts_are_accepted_and_usable() {
+    let shortest = Timeouts {
+        election_ms: 2,
+        election_reset_ms: 1,
+        heartbeat_ms: 1,
+        quorum_check_ms: 2,
+        resend_ms: 1,
+        give_up_ms: 2,
+    };
+    assert_eq!(shortest.conflict(), None);
+    for name in ["election_ms", "quorum_check_ms", "give_up_ms"] {
+        let mut timeouts = shortest;
+        let timeout = timeouts.by_name().into_iter().find(|it| it.name == name);
+        *timeout.unwrap().ms -= 1;
+        assert!(timeouts.conflict().is_some_and(|it| it.contains(name)));
+    }
+    let store = Store {
+        timeouts: shortest,
+        ..machine(0, 3)
+    };
+    for timer in [Timer::GiveUp(0), Timer::Extension { doublings: 1 }] {
+        assert!(!store.delay(&timer).is_empty());
+    }
 }
 
 #[test]

@@ -88,13 +88,50 @@ proptest! {
     }
 }
 
+/// Every way in which at most one of four, or two of seven, clocks are wrong while any of the other
+/// members are silent. A former member always agrees with n0.
 #[test]
-fn a_replica_with_a_wrong_clock_judges_by_the_clocks_of_the_others() {
-    let comparison = having_read(&[START; 3]);
-    for own in [0, 2 * START] {
-        let admits = |time| comparison.admits(Proposal::Ordered(time), own, 0, witnesses(4, 1));
-        assert!(admits(START));
-        assert!(!admits(START + 4 * TOLERANCE));
+fn a_tolerated_number_of_wrong_clocks_misleads_nobody() {
+    const CLOCKS: [u64; 3] = [START, START / 2, 2 * START];
+    for (members, tolerated) in [(4, 1), (7, 2)] {
+        let witnesses = witnesses(members, tolerated);
+        let mut cases = Vec::from(CLOCKS.map(|own| vec![own]));
+        while let Some(clocks) = cases.pop() {
+            let right = clocks.iter().filter(|clock| **clock == START).count();
+            if clocks.len() > members || clocks.len() - right > tolerated {
+                continue;
+            }
+            cases.extend(CLOCKS.map(|next| [&clocks[..], &[next]].concat()));
+            let own = clocks[0];
+            let mut comparison = having_read(&clocks[1..]);
+            let answer = Message::Answer {
+                round: 0,
+                asked_at: 0,
+                clock: own,
+            };
+            comparison.on_message(NodeId(9), answer, own, 0);
+
+            let verdict = comparison.confirm(0, own, 0, witnesses);
+            let is_vouched_for = own == START && right > tolerated;
+            assert_eq!(verdict.is_ok(), is_vouched_for, "{clocks:?}");
+            if own == START || clocks.len() > 2 * tolerated {
+                let admits = |time| comparison.admits(Proposal::Ordered(time), own, 0, witnesses);
+                assert!(
+                    admits(START) && !admits(START + 4 * TOLERANCE),
+                    "{clocks:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_member_learns_in_which_direction_its_clock_is_wrong() {
+    for lead_ms in [-5_000, 5_000] {
+        let own = START.saturating_add_signed(lead_ms);
+        let objecting = NodeId(1).into();
+        let verdict = having_read(&[START]).check(own, 0, witnesses(2, 1));
+        assert_eq!(verdict, Err(Doubt::FarOff { objecting, lead_ms }));
     }
 }
 
@@ -179,7 +216,11 @@ fn a_dead_member_does_not_vouch_for_a_drifting_clock() {
 
 #[test]
 fn half_of_the_clocks_do_not_decide() {
-    let serves = |others| having_read(others).check(START, 0, witnesses(4, 1)).is_ok();
+    let serves = |others| {
+        having_read(others)
+            .confirm(0, START, 0, witnesses(4, 1))
+            .is_ok()
+    };
     assert!(serves(&[START, START, 0]));
     assert!(!serves(&[START, 0, 0]));
 }

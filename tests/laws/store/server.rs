@@ -6,13 +6,14 @@ use std::time::Duration;
 use quorate_machine::{CallId, Input, Machine, NodeId, Output, State, boot};
 use quorate_protocols::storage::store::server::{SLOTS, Server};
 use quorate_protocols::storage::store::{
-    COMMANDS_MAX, Call, Durable, Event, KEY_BYTES_MAX, Message, Operation, Record, Refusal,
-    RequestId, Store, Term, Timer, VALUE_BYTES_MAX, Write,
+    COMMANDS_MAX, Call, Durable, Event, KEY_BYTES_MAX, Message, Operation, Record, Refusal, Reply,
+    RequestId, Status, Store, Term, Timer, VALUE_BYTES_MAX, Write,
 };
 use quorate_protocols::values::transaction::Batch;
 
 use super::{get, machine, put, refused};
 use crate::prelude::*;
+use crate::simulation::{FAST, Simulation};
 
 /// One member, which keeps the completion records of two clients for each key.
 struct Member {
@@ -89,16 +90,16 @@ fn delete(call_id: CallId) -> Call {
     command(call_id, Operation::Delete { key: "x".into() })
 }
 
-/// The disk of a member that has served three clients alone in the first term, and has room for
-/// the records of this many.
-fn after_three_commands(clients_max: u32) -> Durable {
+/// The disk of a member that has served `count` clients alone in the first term, and has room for
+/// the records of `clients_max`.
+fn after_commands(count: u64, clients_max: u32) -> Durable {
     let store = Store {
         clients_max,
         ..machine(0, 1)
     };
     let mut alone = Member::new(store, Durable::default());
     alone.give(Input::Timer(Timer::Election));
-    alone.answers((0..3).map(delete));
+    alone.answers((0..count).map(delete));
     alone.state.durable
 }
 
@@ -143,7 +144,8 @@ fn only_commands_beyond_the_limits_are_refused() {
 #[test]
 fn only_a_full_member_is_busy() {
     let last = COMMANDS_MAX as u64;
-    let answers = Member::leader(Durable::default()).answers((0..=last).map(delete));
+    let calls = (0..=last).map(delete).chain([get(last + 1, "x")]);
+    let answers = Member::leader(Durable::default()).answers(calls);
     assert_eq!(answers, [refused(last, Refusal::Busy)]);
 
     let last = u64::from(SLOTS);
@@ -171,7 +173,7 @@ fn a_follower_ignores_invalid_messages() {
     };
     let sized = |value_bytes| Write::new(1, "v".repeat(value_bytes));
     let with_records = |clients| {
-        let disk = after_three_commands(clients);
+        let disk = after_commands(3, clients);
         disk.records.get("x").expect("it was written").write()
     };
     assert_eq!(
@@ -264,7 +266,7 @@ fn only_a_write_that_was_sent_has_an_unknown_outcome() {
 /// would refuse all its commands until the next write of the key.
 #[test]
 fn a_member_with_expired_request_ids_catches_up() {
-    let disk = after_three_commands(2);
+    let disk = after_commands(3, 2);
     let mut leader = Member::leader(disk.clone());
     let mut follower = Member::follower();
     let outputs = follower.give(Input::Call(delete(7)));
@@ -275,6 +277,44 @@ fn a_member_with_expired_request_ids_catches_up() {
         }
     }
     assert_eq!(follower.state.durable.records, disk.records);
+}
+
+#[test]
+fn a_member_catches_up_only_with_decided_writes() {
+    let mut disk = after_commands(3, 2);
+    disk.records.get_mut(&"x".into()).unwrap().status = Status::Prepared;
+    let forward = Message::Forward {
+        term: Term(2),
+        slot: 0,
+        serial: 1,
+        call: delete(7),
+    };
+    let outputs = Member::leader(disk).receive(1, forward);
+    let mut sent = pick!(outputs, Output::Send { message, .. } => message).into_iter();
+    assert!(!sent.any(|message| matches!(message, Message::Commit { .. })));
+}
+
+/// Of three commands, the new leader has seen only the first. It finishes the third, which has
+/// displaced the record of the second. A retry of the second must not look like a new command.
+#[test]
+fn a_leader_that_has_missed_a_command_does_not_execute_its_retry() {
+    let store = |me| Store {
+        clients_max: 1,
+        ..machine(me, 2)
+    };
+    let mut current = after_commands(3, 1);
+    current.records.get_mut(&"x".into()).unwrap().status = Status::Prepared;
+    let mut simulation = Simulation::new([], FAST, 0);
+    simulation.start(NodeId(0), Server(store(0)), after_commands(1, 1));
+    let mut patient = store(1);
+    patient.timeouts.election_ms = 10_000;
+    simulation.start(NodeId(1), Server(patient), current);
+    simulation.run_for(Duration::from_secs(1));
+
+    simulation.call(NodeId(0), |_| delete(1));
+    let events = simulation.run_for(Duration::from_secs(1));
+    let replies = pick!(events, (_, Event::Replied { reply, .. }) => reply);
+    assert_eq!(replies, [Reply::Forgotten]);
 }
 
 /// A member may miss an election, even one that its own leader wins again.

@@ -121,3 +121,23 @@ fn timeouts_shrink_only_when_heartbeats_are_punctual() {
     cluster.run(Duration::from_secs(12));
     assert!(cluster.has_shortest_timeouts());
 }
+
+/// A timeout must not shrink between two failed elections, however soon it may shrink otherwise.
+#[test]
+fn slow_links_permit_an_election_with_any_time_of_reset() {
+    for seed in 0..3 {
+        let mut cluster = Cluster::led(seed, ELECTION_DOUBLINGS_MAX);
+        for member in cluster.simulation.members.values_mut() {
+            member.machine.0.timeouts.election_reset_ms = 50;
+        }
+        assert!(cluster.fails_over(SLOW_LINKS));
+    }
+}
+
+/// With one doubling, the timeout covers one round trip of these links, but never two.
+#[test]
+fn an_election_needs_a_timeout_of_only_one_round_trip() {
+    for seed in 0..3 {
+        assert!(Cluster::led(seed, 1).fails_over(SLOW_LINKS));
+    }
+}
