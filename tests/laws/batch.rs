@@ -1,5 +1,7 @@
 //! Batching: the laws of every machine, and when a batch is sent.
 
+mod promises;
+
 use quorate_machine::{CallId, Input, Machine as _, NodeId, NodeSet, Output};
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Refusal, Timer};
 

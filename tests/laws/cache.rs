@@ -1,5 +1,7 @@
 //! The cache: the laws of every machine, and the values that it answers from memory.
 
+mod promises;
+
 use quorate_machine::{CallId, Input, NodeId, NodeSet, Output};
 use quorate_protocols::clients::cache::{
     Age, Cache, Call, Event, Fallback, Message, Need, Reach, RequestId, Timer, Version,
@@ -124,6 +126,14 @@ fn a_value_that_is_too_old_for_every_fallback_is_dropped() {
         outputs.last(),
         Some(&Output::Event(Event::Unanswered { call_id: 1 }))
     );
+}
+
+#[test]
+fn a_call_at_the_store_or_with_the_id_of_one_in_progress_is_refused() {
+    let call = || get(7, Need::Cached, Fallback::Never);
+    let refused = [Event::Refused { call_id: 7 }];
+    assert_eq!(events_in(outputs_of(&node(0), [call()])), refused);
+    assert_eq!(events_in(run([call(), call()])), refused);
 }
 
 fn some_key() -> impl Strategy<Value = String> {

@@ -1,5 +1,7 @@
 //! Leases and fencing: the laws of every machine, margins, and the replies of one node.
 
+mod promises;
+
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, boot};
 use quorate_protocols::membership::lease::{
     Call, Durable, Epoch, Event, Lease, Message, Outcome, RequestId, Timer, VALUE_BYTES_MAX,
@@ -147,6 +149,42 @@ fn a_call_to_acquire_gives_up_after_its_last_attempt() {
     ];
     assert_eq!(outcomes(&outputs_of(&node(0), given[..3].to_vec())), []);
     assert_eq!(outcomes(&outputs_of(&node(0), given)), [Outcome::GaveUp]);
+}
+
+/// A request that was refused may be granted when it is sent again, and the answers may swap.
+#[test]
+fn a_late_refusal_does_not_keep_a_lease_from_ending() {
+    let machine = node(0);
+    let mut state = boot(&machine, Durable::default()).state;
+    let (request, epoch) = (request(1), Epoch(7));
+    give(&machine, &mut state, call(Call::Acquire { call_id: 0 }));
+    give(
+        &machine,
+        &mut state,
+        message(AUTHORITY, Message::Granted { request, epoch }),
+    );
+    assert!(is_ignored(
+        &machine,
+        &state,
+        AUTHORITY,
+        Message::Denied { request }
+    ));
+}
+
+/// The term of that grant began before the new request, and its token has been used.
+#[test]
+fn a_grant_from_before_a_restart_is_ignored() {
+    let machine = node(0);
+    let first_run = boot(&machine, Durable::default()).state;
+    let mut state = boot(&machine, first_run.durable).state;
+    give(&machine, &mut state, call(Call::Acquire { call_id: 0 }));
+    let (request, epoch) = (request(1), Epoch(7));
+    assert!(is_ignored(
+        &machine,
+        &state,
+        AUTHORITY,
+        Message::Granted { request, epoch }
+    ));
 }
 
 /// A lost message costs a short wait, and not the lease.

@@ -1,5 +1,7 @@
 //! Membership: the laws of every machine, and the views that the service gets from SWIM.
 
+mod promises;
+
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_checker::laws::{self, Move};

@@ -275,17 +275,20 @@ fn a_majority_asks_first_for_a_lease_and_others_after_it() {
 }
 
 #[test]
-fn no_node_stays_while_too_many_join() {
-    let joining = (1..10).map(NodeId).collect();
-    let roster = Roster {
-        joining,
-        ..of(&[0])
-    };
+fn no_node_stays_while_too_many_join_or_without_members() {
     let all: Vec<u64> = (0..10).collect();
-    assert_eq!(
-        resolve(&Rules::KeepMajority, &view(&all, roster)),
-        Verdict::Leave
-    );
+    let verdict = |roster| resolve(&Rules::KeepMajority, &view(&all, roster));
+    for (count, expected) in [(8, Verdict::Stay), (9, Verdict::Leave)] {
+        let joining = (1..=count).map(NodeId).collect();
+        assert_eq!(
+            verdict(Roster {
+                joining,
+                ..of(&[0])
+            }),
+            expected
+        );
+    }
+    assert_eq!(verdict(of(&[])), Verdict::Leave);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! SWIM: the laws of every machine, the order of states, round-robin probes, and the bounds of its
 //! messages.
 
+mod promises;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -13,6 +15,8 @@ use quorate_protocols::membership::swim::{
     Call, Durable, Event, MemberState, MemberStates, Message, RELAYS_MAX, Status, Swim, Timer,
 };
 use quorate_protocols::values::group::{Group, MEMBERS_MAX};
+
+use crate::harness::pick;
 
 fn machine(me: u64, members: usize) -> Swim {
     Swim {
@@ -368,6 +372,32 @@ fn a_restarted_member_of_a_large_group_asks_for_views() {
         .timers()
         .filter(|it| matches!(it, Output::SetTimer(Timer::Announce { .. })));
     assert_eq!(asked.count(), 2);
+}
+
+/// After a pause of the process, every timer that is set may fire before the probe is answered.
+#[test]
+fn probing_goes_on_after_a_member_has_joined_during_a_slow_probe() {
+    let probe_timers = |member: &Member| -> Vec<Timer> {
+        pick!(&member.outputs, Output::SetTimer(timer @ Timer::Probe { .. }) => timer.clone())
+    };
+    let mut member = Member::new(machine(0, 2));
+    member.fire(probe(1));
+    member.receive(1, message_about(2, MemberState::alive(0)));
+    for timer in probe_timers(&member) {
+        member.fire(timer);
+    }
+    member.receive(1, ack(NodeId(1), 1));
+    assert_ne!(probe_timers(&member), []);
+}
+
+/// A member that is cut off fails all its probes, and must not hasten a death by them.
+#[test]
+fn a_member_does_not_confirm_its_own_suspicion() {
+    let mut member = Member::new(machine(0, 2));
+    for _ in 0..3 {
+        member.fire(probe(1)).fire(Timer::Direct { health: 0 });
+        assert_eq!(member.member_state(1), Some(at(Status::Suspect, 0)));
+    }
 }
 
 /// A joining member knows one seed, and learns the other members from it.

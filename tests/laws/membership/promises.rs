@@ -1,0 +1,276 @@
+//! The promises of the deployed service in real time: one worker runs it, keeps it while it is
+//! healthy, and is replaced in time when it is not.
+
+use std::time::Duration;
+
+use quorate_machine::{Machine, NodeId};
+use quorate_protocols::membership::lease::{self, Epoch, Outcome};
+use quorate_protocols::membership::singleton::{self, Singleton};
+use quorate_protocols::membership::{Call, Event, Membership, swim};
+use quorate_protocols::values::group::Group;
+
+use crate::harness::pick;
+use crate::simulation::{FAST, Simulation};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+struct Service {
+    cluster: Simulation<Membership>,
+    workers: Vec<NodeId>,
+    authority: NodeId,
+    resource: NodeId,
+}
+
+impl Service {
+    fn new(workers: usize, seed: u64) -> Self {
+        Self::with_settings(workers, seed, |_| {})
+    }
+
+    fn with_settings(workers: usize, seed: u64, change: impl Fn(&mut Singleton)) -> Self {
+        let members = Group::first(workers + 2);
+        let ids = members.ids();
+        let machines = ids.iter().map(|me| {
+            let mut machine = Membership::new(*me, &members);
+            change(&mut machine.singleton);
+            machine
+        });
+        Self {
+            cluster: Simulation::new(machines, FAST, seed),
+            workers: ids[..workers].to_vec(),
+            authority: ids[workers],
+            resource: ids[workers + 1],
+        }
+    }
+
+    /// Writes at every worker, and runs for a quarter of a second. Returns the worker whose write
+    /// succeeded, with its token.
+    fn write(&mut self) -> Option<(NodeId, Epoch)> {
+        for worker in &self.workers {
+            let value = String::new();
+            self.cluster
+                .call(*worker, |call_id| Call::Write { call_id, value });
+        }
+        let mut writer = None;
+        let end = self.cluster.now + SECOND / 4;
+        self.cluster.run_until(end, |cluster, node, event| {
+            let Event::Singleton(singleton::Event::Lease(event)) = event else {
+                return;
+            };
+            let token_of = |node| {
+                let lease = &cluster.members[node].state.volatile.singleton.lease;
+                lease.holding.as_ref().map(|it| it.epoch)
+            };
+            if let lease::Event::Held { .. } = event {
+                assert_eq!(cluster.members.keys().filter_map(token_of).count(), 1);
+            } else if let lease::Event::Done {
+                outcome: Outcome::Written,
+                ..
+            } = event
+            {
+                writer = token_of(&node).map(|token| (node, token));
+            }
+        });
+        writer
+    }
+
+    fn write_for(&mut self, duration: Duration) {
+        let end = self.cluster.now + duration;
+        while self.cluster.now < end {
+            self.write();
+        }
+        assert!(
+            self.cluster
+                .members
+                .values()
+                .all(|it| it.machine.holds(&it.state))
+        );
+    }
+
+    /// Asserts that for three seconds all writes of one worker succeed under one lease, and
+    /// returns that worker and its token.
+    #[track_caller]
+    fn steady_writer(&mut self) -> (NodeId, Epoch) {
+        let writers: Vec<_> = (0..12).map(|_| self.write()).collect();
+        assert!(writers.iter().all(|it| *it == writers[0]), "{writers:?}");
+        writers[0].expect("a worker runs the service")
+    }
+}
+
+fn storm(seed: u64) {
+    println!("seed {seed}");
+    let mut service = Service::new(1 + usize::try_from(seed % 4).unwrap(), seed);
+    for _ in 0..8 {
+        service.cluster.shake(SECOND * 2);
+        let duration = *service.cluster.any_of(&[SECOND / 4, SECOND, SECOND * 4]);
+        service.write_for(duration);
+    }
+    service.cluster.heal();
+    service.write_for(SECOND * 7);
+    service.steady_writer();
+    assert!(
+        service
+            .cluster
+            .members
+            .values()
+            .all(|it| it.footprint() < 150)
+    );
+}
+
+#[test]
+fn one_worker_runs_at_a_time_and_the_service_returns_whatever_the_faults() {
+    (0..20).for_each(storm);
+}
+
+/// Each of these links of the running worker fails in turn, so the service goes round the line.
+#[test]
+fn a_worker_that_loses_a_link_is_replaced_in_time_and_its_successor_stays() {
+    let mut service = Service::new(3, 0);
+    service.write_for(SECOND);
+    for peer in [service.authority, service.resource] {
+        for is_outgoing in [true, false] {
+            let (first, _) = service.steady_writer();
+            let link = if is_outgoing {
+                (first, peer)
+            } else {
+                (peer, first)
+            };
+            service.cluster.faults.cuts.insert(link);
+            service.write_for(Duration::from_millis(3_250));
+            let successor = service.steady_writer();
+            service.cluster.restart(first);
+            assert_eq!(service.steady_writer(), successor, "after a restart");
+            service.cluster.heal();
+            assert_eq!(service.steady_writer(), successor, "after the cut");
+        }
+    }
+}
+
+#[test]
+fn a_worker_that_keeps_restarting_is_replaced_and_so_is_a_successor_that_dies() {
+    for uptime in [SECOND / 4, SECOND * 3 / 4, SECOND * 3 / 2] {
+        let mut service = Service::new(3, 0);
+        service.write_for(SECOND);
+        let (first, _) = service.steady_writer();
+        while service.cluster.now < SECOND * 10 {
+            service.cluster.restart(first);
+            service.write_for(uptime);
+        }
+        let (successor, _) = service.steady_writer();
+        assert_ne!(successor, first);
+        service.cluster.crash(successor);
+        service.write_for(SECOND * 4);
+        service.steady_writer();
+    }
+}
+
+#[test]
+fn the_last_able_worker_takes_over_and_stays_although_others_return_or_restart() {
+    let mut service = Service::new(3, 0);
+    service.write_for(SECOND * 2);
+    let links = [
+        (NodeId(0), service.authority),
+        (NodeId(1), service.resource),
+    ];
+    service.cluster.faults.cuts.extend(links);
+    service.write_for(SECOND * 4);
+    let writer = service.steady_writer();
+    service.cluster.heal();
+    for node in (0..5).map(NodeId).filter(|it| *it != writer.0) {
+        service.cluster.restart(node);
+        assert_eq!(service.steady_writer(), writer, "{node}");
+    }
+}
+
+#[test]
+fn the_service_runs_with_round_trips_of_almost_four_ping_intervals_and_without_pings() {
+    for ping_ms in [Some(20), None] {
+        let mut service = Service::with_settings(2, 0, |it| it.ping_ms = ping_ms);
+        service.cluster.speed.round_trip = Duration::from_millis(75);
+        service.write_for(SECOND * 3);
+        service.steady_writer();
+    }
+}
+
+/// The numbers of pings begin anew at a restart, so the old answers look like future ones.
+#[test]
+fn answers_from_before_its_restart_do_not_stop_the_only_worker() {
+    let mut service = Service::new(1, 0);
+    service.write_for(SECOND * 20);
+    service.cluster.faults.repeated_percent = 100;
+    service.cluster.faults.lateness_max = SECOND;
+    service.write_for(SECOND);
+    service.cluster.heal();
+    service.cluster.restart(NodeId(0));
+    service.write_for(SECOND * 4);
+    service.steady_writer();
+}
+
+#[test]
+fn the_flapping_link_of_another_worker_does_not_postpone_the_service() {
+    let mut service = Service::with_settings(3, 0, |it| it.settle_ms = 3_000);
+    for _ in 0..3 {
+        service
+            .cluster
+            .faults
+            .cuts
+            .insert((NodeId(2), service.authority));
+        service.write_for(SECOND * 2);
+        service.cluster.heal();
+        service.write_for(SECOND);
+    }
+    assert!(service.write().is_some());
+}
+
+/// The first worker loses its lease, and the next in line is up for `up` and down for `down` in
+/// turn. Returns true if a worker gets the lease again.
+fn is_served_beside_a_crash_loop(up: Duration, down: Duration) -> bool {
+    let mut service = Service::new(3, 0);
+    service.write_for(SECOND);
+    service.cluster.crash(NodeId(1));
+    service.write_for(SECOND * 3 / 2);
+    service.cluster.restart(NodeId(0));
+    let mut leases = 0;
+    while service.cluster.now < SECOND * 20 {
+        service.cluster.restart(NodeId(1));
+        let mut events = service.cluster.run_for(up);
+        service.cluster.crash(NodeId(1));
+        events.extend(service.cluster.run_for(down));
+        leases += pick!(
+            events,
+            (_, Event::Singleton(singleton::Event::Lease(lease::Event::Held { .. }))) => ()
+        )
+        .len();
+    }
+    leases > 0
+}
+
+#[test]
+fn a_successor_that_restarts_before_its_links_are_tested_is_passed_over() {
+    assert!(is_served_beside_a_crash_loop(SECOND / 4, Duration::ZERO));
+}
+
+/// The successor lives long enough to report working links, so it stays first in line, but not long
+/// enough to ask for a lease, whose loss would move it to the back.
+#[test]
+#[ignore = "fails: the line moves only when a lease ends, so no worker ever runs the service"]
+fn a_successor_that_keeps_crashing_before_it_asks_for_the_lease_is_passed_over() {
+    assert!(is_served_beside_a_crash_loop(SECOND / 2, SECOND / 2));
+}
+
+/// Workers from n64 on are no candidates, but are watched like the others.
+#[test]
+fn in_a_large_cluster_every_worker_knows_that_all_are_alive() {
+    let mut service = Service::new(66, 0);
+    service.cluster.run_for(SECOND * 2);
+    for worker in [NodeId(0), NodeId(65)] {
+        service
+            .cluster
+            .call(worker, |call_id| Call::Members { call_id });
+        let events = service.cluster.run_for(FAST.round_trip);
+        let views = pick!(events, (_, Event::Swim(swim::Event::Members { states, .. })) => states);
+        let alive = views[0]
+            .values()
+            .filter(|it| it.status == swim::Status::Alive);
+        assert_eq!(alive.count(), 66);
+    }
+}

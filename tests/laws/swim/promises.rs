@@ -1,0 +1,204 @@
+//! The promises of SWIM in real time, in simulated groups whose seed draws the size, the settings
+//! and the faults.
+
+use std::time::Duration;
+
+use quorate_machine::{Machine, NodeId, NodeSet};
+use quorate_protocols::membership::swim::{Call, Durable, Event, Status, Swim};
+use quorate_protocols::values::group::Group;
+
+use crate::simulation::{FAST, Simulation};
+
+const PERIOD: Duration = Duration::from_millis(200);
+
+/// A group of members with the same settings.
+fn group(settings: &Swim, seed: u64) -> Simulation<Swim> {
+    let members = settings.members.ids().iter();
+    let machines = members.map(|&me| Swim {
+        me,
+        ..settings.clone()
+    });
+    Simulation::new(machines, FAST, seed)
+}
+
+fn deployed(count: usize) -> Swim {
+    Swim::new(NodeId(0), Group::first(count))
+}
+
+/// True if all running members know each other in their present states.
+fn views_agree(group: &Simulation<Swim>) -> bool {
+    group.members.iter().all(|(node, member)| {
+        let own = member.state.volatile.view.get(node);
+        let mut views = group.members.values().map(|it| &it.state.volatile.view);
+        views.all(|view| view.get(node) == own)
+    })
+}
+
+/// True if no other running member believes that `node` is live.
+fn is_given_up(group: &Simulation<Swim>, node: NodeId) -> bool {
+    let mut others = group.members.values().filter(|it| it.machine.me != node);
+    others.all(|it| !it.state.volatile.view[&node].is_live())
+}
+
+/// Runs until `is_reached`, which must take no longer than `limit`.
+#[track_caller]
+fn reach(
+    group: &mut Simulation<Swim>,
+    limit: Duration,
+    is_reached: impl Fn(&Simulation<Swim>) -> bool,
+) {
+    let deadline = group.now + limit;
+    while !is_reached(group) {
+        assert!(group.now < deadline, "not reached within {limit:?}");
+        group.run_for(PERIOD);
+    }
+    assert!(group.members.values().all(|it| it.machine.holds(&it.state)));
+}
+
+/// Asserts that nobody is suspected any more, and that each member only pings and answers.
+#[track_caller]
+fn assert_comes_to_rest(group: &mut Simulation<Swim>) {
+    reach(group, PERIOD * 100, |group| {
+        let mut states = group.members.values().map(|it| &it.state.volatile);
+        views_agree(group) && states.all(|it| it.updates.is_empty() && it.suspicions.is_empty())
+    });
+    let before = group.traffic.messages;
+    assert_eq!(group.run_for(PERIOD * 10), []);
+    let each = (group.traffic.messages - before) / group.members.len();
+    assert!((10..=26).contains(&each), "{each} messages in ten periods");
+}
+
+fn storm(seed: u64) {
+    println!("seed {seed}");
+    let mut dice = Simulation::<Swim>::new([], FAST, seed);
+    let count = *dice.any_of(&[3, 4, 5, 7]);
+    let settings = Swim {
+        neighbours_max: *dice.any_of(&[None, None, Some(3)]),
+        helpers: *dice.any_of(&[1, 2]),
+        updates_max: *dice.any_of(&[1, 4]),
+        update_pings: *dice.any_of(&[1, 3]),
+        health_max: *dice.any_of(&[0, 2]),
+        suspicion_periods: *dice.any_of(&[1, 3]),
+        confirmations_max: *dice.any_of(&[0, 2]),
+        ..deployed(count)
+    };
+    let nodes = settings.members.ids();
+    let mut group = group(&settings, seed);
+    for _ in 0..6 {
+        group.shake(PERIOD * 10);
+        if group.below(4) == 0 {
+            let me = *group.any_of(nodes);
+            group.start(
+                me,
+                Swim {
+                    me,
+                    ..settings.clone()
+                },
+                Durable::default(),
+            );
+        }
+        let periods = *group.any_of(&[2, 8, 25]);
+        group.run_for(PERIOD * periods);
+    }
+    group.heal();
+    if settings.neighbours_max.is_none() {
+        // Two members that have no link learn through the others that both are alive.
+        let ends = [NodeId(0), NodeId(1)];
+        group
+            .faults
+            .cuts
+            .extend([(ends[0], ends[1]), (ends[1], ends[0])]);
+        group.run_for(PERIOD * 10);
+        reach(&mut group, PERIOD * 200, |group| {
+            let mut views = group.members.values().map(|it| &it.state.volatile.view);
+            views.all(|view| view.values().all(|it| it.status == Status::Alive))
+        });
+        group.heal();
+    }
+    group.run_for(PERIOD * 10); // The last late messages arrive.
+    assert_comes_to_rest(&mut group);
+
+    // With partial views, members that do not ping the victim may have to wait for exchanges.
+    let detection = Duration::from_millis(settings.detection_ms_max(count as u64 - 1));
+    let limit = detection * settings.neighbours_max.map_or(1, |_| 3);
+    let victim = *group.any_of(nodes);
+    group.crash(victim);
+    reach(&mut group, limit, |group| is_given_up(group, victim));
+    group.restart(victim);
+    reach(&mut group, PERIOD * 60, views_agree);
+
+    group.call(victim, |call_id| Call::Leave { call_id });
+    reach(&mut group, limit, |group| is_given_up(group, victim));
+    group.restart(victim);
+    reach(&mut group, PERIOD * 60, views_agree);
+}
+
+#[test]
+fn views_become_right_whatever_the_faults() {
+    (0..40).for_each(storm);
+}
+
+/// A false death moves the service of `membership`, or stops it.
+#[test]
+fn with_deployed_settings_no_member_is_declared_dead_for_loss_or_one_broken_link() {
+    for count in [3, 5, 12] {
+        let mut group = group(&deployed(count), 0);
+        group.speed.round_trip = Duration::from_millis(38);
+        group.faults.cuts.insert((NodeId(0), NodeId(1)));
+        assert_eq!(group.run_for(PERIOD * 40), [], "not even a suspicion");
+        group.heal();
+        group.faults.lost_percent = 15;
+        for (_, event) in group.run_for(PERIOD * 100) {
+            if let Event::Changed { member_state, .. } = event {
+                assert_ne!(member_state.status, Status::Dead, "among {count}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_last_live_helper_relays_for_members_without_a_link() {
+    let mut group = group(&deployed(9), 0);
+    (3..9).for_each(|node| group.crash(NodeId(node)));
+    group.run_for(PERIOD * 100);
+    group.faults.cuts.insert((NodeId(0), NodeId(1)));
+    assert_eq!(group.run_for(PERIOD * 100), []);
+}
+
+/// Without updates, as if all were lost, only asking the third member can reveal the mistake.
+#[test]
+fn members_without_a_link_do_not_believe_each_other_dead_for_ever() {
+    let mut group = group(
+        &Swim {
+            update_pings: 0,
+            ..deployed(3)
+        },
+        0,
+    );
+    group.isolate(NodeId(0));
+    group.run_for(PERIOD * 40);
+    assert!(is_given_up(&group, NodeId(0)));
+    group
+        .faults
+        .cuts
+        .retain(|(from, to)| ![*from, *to].contains(&NodeId(2)));
+    reach(&mut group, PERIOD * 40, views_agree);
+}
+
+#[test]
+fn members_that_know_only_a_seed_find_each_other_although_it_starts_last() {
+    for neighbours_max in [None, Some(2)] {
+        let machines = (0..5).map(|me| Swim {
+            me: NodeId(me),
+            members: Group::default(),
+            seeds: NodeSet::first(1),
+            neighbours_max,
+            ..deployed(5)
+        });
+        let mut group = Simulation::new(machines, FAST, 0);
+        group.crash(NodeId(0));
+        group.run_for(PERIOD * 20);
+        group.heal();
+        assert_comes_to_rest(&mut group);
+    }
+}
