@@ -187,7 +187,6 @@ fn a_source_that_keeps_sending_outdated_states_loses_its_turn() {
 
 /// The laggard hears the checkpoint votes of only f + 1 replicas, more often than `resend_ms`.
 #[test]
-#[ignore = "each new vote restarts the resend timer, so the laggard never sends its status"]
 fn a_replica_catches_up_under_load_although_one_link_is_cut() {
     let mut cluster = Cluster::new(small(), 0);
     cluster.net.isolate(LAGGARD);

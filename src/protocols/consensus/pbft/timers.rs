@@ -85,10 +85,13 @@ impl<K: Keys> Pbft<K> {
     }
 
     /// True if a correct replica has passed a checkpoint that this one has not reached.
+    ///
+    /// The votes may be for different checkpoints. Above the window only each replica's latest vote
+    /// is kept, so under load those for any one checkpoint come and go, and would restart the timer
+    /// before it ever fires.
     fn is_behind(&self, state: &State<Self>) -> bool {
-        let executed = state.durable.service.executed;
-        let mut ahead = state.volatile.checkpoints.range(executed.next()..);
-        executed < state.durable.low() || ahead.any(|(_, votes)| votes.len() >= self.sizes.honest)
+        state.durable.service.executed < state.durable.low()
+            || Self::replicas_ahead(state) >= self.sizes.honest
     }
 
     /// The progress of this node. A node that is only a client waits for nothing.

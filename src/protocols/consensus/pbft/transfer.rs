@@ -390,7 +390,7 @@ impl<K: Keys> Pbft<K> {
     }
 
     /// The number of replicas that have voted for a checkpoint which this one has not reached.
-    fn replicas_ahead(state: &State<Self>) -> usize {
+    pub(super) fn replicas_ahead(state: &State<Self>) -> usize {
         let next = state.durable.service.executed.next();
         let votes = state.volatile.checkpoints.range(next..);
         let voters: NodeSet = votes.flat_map(|(_, votes)| votes.keys().copied()).collect();
