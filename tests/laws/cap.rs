@@ -14,6 +14,8 @@ use super::kv::strategies::{self, records, request_id};
 use crate::prelude::*;
 
 mod invalid;
+pub(crate) mod ledger;
+mod storm;
 
 struct Simulated {
     machine: Cap,

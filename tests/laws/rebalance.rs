@@ -1,7 +1,7 @@
 //! Ring changes: the laws of every machine, each set of rules left out, steps, streams and cells
 //! that are handed over.
 
-use quorate_machine::{Input, NodeId, NodeSet, Output, boot, step};
+use quorate_machine::{Input, Map, NodeId, NodeSet, Output, boot, step};
 use quorate_models::rebalance::ablation::{Ablation, Effect, Rule, effect, effects};
 use quorate_protocols::storage::database::{
     self, Accepted, Cell, Cleanup, Conflicts, Database, Hints, Level, OperationId, Placement,
@@ -19,6 +19,8 @@ use quorate_protocols::values::ring::{Epoch, Member, Rack, Ring, Token};
 use super::database::network::Network;
 use super::database::strategies;
 use crate::prelude::*;
+
+mod storm;
 
 /// Every set of rules that is left out violates a property, and so does each rule by itself.
 #[test]
@@ -438,7 +440,8 @@ fn version(value: &str) -> Version {
     }
 }
 
-/// Forty keys: some with a cell, some with acceptor state, some with both.
+/// Forty keys: some with a cell, some with acceptor state, some with both. A few of the last kind
+/// are larger than a chunk.
 fn forty_keys() -> (Vec<String>, Durable) {
     let keys: Vec<String> = (0..40).map(|number| format!("key {number:02}")).collect();
     let mut durable = Durable::default();
@@ -452,7 +455,7 @@ fn forty_keys() -> (Vec<String>, Durable) {
                 promised: stamp(2),
                 accepted: Some(Accepted {
                     ballot: stamp(2),
-                    version: Some(version("v")),
+                    version: Some(version(&"v".repeat(place * 19))),
                 }),
             };
             durable.database.promises.insert(key.clone(), promise);
@@ -463,7 +466,21 @@ fn forty_keys() -> (Vec<String>, Durable) {
 
 #[test]
 fn a_stream_has_every_moving_key_once_in_chunks_that_fit_a_message() {
-    let source = node(0);
+    let (keys, mixed) = forty_keys();
+    let mut only_cells = mixed.clone();
+    only_cells.database.promises = Map::new();
+    let mut only_promises = mixed.clone();
+    only_promises.database.table.cells = Map::new();
+    for durable in [mixed, only_cells, only_promises] {
+        for chunk_keys_max in [1, 2, 100] {
+            let mut source = node(0);
+            source.database.limits.chunk_keys_max = chunk_keys_max;
+            assert_streams_every_moving_key(&source, &durable, keys.clone());
+        }
+    }
+}
+
+fn assert_streams_every_moving_key(source: &Rebalance, durable: &Durable, keys: Vec<String>) {
     let announced = stage(1, Step::Announced);
     let view = source.view(&Durable::default());
     let view = view.advanced(Some(join(3))).expect("the next view");
@@ -472,9 +489,8 @@ fn a_stream_has_every_moving_key_once_in_chunks_that_fit_a_message() {
         let mut moves = view.moves().into_iter();
         moves.any(|one| one.gains().contains(NodeId(3)) && one.range.contains(token))
     };
-    let (keys, durable) = forty_keys();
-    let mut state = boot(&source, durable.clone()).state;
-    give(&source, &mut state, learn(announced, Some(join(3))));
+    let mut state = boot(source, durable.clone()).state;
+    give(source, &mut state, learn(announced, Some(join(3))));
     let mut after = None;
     let mut streamed = Vec::new();
     let mut chunks = 0;
@@ -483,7 +499,7 @@ fn a_stream_has_every_moving_key_once_in_chunks_that_fit_a_message() {
             stage: announced,
             after,
         };
-        let outputs = give(&source, &mut state, message(NodeId(3), pull));
+        let outputs = give(source, &mut state, message(NodeId(3), pull));
         let Some((_, Message::Chunk { items, next, .. })) = sent(outputs).pop() else {
             panic!("a chunk")
         };
@@ -502,7 +518,8 @@ fn a_stream_has_every_moving_key_once_in_chunks_that_fit_a_message() {
         promise: durable.database.promises.get(&key).cloned(),
         key,
     };
-    let expected: Vec<Item> = keys.into_iter().filter(is_gained).map(item).collect();
+    let mut expected: Vec<Item> = keys.into_iter().filter(is_gained).map(item).collect();
+    expected.retain(|item| item.cell != Cell::Empty || item.promise.is_some());
     assert!(expected.len() > 10, "many keys move: {}", expected.len());
     assert_eq!(streamed, expected);
     assert!(chunks > 5, "{chunks}");

@@ -634,6 +634,15 @@ fn tokens_are_those_of_cassandra() {
     }
 }
 
+/// An export reads this many replicas of each key, and must not miss a write at QUORUM.
+#[test]
+fn a_quorum_is_the_fewest_replicas_of_which_any_two_sets_intersect() {
+    for (factor, quorum) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)] {
+        let ring = Ring::new(factor, (0..5).map(|node| member(node, 1))).expect("a ring");
+        assert_eq!(ring.quorum(), quorum);
+    }
+}
+
 #[test]
 fn a_range_excludes_its_first_token_and_includes_its_last() {
     let range = |after, up_to| TokenRange {
@@ -645,7 +654,7 @@ fn a_range_excludes_its_first_token_and_includes_its_last() {
     let wraps = range(i64::MAX - 1, i64::MIN + 1);
     assert_eq!(wraps.width(), 3);
     assert!(wraps.contains(Token(i64::MAX)) && wraps.contains(Token(i64::MIN)));
-    assert!(!wraps.contains(Token(0)));
+    assert!(!wraps.contains(Token(0)) && !wraps.contains(Token(i64::MAX - 1)));
     assert_eq!(range(7, 7).width(), 1 << 64, "the whole ring");
     assert!(range(7, 7).contains(Token(7)) && range(7, 7).contains(Token(8)));
 }
