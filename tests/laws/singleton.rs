@@ -185,6 +185,7 @@ fn one_move() -> impl Strategy<Value = Move<Singleton>> {
         1 => Timer::Turn,
         2 => Timer::KeepLease,
         3 => Timer::Ping,
+        1 => Timer::Vacancy,
         1 => from(Just(Timer::Silence(NodeId(0)))),
         1 => from(Just(Timer::Lease(lease::Timer::Expire))),
         1 => Timer::Lease(any_of! { lease::Timer::Stop(0..4_u64) }),

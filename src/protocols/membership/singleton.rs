@@ -10,8 +10,9 @@
 //! first in line, on its side of a partition, that reaches both the authority and the resource.
 //! Workers test those links by pings: see [`Singleton::ping_ms`]. At first the line begins at the
 //! lowest id. A worker that takes over the lease moves to the front, and so keeps the service while
-//! it renews. A worker that loses a lease, as a slow or restarting one does, moves to the back. The
-//! authority keeps the line, and reports it in its answers to pings. Without pings it never moves.
+//! it renews. A worker that loses a lease, as a slow or restarting one does, moves to the back, and
+//! so does one that leaves the lease vacant for long. The authority keeps the line, and reports it
+//! in its answers to pings. Without pings it never moves.
 //!
 //! There are thus three defences: the resolver, the lease and the fencing token. Each makes it
 //! rarer that the next one is needed. Safety at the resource depends only on the token, so the
@@ -147,6 +148,9 @@ pub enum Timer {
     /// At the authority: marks this worker as unable to run the service, because the worker has not
     /// recently reported working links.
     Silence(NodeId),
+    /// At the authority: moves the line on, because nobody has had the lease for twice as long as
+    /// the first worker should need to ask for it.
+    Vacancy,
 }
 
 /// Events for observers.
@@ -273,6 +277,7 @@ impl Machine for Singleton {
             Timer::Silence(worker) => {
                 state.volatile.links.passed_over.insert(worker);
             }
+            Timer::Vacancy => self.on_vacancy(state, out),
         }
     }
 
@@ -281,6 +286,8 @@ impl Machine for Singleton {
         let ping_ms = u64::from(self.ping_ms.unwrap_or(0).max(1));
         let exactly = |ms: u32| (u64::from(ms), u64::from(ms) + 1);
         let with_slack = |from: u64| (from, from.saturating_add(ping_ms.div_ceil(10)));
+        let silence_ms = ping_ms.saturating_mul(UNANSWERED_MAX + 1);
+        let takeover_ms = silence_ms + u64::from(self.settle_ms) + u64::from(self.turn_ms);
         let (from, to) = match timer {
             Timer::Settle => exactly(self.settle_ms),
             Timer::Turn => exactly(self.turn_ms),
@@ -288,7 +295,8 @@ impl Machine for Singleton {
             Timer::KeepLease => (term_ms / 4, term_ms / 2),
             Timer::Lease(timer) => return self.lease.delay(timer),
             Timer::Ping => with_slack(ping_ms),
-            Timer::Silence(_) => with_slack(ping_ms.saturating_mul(UNANSWERED_MAX + 1)),
+            Timer::Silence(_) => with_slack(silence_ms),
+            Timer::Vacancy => with_slack(2 * takeover_ms),
         };
         Duration::from_millis(from)..Duration::from_millis(to)
     }
@@ -401,7 +409,7 @@ impl Singleton {
         step(&self.lease, &mut inner, &mut inner_out);
         state.durable = inner.durable;
         state.volatile.lease = inner.volatile;
-        self.move_line(state, before);
+        self.move_line(state, before, out);
         forward(&mut inner_out, out);
     }
 }

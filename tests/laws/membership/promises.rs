@@ -252,9 +252,14 @@ fn a_successor_that_restarts_before_its_links_are_tested_is_passed_over() {
 /// The successor lives long enough to report working links, so it stays first in line, but not long
 /// enough to ask for a lease, whose loss would move it to the back.
 #[test]
-#[ignore = "fails: the line moves only when a lease ends, so no worker ever runs the service"]
 fn a_successor_that_keeps_crashing_before_it_asks_for_the_lease_is_passed_over() {
-    assert!(is_served_beside_a_crash_loop(SECOND / 2, SECOND / 2));
+    let ms = Duration::from_millis;
+    for up in [450, 500, 600] {
+        for down in [0, 300, 500, 600] {
+            let is_served = is_served_beside_a_crash_loop(ms(up), ms(down));
+            assert!(is_served, "up for {up} ms, and down for {down}");
+        }
+    }
 }
 
 /// Workers from n64 on are no candidates, but are watched like the others.

@@ -66,7 +66,9 @@ impl Modification<Membership> for Bug {
             (
                 Self::NeverGivesWay,
                 Input::Timer(Timer::Singleton(
-                    singleton::Timer::Ping | singleton::Timer::Silence(_),
+                    singleton::Timer::Ping
+                    | singleton::Timer::Silence(_)
+                    | singleton::Timer::Vacancy,
                 )),
             ) => None,
             (Self::IgnoresResource, input) => {

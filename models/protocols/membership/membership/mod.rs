@@ -176,7 +176,7 @@ impl Bound<Membership> for NodeBounds {
             [] => "no worker pings the authority or times out there".to_owned(),
             counts => format!(
                 "the workers send {counts:?} pings of which only the last may arrive, only n0 \
-                 times out at the authority"
+                 times out at the authority or loses its place in the line for a vacant lease"
             ),
         };
         format!(
@@ -204,6 +204,9 @@ impl Bound<Membership> for NodeBounds {
             // with pings.
             Timer::Singleton(singleton::Timer::Silence(worker)) => {
                 self.pings.is_empty() || *worker != NodeId(0)
+            }
+            Timer::Singleton(singleton::Timer::Vacancy) => {
+                self.pings.is_empty() || state.volatile.singleton.links.front != NodeId(0)
             }
             Timer::Swim(swim::Timer::Inquire { .. }) => true,
             Timer::Swim(_) | Timer::Singleton(_) => false,

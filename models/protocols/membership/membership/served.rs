@@ -36,6 +36,8 @@ const PING: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Ping
 /// The name of the step in which the authority's timer fires because a worker's pings have stopped.
 /// The authority then tells the other workers to run the service without that worker.
 const SILENCE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Silence);
+/// The name of the step in which the authority moves the line on, because nobody takes the lease.
+const VACANCY: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Vacancy);
 
 /// Two workers that probe only in the recovery. If they are separated, only the first can stay
 /// active.
@@ -70,7 +72,7 @@ fn is_stable(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
 
 /// Declares that pings are sent only in recoveries.
 fn without_pings(world: Model) -> Model {
-    world.never(PING).never(SILENCE)
+    world.never(PING).never(SILENCE).never(VACANCY)
 }
 
 /// A world of two workers, with the additional property that the cluster is stable if no fault
@@ -285,6 +287,7 @@ fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
         .never(KEEP_LEASE)
         .never(PING)
         .never(SILENCE)
+        .never(VACANCY)
         .sometimes("the second worker takes over", |state| {
             let second = state.node(NodeId(1)).and_then(NodeState::up);
             second.is_some_and(|it| it.volatile.singleton.lease.holding.is_some())
@@ -311,6 +314,15 @@ pub(super) fn worlds() -> Vec<Check> {
                 "two workers as served; the first holds the lease, and gives way to the second \
                  because its pings are not answered",
             )
+        }),
+        Check::holds(|| {
+            let pings = &[0, 1];
+            world("served-vacancy", Bounds { pings, ..TWO }, &Variant::correct)
+                .except(BELIEVED_DEAD)
+                .never(PROBE)
+                .never(RETRY)
+                .never(KEEP_LEASE)
+                .describe("two workers as served; the line may move on before anyone has a lease")
         }),
         Check::holds(|| {
             let bounds = Bounds { requests: 2, ..TWO };

@@ -228,7 +228,12 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
         )
         .fires_only_in_recovery(
             "pings, their timeouts, and further requests for the lease",
-            |timer| matches!(timer, Timer::Ping | Timer::Silence(_) | Timer::KeepLease),
+            |timer| {
+                matches!(
+                    timer,
+                    Timer::Ping | Timer::Silence(_) | Timer::Vacancy | Timer::KeepLease
+                )
+            },
         )
         .never(RETRY)
         .never(kind!(call Call::ViewChanged))

@@ -12,6 +12,9 @@
 //! their ids, and the authority's answer also says where the line begins. A worker that takes over
 //! the lease moves to the front, and a worker that loses a lease moves to the back. Nobody leaves
 //! the line, so a worker that has lost a lease is still chosen if no other worker is able.
+//!
+//! A worker may also crash again and again, each time after its pings and before it asks for the
+//! lease. It then loses no lease. So the line also moves on whenever the lease stays *vacant*.
 
 use serde::{Deserialize, Serialize};
 
@@ -79,6 +82,11 @@ pub(super) fn current_lease(authority: &Authority) -> Option<(NodeId, Epoch)> {
     Some((grant.to, authority.epoch))
 }
 
+/// The beginning of a line in which this worker is the last.
+fn behind(worker: NodeId) -> NodeId {
+    NodeId(worker.0.saturating_add(1))
+}
+
 impl Singleton {
     /// Starts the timers that watch the links. Until a worker's silence timer fires, the authority
     /// counts that worker as able, so that a restart of the authority does not move the service
@@ -93,6 +101,9 @@ impl Singleton {
                 for worker in self.lease.holders {
                     out.set_timer(Timer::Silence(worker));
                 }
+                if authority.grant.is_none() {
+                    out.set_timer(Timer::Vacancy);
+                }
             }
             Part::Resource | Part::Other => {}
         }
@@ -103,12 +114,20 @@ impl Singleton {
     }
 
     /// At the authority: moves the line after a step that began with the lease `before`.
-    pub(super) fn move_line(&self, state: &mut State<Self>, before: Option<(NodeId, Epoch)>) {
+    pub(super) fn move_line(
+        &self,
+        state: &mut State<Self>,
+        before: Option<(NodeId, Epoch)>,
+        out: &mut Outbox<Self>,
+    ) {
         let after = current_lease(&state.durable.authority);
         if self.ping_ms.is_none() || before == after {
             return;
         }
-        let behind = |worker: NodeId| NodeId(worker.0.saturating_add(1));
+        match after {
+            Some(_) => out.cancel_timer(Timer::Vacancy),
+            None => out.set_timer(Timer::Vacancy),
+        }
         let front = &mut state.volatile.links.front;
         match (before, after) {
             // The lease has expired, or its holder has lost it and has asked for a new one.
@@ -117,6 +136,19 @@ impl Singleton {
             (None, Some((holder, _))) if *front != behind(holder) => *front = holder,
             (None, _) => {}
         }
+    }
+
+    /// At the authority: moves the first worker to the back, since it has not taken the lease.
+    ///
+    /// That worker may be passed over at this moment, and yet be able for most of the time. So the
+    /// line moves by one worker, able or not, and thus gives each worker its turn at the front.
+    pub(super) fn on_vacancy(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let front = &mut state.volatile.links.front;
+        let workers = self.lease.holders.iter();
+        if let Some(first) = workers.min_by_key(|it| (*it < *front, *it)) {
+            *front = behind(first);
+        }
+        out.set_timer(Timer::Vacancy);
     }
 
     /// True if this worker must not ask for a new lease, because it has lost one that has yet to
