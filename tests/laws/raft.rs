@@ -1,4 +1,12 @@
-//! Raft: the laws of every machine, the store, and reads without log entries step by step.
+//! Raft: the laws of every machine, the store, and reads without log entries step by step. The
+//! submodules test whole clusters of served members.
+
+mod catching_up;
+mod cluster;
+mod electing;
+mod operating;
+mod serving;
+mod storm;
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -8,12 +16,13 @@ use proptest::prelude::*;
 use quorate_checker::laws::{self, Move};
 use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Output, State, Step};
 use quorate_protocols::consensus::raft::{
-    Call, Chunk, Command, CurrentMembership, Durable, ELECTION_MIN_MS, Elections, Entry, Event,
-    FirstEntry, Flow, Index, Leadership, MemberChange, MemberChanges, Membership, Message,
-    NO_WINDOW, Operation, Piece, Position, Raft, Reads, Refusal, Reply, RequestId, Rest, Role,
-    Snapshots, Store, Term, Timeouts, Timer,
+    Application, Call, Chunk, Command, CurrentMembership, Durable, ELECTION_MIN_MS, Elections,
+    Entry, Event, FirstEntry, Flow, Index, KeyValues, Leadership, MemberChange, MemberChanges,
+    Membership, Message, NO_WINDOW, Operation, Piece, Position, Raft, Reads, Refusal, Reply,
+    RequestId, Rest, Role, Snapshots, Store, Term, Timeouts, Timer,
 };
-use quorate_protocols::values::kv::Record;
+use quorate_protocols::values::keyspace::Keyspace;
+use quorate_protocols::values::kv::{Digest, Record};
 
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![12 => 0..4_u64, 1 => Just(u64::MAX)]
@@ -334,6 +343,26 @@ fn operations_that_fail_change_nothing() {
     assert_eq!(store, Store::default());
 }
 
+/// Chunks are cut by these sizes, so one that is too small lets a message outgrow its limit.
+#[test]
+fn no_piece_of_a_snapshot_is_longer_than_its_reported_size() {
+    fn assert_bounded<A: Application>(piece: &Piece<A>) {
+        assert!(cluster::encoded_bytes(piece) <= A::piece_bytes(piece));
+    }
+    let long = "x".repeat(1000);
+    let record = Record {
+        serial: u64::MAX,
+        digest: Digest(u64::MAX),
+        reply: Reply::Value(Some(long.clone())),
+        moment: u64::MAX,
+    };
+    let bytes = || long.as_bytes().into();
+    assert_bounded::<Keyspace>(&Piece::Value(bytes(), bytes()));
+    assert_bounded::<Keyspace>(&Piece::Session(u64::MAX, record.clone()));
+    assert_bounded::<KeyValues>(&Piece::Value(long.clone(), long));
+    assert_bounded::<KeyValues>(&Piece::Session(u64::MAX, record));
+}
+
 const NONE: [u64; 0] = [];
 const LEASE: Reads = Reads::Lease { drift_ms: 30 };
 
@@ -596,6 +625,16 @@ fn a_leader_that_transfers_its_leadership_has_no_more_leases() {
 }
 
 #[test]
+fn a_round_that_began_before_a_transfer_brings_no_lease() {
+    let mut node = Simulated::leader(LEASE);
+    node.fire(Timer::Heartbeat);
+    let to = NodeId(1);
+    node.step(Input::Call(Call::Transfer { call_id: 1, to }));
+    node.receive_answer(1);
+    assert_eq!(node.read(8).answered(), NONE);
+}
+
+#[test]
 fn with_leases_a_follower_votes_only_for_a_transferee_until_its_election_timer_fires() {
     let term = Term(2);
     let last = Position::default();
@@ -608,6 +647,23 @@ fn with_leases_a_follower_votes_only_for_a_transferee_until_its_election_timer_f
     assert!(node.votes_for(Message::RequestVoteAsTransferee { term, last }));
     let mut node = Simulated::new(Reads::ReadIndex);
     assert!(node.votes_for(request()));
+}
+
+/// The answer to a heartbeat may have given the leader a lease.
+#[test]
+fn with_leases_a_follower_does_not_vote_just_after_a_heartbeat() {
+    let mut node = Simulated::new(LEASE);
+    node.fire(Timer::Election);
+    let last = Position::default();
+    node.receive(Message::AppendEntries {
+        term: Term(1),
+        previous: last,
+        entries: Vec::new(),
+        commit: Index(0),
+        round: 1,
+    });
+    let term = Term(2);
+    assert!(!node.votes_for(Message::RequestVote { term, last }));
 }
 
 #[test]
@@ -630,6 +686,7 @@ fn a_lease_is_shorter_than_the_shortest_timeout_by_the_drift() {
     let lease = node.machine.delay(&Timer::Lease(1));
     let shortest = Duration::from_millis(ELECTION_MIN_MS.into());
     assert_eq!(election.start, shortest);
+    assert!(lease.start < lease.end);
     assert_eq!(lease.end + Duration::from_millis(30), shortest);
 }
 
