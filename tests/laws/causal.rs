@@ -1,5 +1,7 @@
 //! The causal store: single nodes, long random runs of three, and the laws of its values.
 
+mod storm;
+
 use std::collections::VecDeque;
 
 use quorate_checker::engine::{Options, ignore_progress, search};
@@ -88,19 +90,30 @@ fn refusals(inputs: impl IntoIterator<Item = Input<Causal>>) -> Vec<Refusal> {
 
 #[test]
 fn calls_out_of_bounds_are_refused() {
-    let none = Vector::new;
-    let long = "v".repeat(VALUE_BYTES_MAX);
-    assert_eq!(refusals([put(0, none(), &long)]), []);
-    let longer = "v".repeat(VALUE_BYTES_MAX + 1);
-    assert_eq!(refusals([put(0, none(), &longer)]), [Refusal::TooLong]);
-    let key = "k".repeat(KEY_BYTES_MAX + 1);
-    let token = none();
-    let call = Call::Get {
+    let sized_put = |key_bytes, value_bytes| Call::Put {
         call_id: 0,
-        token,
-        key,
+        token: Vector::new(),
+        key: "k".repeat(key_bytes),
+        value: "v".repeat(value_bytes),
     };
-    assert_eq!(refusals([Input::Call(call)]), [Refusal::TooLong]);
+    let sized_get = |key_bytes| Call::Get {
+        call_id: 0,
+        token: Vector::new(),
+        key: "k".repeat(key_bytes),
+    };
+    for longest in [
+        sized_put(KEY_BYTES_MAX, VALUE_BYTES_MAX),
+        sized_get(KEY_BYTES_MAX),
+    ] {
+        assert_eq!(refusals([Input::Call(longest)]), []);
+    }
+    for too_long in [
+        sized_put(KEY_BYTES_MAX + 1, 1),
+        sized_put(1, VALUE_BYTES_MAX + 1),
+        sized_get(KEY_BYTES_MAX + 1),
+    ] {
+        assert_eq!(refusals([Input::Call(too_long)]), [Refusal::TooLong]);
+    }
     assert_eq!(
         refusals([get(0, vector([(3, 1)]))]),
         [Refusal::UnknownMember]
@@ -119,8 +132,13 @@ fn a_session_that_has_seen_an_update_lost_by_the_disk_is_refused() {
 #[test]
 fn a_node_with_too_many_waiting_calls_refuses_more() {
     let count = WAITING_MAX as u64;
-    let calls = (0..=count).map(|call_id| get(call_id, vector([(1, 1)])));
-    assert_eq!(refusals(calls), [Refusal::Busy]);
+    let machine = machine(0);
+    let mut state = boot(&machine, Durable::default()).state;
+    let mut call = |call_id| events_in(give(&machine, &mut state, get(call_id, vector([(1, 1)]))));
+    assert!((0..count).all(|call_id| call(call_id).is_empty()));
+    let refusals = pick!(call(count), Event::Refused { refusal, .. } => refusal);
+    assert_eq!(refusals, [Refusal::Busy]);
+    assert!(machine.holds(&state));
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! Gossip: the laws of every machine, refusals, trees, the cost of repairs, and random schedules
 //! beyond the worlds.
 
+mod repair;
+mod storm;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use proptest::collection::vec;
@@ -73,6 +76,8 @@ fn calls_that_fit_no_message_are_refused() {
         Some(Refusal::Exhausted)
     );
     assert_eq!(refused(put(7, "x", "A", read(1, 9))), None);
+    let longest = put(7, &key[1..], &long[1..], Overwrites::Local);
+    assert_eq!(refused(longest), None);
 }
 
 #[test]
@@ -257,6 +262,14 @@ fn trees_span_all_with_small_views_and_tours_visit_all() {
     }
 }
 
+/// The operator's commands find the members that have not answered in this way.
+#[test]
+fn a_group_without_some_members_has_exactly_the_rest() {
+    let group = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Group>();
+    let rest = group(&[0, 1, 70, 999]).without(&group(&[1, 2, 999]));
+    assert_eq!(rest, group(&[0, 70]));
+}
+
 /// The first members of a group, with their timers and the messages on their way.
 #[derive(Default)]
 struct Cluster {
@@ -397,30 +410,6 @@ fn an_exchange_of_equal_nodes_is_one_message_even_if_both_have_missed_a_write() 
     assert_eq!(cluster.nodes[0].1.durable.values("x"), ["B"]);
     cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
     assert_eq!(cluster.settle(2).len(), 1);
-}
-
-/// If each copy of a batch were followed up, the traffic would multiply with every batch.
-#[test]
-fn a_network_that_duplicates_every_message_does_not_make_a_long_repair_explode() {
-    const KEYS: usize = 40;
-    let machine = Gossip {
-        is_eager: false,
-        ..machine(2, Conflicts::Siblings)
-    };
-    let mut cluster = Cluster::new(&machine, 2);
-    for key in 0..KEYS {
-        let call = put(0, &key.to_string(), "A", Overwrites::Local);
-        cluster.give(1, Input::Call(call));
-    }
-    cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
-    let mut sent = 0;
-    while let Some((to, input)) = cluster.network.pop_front() {
-        sent += 1;
-        assert!(sent <= 4 * KEYS, "too many messages");
-        cluster.give(to, input.clone());
-        cluster.give(to, input);
-    }
-    assert_eq!(cluster.nodes[0].1.durable, cluster.nodes[1].1.durable);
 }
 
 #[test]
