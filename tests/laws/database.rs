@@ -3,15 +3,22 @@
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
     Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
-    Timeouts, Tombstones, Turns,
+    Timeouts, Tombstones, Turns, moment,
 };
+use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Shape;
 
+mod clients;
 mod collection;
 mod contention;
+mod interruptions;
 mod limits;
 pub(crate) mod network;
+mod ring_changes;
+mod sessions;
+mod storm;
 pub(crate) mod strategies;
+mod upkeep;
 
 use strategies::{ballot_message, call, replica_message, timer};
 
@@ -53,6 +60,12 @@ fn a_local_quorum_is_one_of_the_coordinators_data_centre() {
     assert!(Level::LocalQuorum.is_met(NodeSet::first(2), all, local));
     assert!(!Level::Quorum.is_met(local, all, local));
     assert!(!Level::LocalQuorum.is_met(all.difference(local), all, local));
+}
+
+#[test]
+fn moments_tell_apart_the_stamps_of_one_millisecond() {
+    let at = |physical, counter| moment(HybridTime { physical, counter });
+    assert!(at(1, 0) < at(1, 1) && at(1, 1) < at(2, 0));
 }
 
 fn one_move() -> impl Strategy<Value = Move<Database>> {

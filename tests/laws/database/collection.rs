@@ -1,24 +1,36 @@
 //! The promises that hold after tombstones have been collected, with the deployed settings.
 
 use quorate_machine::{Input, NodeId, NodeSet};
-use quorate_protocols::storage::database::{Attempt, Call, Database, Event, Level, Timer, Token};
+use quorate_protocols::storage::database::{
+    Attempt, Call, Database, Event, Level, Message, Timer, Token,
+};
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, RequestId};
 
 use super::network::Network;
 use crate::prelude::*;
 
-const DELETED: &str = "the deleted key";
+pub(super) const DELETED: &str = "the deleted key";
+/// A node that coordinates calls, and is no replica.
+pub(super) const OUTSIDER: u64 = 3;
 
-fn three_members() -> Network<Database> {
-    Network::new(3, |me| {
-        let served = Rebalance::new(NodeId(me), NodeSet::first(3), NodeSet::EMPTY);
-        served.expect("there is a member").database
+/// Three replicas of every key, and the outsider.
+pub(super) fn members() -> Network<Database> {
+    let replicas = NodeSet::first(3);
+    let served = Rebalance::new(NodeId(0), replicas, NodeSet::EMPTY).expect("there is a member");
+    Network::new(4, |me| Database {
+        me: NodeId(me),
+        ..served.database.clone()
     })
 }
 
 /// Makes a call at `node` while the member `away`, if any, is cut off. Returns the answers.
-fn ask(network: &mut Network<Database>, node: u64, away: Option<u64>, call: Call) -> Vec<Event> {
+pub(super) fn ask(
+    network: &mut Network<Database>,
+    node: u64,
+    away: Option<u64>,
+    call: Call,
+) -> Vec<Event> {
     network.events.clear();
     network.give(node, Input::Call(call));
     network.deliver(|_, to, _| Some(to) != away);
@@ -26,7 +38,7 @@ fn ask(network: &mut Network<Database>, node: u64, away: Option<u64>, call: Call
     network.events.clone()
 }
 
-fn write(now: u64, key: &str, value: Option<&str>) -> Call {
+pub(super) fn write(now: u64, key: &str, value: Option<&str>) -> Call {
     Call::Write {
         call_id: 0,
         now,
@@ -36,24 +48,27 @@ fn write(now: u64, key: &str, value: Option<&str>) -> Call {
     }
 }
 
+fn quorum_read(key: &str) -> Call {
+    Call::Read {
+        call_id: 0,
+        key: key.into(),
+        level: Level::Quorum,
+        token: Token::default(),
+    }
+}
+
 /// The values that a quorum read returns, if it is answered.
-fn read(
+pub(super) fn read(
     network: &mut Network<Database>,
     node: u64,
     away: Option<u64>,
     key: &str,
 ) -> Option<Vec<String>> {
-    let call = Call::Read {
-        call_id: 0,
-        key: key.into(),
-        level: Level::Quorum,
-        token: Token::default(),
-    };
-    pick!(ask(network, node, away, call), Event::Read { values, .. } => values).pop()
+    pick!(ask(network, node, away, quorum_read(key)), Event::Read { values, .. } => values).pop()
 }
 
 /// Deletes [`DELETED`] at the time 20, and has its tombstone collected.
-fn delete_and_collect(network: &mut Network<Database>) {
+pub(super) fn delete_and_collect(network: &mut Network<Database>) {
     ask(network, 0, None, write(20, DELETED, None));
     for _ in 0..2 {
         network.give(0, Input::Timer(Timer::Collect));
@@ -64,18 +79,34 @@ fn delete_and_collect(network: &mut Network<Database>) {
     }
 }
 
+/// Delivers the messages to the nodes that `reaches` accepts, and lets `node` retry, until its
+/// calls have ended.
+pub(super) fn finish(network: &mut Network<Database>, node: u64, reaches: impl Fn(u64) -> bool) {
+    for _ in 0..100 {
+        network.deliver(|_, to, _| reaches(to));
+        let pending = &network.states[usize::try_from(node).unwrap()]
+            .volatile
+            .pending;
+        let Some(&number) = pending.keys().next() else {
+            return;
+        };
+        network.give(node, Input::Timer(Timer::Retry(number)));
+    }
+    panic!("a call never ends");
+}
+
 #[test]
 fn a_collected_key_takes_no_room_on_any_disk_or_in_any_memory() {
     let is_in = |bytes: postcard::Result<Vec<u8>>| {
         String::from_utf8_lossy(&bytes.expect("it can be encoded")).contains(DELETED)
     };
     let assert_kept = |network: &Network<Database>, is_kept: bool| {
-        for state in &network.states {
+        for state in &network.states[..3] {
             assert_eq!(is_in(postcard::to_stdvec(&state.durable)), is_kept);
             assert_eq!(is_in(postcard::to_stdvec(&state.volatile)), is_kept);
         }
     };
-    let mut network = three_members();
+    let mut network = members();
     ask(&mut network, 0, None, write(1, "another key", Some("A")));
     ask(&mut network, 0, None, write(2, DELETED, Some("B")));
     assert_kept(&network, true);
@@ -96,7 +127,7 @@ fn a_retry_is_not_executed_again_after_its_key_was_deleted_and_collected() {
         },
     };
     for node in 0..3 {
-        let mut network = three_members();
+        let mut network = members();
         ask(&mut network, 0, None, increment(10, Attempt::First));
         let once = Some(vec![String::from("1")]);
         assert_eq!(read(&mut network, node, None, DELETED), once);
@@ -111,11 +142,128 @@ fn a_retry_is_not_executed_again_after_its_key_was_deleted_and_collected() {
 fn any_majority_reads_a_value_that_is_older_than_a_collection_and_that_one_replica_missed() {
     for node in 0..3 {
         for away in (0..3).filter(|away| *away != node) {
-            let mut network = three_members();
+            let mut network = members();
             ask(&mut network, 0, Some(2), write(1, "old", Some("A")));
             delete_and_collect(&mut network);
             let values = read(&mut network, node, Some(away), "old");
             assert_eq!(values, Some(vec!["A".into()]), "at {node}, without {away}");
         }
     }
+}
+
+#[test]
+fn a_node_whose_clock_is_behind_a_collection_fails_one_write_at_most() {
+    let mut network = members();
+    delete_and_collect(&mut network);
+    ask(&mut network, OUTSIDER, None, write(1, "new", Some("A")));
+    ask(&mut network, OUTSIDER, None, write(2, "new", Some("B")));
+    assert_eq!(read(&mut network, 0, None, "new"), Some(vec!["B".into()]));
+}
+
+/// Makes a call, holds its messages back while [`DELETED`] is deleted and collected, and then lets
+/// it end. Passes the network and the answer to `judge`.
+///
+/// This is repeated at a replica and at the outsider, for each number of messages that arrive
+/// before the collection, and with the answers from before it arriving first or last.
+fn overtake_by_collection(
+    prepare: impl Fn(&mut Network<Database>),
+    call: &Call,
+    judge: impl Fn(&mut Network<Database>, &Event),
+) {
+    for (node, are_answers_last) in [(2, false), (OUTSIDER, false), (OUTSIDER, true)] {
+        for early in 0.. {
+            let mut network = members();
+            prepare(&mut network);
+            network.events.clear();
+            network.give(node, Input::Call(call.clone()));
+            (0..early).for_each(|_| network.deliver_one());
+            if !network.events.is_empty() {
+                break;
+            }
+            let delayed = std::mem::take(&mut network.in_flight).into_iter();
+            let (last, first) = delayed.partition(|(_, to, _)| are_answers_last && *to == node);
+            delete_and_collect(&mut network);
+            network.events.clear();
+            for messages in [first, last] {
+                network.in_flight = messages;
+                network.deliver(|_, _, _| true);
+            }
+            finish(&mut network, node, |_| true);
+            println!("at {node}, after {early} messages, answers last: {are_answers_last}");
+            let answer = network.events.pop().expect("the call is answered");
+            judge(&mut network, &answer);
+        }
+    }
+}
+
+#[test]
+fn a_read_that_a_collection_overtakes_succeeds_and_neither_revives_nor_loses_a_value() {
+    for (key, left) in [(DELETED, Vec::new()), ("kept", vec![String::from("A")])] {
+        for (level, away) in [(Level::Quorum, 2), (Level::All, 1), (Level::All, 2)] {
+            let call = Call::Read {
+                call_id: 0,
+                key: key.into(),
+                level,
+                token: Token::default(),
+            };
+            let prepare = |network: &mut Network<Database>| {
+                ask(network, 0, Some(away), write(10, key, Some("A")));
+            };
+            overtake_by_collection(prepare, &call, |network, answer| {
+                let is_right = |values: &Vec<String>| *values == left || values == &["A"];
+                assert!(matches!(answer, Event::Read { values, .. } if is_right(values)));
+                assert_eq!(read(network, 1, Some(0), key).as_ref(), Some(&left));
+            });
+        }
+    }
+}
+
+/// The replica that has missed the delete answers before the collection, and another one after it.
+/// The third still has the tombstone, and so would acknowledge a repair.
+#[test]
+fn a_read_that_begins_after_a_delete_does_not_return_the_value_although_the_tombstone_is_gone() {
+    let mut network = members();
+    ask(&mut network, 0, None, write(10, DELETED, Some("A")));
+    ask(&mut network, 1, Some(0), write(20, DELETED, None));
+    network.give(OUTSIDER, Input::Call(quorum_read(DELETED)));
+    network.deliver(|_, to, _| to == 0);
+    let delayed = std::mem::take(&mut network.in_flight);
+    for _ in 0..2 {
+        network.give(1, Input::Timer(Timer::Collect));
+        network.deliver(|_, to, message| to != 2 || !matches!(message, Message::Swept { .. }));
+    }
+    network.in_flight = delayed;
+    finish(&mut network, OUTSIDER, |_| true);
+    let answer = network.events.pop();
+    assert!(matches!(answer, Some(Event::Read { values, .. }) if values.is_empty()));
+}
+
+/// An acknowledgement of the first result must not count for the second.
+#[test]
+fn a_read_that_begins_again_returns_only_what_a_quorum_has() {
+    let is_write = |message: &Message| matches!(message, Message::Write { .. });
+    let mut network = members();
+    let write_at_n0 = |network: &mut Network<Database>, now, value| {
+        network.give(0, Input::Call(write(now, "k", Some(value))));
+        network.in_flight.clear();
+    };
+    write_at_n0(&mut network, 10, "A");
+    // The read finds A. Its repair reaches n1 before a collection, and n2 after it.
+    network.give(OUTSIDER, Input::Call(quorum_read("k")));
+    network.deliver(|_, _, message| !is_write(message));
+    network.deliver(|_, to, _| to == 1);
+    let delayed = std::mem::take(&mut network.in_flight);
+    delete_and_collect(&mut network);
+    network.in_flight = delayed;
+    network.deliver(|from, _, _| from != 1);
+    let acknowledgement = std::mem::take(&mut network.in_flight);
+
+    // The read begins again and finds B, whose repair is lost.
+    write_at_n0(&mut network, 30, "B");
+    network.give(OUTSIDER, Input::Timer(Timer::Retry(0)));
+    network.deliver(|_, _, message| !is_write(message));
+    network.in_flight = acknowledgement;
+    network.deliver(|_, _, _| true);
+    let returned = pick!(network.events.clone(), Event::Read { values, .. } => values).pop();
+    assert!(returned <= read(&mut network, 1, Some(0), "k"));
 }

@@ -40,17 +40,23 @@ fn increment(simulation: &mut Simulation<Database>, node: NodeId) {
     });
 }
 
-/// Runs a cluster with `clients[i]` clients at member `i` for eight seconds. Each client increments
-/// the key again as soon as it has an answer. Returns the outcomes for each member.
-fn compete(clients: &[usize], speed: Speed, seed: u64) -> Vec<Outcomes> {
+/// Starts a cluster with `clients[i]` clients at member `i`.
+fn start(clients: &[usize], speed: Speed, seed: u64) -> Simulation<Database> {
     let members = NodeSet::first(clients.len());
     let machines = members.iter().map(|me| deployed(me, members));
     let mut simulation = Simulation::new(machines, speed, seed);
     for (node, count) in members.iter().zip(clients) {
         (0..*count).for_each(|_| increment(&mut simulation, node));
     }
-    let mut outcomes = vec![Outcomes::default(); clients.len()];
-    simulation.run_until(Duration::from_secs(8), |simulation, node, event| {
+    simulation
+}
+
+/// Runs for some seconds, in which each client increments the key again as soon as it has an
+/// answer. Returns the outcomes for each member.
+fn compete(simulation: &mut Simulation<Database>, seconds: u64) -> Vec<Outcomes> {
+    let mut outcomes = vec![Outcomes::default(); simulation.members.len()];
+    let end = simulation.now + Duration::from_secs(seconds);
+    simulation.run_until(end, |simulation, node, event| {
         let outcomes = &mut outcomes[usize::try_from(node.0).unwrap()];
         match event {
             Event::Replied {
@@ -79,8 +85,22 @@ fn deployed(me: NodeId, members: NodeSet) -> Database {
         .database
 }
 
-#[test]
-fn the_clients_of_a_key_take_turns_and_no_call_fails() {
+/// Asserts that no call has failed, and that all clients have had about equal shares.
+#[track_caller]
+fn assert_fair(all: &[Outcomes], clients: &[usize]) {
+    let total: usize = all.iter().map(|it| it.done).sum();
+    let share = total / clients.iter().sum::<usize>();
+    assert!(share > 0, "{clients:?}: {all:?}");
+    for (outcomes, count) in all.iter().zip(clients) {
+        let failed = outcomes.without_effect + outcomes.unknown;
+        assert!(
+            outcomes.done >= count * share * 2 / 3 && failed == 0,
+            "{clients:?}: {all:?}"
+        );
+    }
+}
+
+fn assert_all_layouts_are_fair(speed: Speed, seed: u64) {
     let layouts: [&[usize]; 6] = [
         &[1, 1, 0],
         &[23, 1, 0],
@@ -90,24 +110,44 @@ fn the_clients_of_a_key_take_turns_and_no_call_fails() {
         &[8, 1, 0, 1, 8],
         &[2; 7],
     ];
-    for (seed, speed) in (1..).zip([FAST, NEAR]) {
-        for clients in layouts {
-            let all = compete(clients, speed, seed);
-            let context = format!("{clients:?} at {speed:?}, seed {seed}: {all:?}");
-            let total: usize = all.iter().map(|it| it.done).sum();
-            let share = total / clients.iter().sum::<usize>();
-            for (outcomes, count) in all.iter().zip(clients) {
-                assert!(outcomes.done >= count * share * 2 / 3, "{context}");
-                assert_eq!(outcomes.without_effect + outcomes.unknown, 0, "{context}");
-            }
-        }
+    for clients in layouts {
+        assert_fair(&compete(&mut start(clients, speed, seed), 8), clients);
     }
+}
+
+#[test]
+fn the_clients_of_a_key_take_turns_and_no_call_fails() {
+    assert_all_layouts_are_fair(NEAR, 2);
+}
+
+#[test]
+fn the_clients_of_a_key_take_turns_on_a_fast_network() {
+    assert_all_layouts_are_fair(FAST, 1);
+}
+
+/// A coordinator that hears nothing begins ballots and ends none, so each of its turns expires.
+#[test]
+fn a_deaf_coordinator_leaves_the_key_to_the_others_and_gets_its_share_once_it_hears() {
+    let clients = [2, 2, 12];
+    let mut simulation = start(&clients, NEAR, 1);
+    let healthy: usize = compete(&mut simulation, 2).iter().map(|it| it.done).sum();
+    let deaf = NodeId(2);
+    simulation
+        .faults
+        .cuts
+        .extend([(NodeId(0), deaf), (NodeId(1), deaf)]);
+    let all = compete(&mut simulation, 8);
+    let done = all[0].done + all[1].done;
+    assert!(done > healthy, "{healthy} in 2 s, then {all:?} in 8 s");
+    simulation.heal();
+    compete(&mut simulation, 4);
+    assert_fair(&compete(&mut simulation, 2), &clients);
 }
 
 /// A queue that is too long for the deadline costs errors, but none that leaves a client in doubt.
 #[test]
 fn calls_that_wait_too_long_fail_without_effect() {
-    let all = compete(&[200, 1, 1], NEAR, 1);
+    let all = compete(&mut start(&[200, 1, 1], NEAR, 1), 8);
     assert!(all[0].without_effect > 0 && all[0].done > 0, "{all:?}");
     assert!(all.iter().all(|it| it.unknown == 0), "{all:?}");
 }

@@ -39,6 +39,16 @@ impl<M: Machine> Network<M> {
         }
     }
 
+    /// Delivers the oldest message, if there is any.
+    pub(crate) fn deliver_one(&mut self) {
+        if self.in_flight.is_empty() {
+            return;
+        }
+        let (from, to, message) = self.in_flight.remove(0);
+        let from = NodeId(from);
+        self.give(to, Input::Message { from, message });
+    }
+
     /// Delivers messages, oldest first, until none is left that `passes`. The others stay delayed.
     pub(crate) fn deliver(&mut self, passes: impl Fn(u64, u64, &M::Message) -> bool) {
         let is_due = |(from, to, message): &(u64, u64, M::Message)| passes(*from, *to, message);

@@ -1,0 +1,436 @@
+//! Clients that make random calls of every kind, and judge the answers by the database's promises.
+//!
+//! Only transactions change an *agreed* key, so it must be linearizable. A *plain* key is written
+//! at any level, and a read must return nothing older than what its quorum or its session knows.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_checker::histories::{self, Limits, OperationId, Verdict, check_function};
+use quorate_machine::{CallId, NodeId};
+use quorate_protocols::storage::database::{
+    Attempt, Call, CompareAndSet, Event, Failure, Level, Outcome, Stamp, Token, moment,
+};
+use quorate_protocols::storage::rebalance::{self, Rebalance};
+use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+
+use crate::simulation::Simulation;
+
+pub(super) type Cluster = Simulation<Rebalance>;
+
+pub(super) const CLIENTS: usize = 6;
+const AGREED_KEYS: [&str; 2] = ["x", "y"];
+/// The first of these is never deleted, so that no delete can excuse the loss of its value.
+const PLAIN_KEYS: [&str; 4] = ["a", "b", "c", "d"];
+/// The time within which a member answers every call, if only with a failure.
+const DEADLINE: Duration = Duration::from_secs(6);
+
+#[derive(Clone, Default)]
+struct Client {
+    token: Token,
+    /// The latest stamp of each key that the client has read or written.
+    seen: BTreeMap<String, Stamp>,
+    /// A command that the client will send again, with its position in the history.
+    retry: Option<(RequestId, usize)>,
+    waiting: Option<Waiting>,
+}
+
+/// A call that has no answer yet.
+#[derive(Clone)]
+struct Waiting {
+    call_id: CallId,
+    node: NodeId,
+    /// The number of the node's boot. A call is lost if its node restarts.
+    incarnation: u64,
+    since: Duration,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Debug)]
+enum Purpose {
+    /// The operation at this position of the history, and whether it can be sent again.
+    Agreed(usize, Attempt),
+    /// The write at this position among the plain writes.
+    Write(usize, Level),
+    /// A read of a plain key, and the stamp of the oldest version that it may return.
+    Read(String, Level, Option<Stamp>),
+}
+
+/// An operation on an agreed key. Its times count the calls and answers of all clients.
+#[derive(Debug)]
+struct Agreed {
+    operation: Operation,
+    called_at: usize,
+    reply: Option<(usize, Reply)>,
+    may_have_effect: bool,
+}
+
+#[derive(Debug)]
+struct PlainWrite {
+    key: String,
+    value: Option<String>,
+    /// The stamp, once the write is acknowledged.
+    stamp: Option<Stamp>,
+}
+
+#[derive(Default)]
+pub(super) struct Clients {
+    /// The levels of plain calls.
+    pub(super) levels: Vec<Level>,
+    /// The time by which each member's clock is ahead, in milliseconds.
+    pub(super) skews: BTreeMap<NodeId, u64>,
+    /// The calls that have failed, other than for a clock that is behind.
+    pub(super) failures: usize,
+    all: [Client; CLIENTS],
+    time: usize,
+    history: Vec<Agreed>,
+    writes: Vec<PlainWrite>,
+    /// Each version that a call has written or returned, with the level of that call.
+    known: Vec<(String, Stamp, Level)>,
+}
+
+impl Clients {
+    /// Makes a random call of this client at a random live member, unless the client is waiting.
+    pub(super) fn call(&mut self, cluster: &mut Cluster, client: usize) {
+        let nodes: Vec<NodeId> = cluster.members.keys().copied().collect();
+        if nodes.is_empty() || self.all[client].waiting.is_some() {
+            return;
+        }
+        self.time += 1;
+        let node = *cluster.any_of(&nodes);
+        let now = u64::try_from(cluster.now.as_millis()).unwrap() + self.skews[&node];
+        let (call, purpose) = if self.all[client].retry.is_some() || cluster.below(2) == 0 {
+            self.agreed_call(cluster, client, node, now)
+        } else {
+            self.plain_call(cluster, client, now)
+        };
+        self.all[client].waiting = Some(Waiting {
+            call_id: self.time as u64,
+            node,
+            incarnation: cluster.members[&node].state.durable.database.incarnation,
+            since: cluster.now,
+            purpose,
+        });
+        cluster.call(node, |_| rebalance::Call::Database(call));
+    }
+
+    fn plain_call(&mut self, cluster: &mut Cluster, client: usize, now: u64) -> (Call, Purpose) {
+        let call_id = self.time as u64;
+        let key = String::from(*cluster.any_of(&PLAIN_KEYS));
+        let level = *cluster.any_of(&self.levels);
+        let Client { token, seen, .. } = self.all[client].clone();
+        if cluster.below(2) == 0 {
+            let known = self.known.iter();
+            let overlapping = known.filter(|it| it.0 == key && overlap(cluster, it.2, level));
+            let oldest = overlapping
+                .map(|it| it.1)
+                .max()
+                .max(seen.get(&key).copied());
+            let purpose = Purpose::Read(key.clone(), level, oldest);
+            let call = Call::Read {
+                call_id,
+                key,
+                level,
+                token,
+            };
+            return (call, purpose);
+        }
+        let is_delete = key != PLAIN_KEYS[0] && cluster.below(2) == 0;
+        let value = (!is_delete).then(|| call_id.to_string());
+        let writes = vec![(key.clone(), value.clone())];
+        let purpose = Purpose::Write(self.writes.len(), level);
+        self.writes.push(PlainWrite {
+            key,
+            value,
+            stamp: None,
+        });
+        let call = Call::Write {
+            call_id,
+            now,
+            writes,
+            level,
+            token,
+        };
+        (call, purpose)
+    }
+
+    fn agreed_call(
+        &mut self,
+        cluster: &mut Cluster,
+        client: usize,
+        node: NodeId,
+        now: u64,
+    ) -> (Call, Purpose) {
+        let call_id = self.time as u64;
+        let command = |request_id, attempt, operation| Call::Command {
+            call_id,
+            now,
+            request_id,
+            attempt,
+            operation,
+        };
+        if let Some((request_id, position)) = self.all[client].retry {
+            if cluster.below(2) == 0 {
+                self.all[client].retry = None;
+            }
+            let operation = self.history[position].operation.clone();
+            let call = command(request_id, Attempt::Retry, operation);
+            return (call, Purpose::Agreed(position, Attempt::Retry));
+        }
+        let position = self.history.len();
+        let operation = self.any_operation(cluster);
+        self.history.push(Agreed {
+            operation: operation.clone(),
+            called_at: self.time,
+            reply: None,
+            may_have_effect: !operation.is_read(),
+        });
+        let mut request_id = RequestId::new(client as u64, call_id);
+        let call = match (operation, cluster.below(2) == 0) {
+            (Operation::Get { key }, true) => Call::Read {
+                call_id,
+                key,
+                level: Level::Quorum,
+                token: Token::default(),
+            },
+            (Operation::CompareAndSwap { key, expected, new }, true) => {
+                let new = Some(new);
+                let change = Some(CompareAndSet { expected, new });
+                Call::Transact {
+                    call_id,
+                    now,
+                    key,
+                    change,
+                }
+            }
+            (operation, true) => {
+                request_id.since = moment(cluster.members[&node].state.durable.database.time);
+                self.all[client].retry = Some((request_id, position));
+                let call = command(request_id, Attempt::Retry, operation);
+                return (call, Purpose::Agreed(position, Attempt::Retry));
+            }
+            // An id that is used once has a client of its own, as its call may be overtaken.
+            (operation, false) => {
+                request_id.client = CLIENTS as u64 + call_id;
+                command(request_id, Attempt::First, operation)
+            }
+        };
+        (call, Purpose::Agreed(position, Attempt::First))
+    }
+
+    fn any_operation(&self, cluster: &mut Cluster) -> Operation {
+        let key = String::from(*cluster.any_of(&AGREED_KEYS));
+        let value = (self.time * 1000).to_string();
+        match cluster.below(8) {
+            0 => Operation::Put { key, value },
+            1 => Operation::Delete { key },
+            2 | 3 => Operation::Increment { key, by: 1 },
+            4 | 5 => {
+                // The value after the last reply is the most likely one to match.
+                let earlier = self.history.iter().rev();
+                let mut answered = earlier.filter(|it| *it.operation.key() == key);
+                let expected = answered.find_map(|it| match &it.reply {
+                    Some((_, Reply::Value(value))) => Some(value.clone()),
+                    Some(_) => Some(it.operation.apply(None).0),
+                    None => None,
+                });
+                let expected = expected.flatten();
+                Operation::CompareAndSwap {
+                    key,
+                    expected,
+                    new: value,
+                }
+            }
+            _ => Operation::Get { key },
+        }
+    }
+
+    /// Runs the cluster for a while, and judges the answers.
+    pub(super) fn wait(&mut self, cluster: &mut Cluster, duration: Duration) {
+        for (_, event) in cluster.run_for(duration) {
+            if let rebalance::Event::Database(event) = event {
+                self.on_answer(event);
+            }
+        }
+        for client in &mut self.all {
+            client.waiting.take_if(|call| {
+                let member = cluster.members.get(&call.node);
+                let boot = member.map(|it| it.state.durable.database.incarnation);
+                let is_lost = boot != Some(call.incarnation);
+                let is_in_time = cluster.now < call.since + DEADLINE;
+                assert!(is_lost || is_in_time, "no answer to {:?}", call.purpose);
+                is_lost
+            });
+        }
+    }
+
+    pub(super) fn are_waiting(&self) -> bool {
+        self.all.iter().any(|client| client.waiting.is_some())
+    }
+
+    fn on_answer(&mut self, event: Event) {
+        let (Event::Wrote { call_id, .. }
+        | Event::Read { call_id, .. }
+        | Event::Transacted { call_id, .. }
+        | Event::Replied { call_id, .. }
+        | Event::Refused { call_id, .. }
+        | Event::Failed { call_id, .. }) = event;
+        let waits = |it: &Client| it.waiting.as_ref().is_some_and(|it| it.call_id == call_id);
+        let client = self.all.iter().position(waits);
+        let client = client.unwrap_or_else(|| panic!("no call waits for {event:?}"));
+        let call = self.all[client].waiting.take().unwrap();
+        self.time += 1;
+        match (call.purpose, event) {
+            (
+                Purpose::Write(..),
+                Event::Failed {
+                    failure: Failure::TooOld,
+                    ..
+                },
+            )
+            | (
+                Purpose::Agreed(_, Attempt::Retry),
+                Event::Replied {
+                    reply: Reply::Forgotten,
+                    ..
+                },
+            ) => {}
+            (
+                Purpose::Agreed(position, Attempt::First),
+                Event::Refused { .. }
+                | Event::Failed {
+                    failure: Failure::NoEffect,
+                    ..
+                },
+            ) => {
+                self.failures += 1;
+                self.history[position].may_have_effect = false;
+            }
+            (_, Event::Refused { .. } | Event::Failed { .. }) => self.failures += 1,
+            (Purpose::Agreed(position, _), event) => {
+                let reply = reply_in(event);
+                let first = &mut self.history[position].reply;
+                let (_, first) = first.get_or_insert((self.time, reply.clone()));
+                assert_eq!(*first, reply, "a command has one result");
+            }
+            (Purpose::Write(position, level), Event::Wrote { token, .. }) => {
+                let key = self.writes[position].key.clone();
+                let stamp = token.of(&key).stamp;
+                let seen = self.all[client].seen.values().max().copied();
+                assert!(
+                    stamp > seen,
+                    "a write follows all that its session has seen"
+                );
+                self.writes[position].stamp = stamp;
+                self.learn(client, key, level, &token);
+            }
+            (Purpose::Read(key, level, oldest), Event::Read { values, token, .. }) => {
+                self.assert_may_hold(&key, values.first(), token.of(&key).stamp, oldest);
+                self.learn(client, key, level, &token);
+            }
+            (purpose, event) => panic!("{event:?} is no answer to {purpose:?}"),
+        }
+    }
+
+    fn learn(&mut self, client: usize, key: String, level: Level, token: &Token) {
+        self.all[client].token.merge(token);
+        if let Some(stamp) = token.of(&key).stamp {
+            self.all[client].seen.insert(key.clone(), stamp);
+            self.known.push((key, stamp, level));
+        }
+    }
+
+    /// Asserts that some write explains this version of a plain key, and is no older than `oldest`.
+    /// A version without a stamp is an absent key.
+    fn assert_may_hold(
+        &self,
+        key: &str,
+        value: Option<&String>,
+        stamp: Option<Stamp>,
+        oldest: Option<Stamp>,
+    ) {
+        let mut sources = self
+            .writes
+            .iter()
+            .filter(|it| it.key == key && it.value.as_ref() == value);
+        let is_explained = if stamp.is_some() {
+            stamp >= oldest && sources.any(|it| it.stamp.is_none() || it.stamp == stamp)
+        } else {
+            oldest.is_none() || sources.any(|it| it.stamp.is_none() || it.stamp >= oldest)
+        };
+        assert!(
+            is_explained,
+            "{key} is {value:?} of {stamp:?}, after {oldest:?}"
+        );
+    }
+
+    /// Asserts that no member's copy of a plain key is older than any answer, at whatever level.
+    pub(super) fn assert_nothing_is_lost(&self, cluster: &Cluster) {
+        for (node, member) in &cluster.members {
+            let view = member.machine.view(&member.state.durable);
+            for key in PLAIN_KEYS
+                .iter()
+                .filter(|key| view.readers(key).contains(*node))
+            {
+                let cell = member.state.durable.database.table.cell(key);
+                let known = self.known.iter().filter(|it| it.0 == *key);
+                let oldest = known.map(|it| it.1).max();
+                self.assert_may_hold(key, cell.values().first(), cell.stamp(), oldest);
+            }
+        }
+    }
+
+    /// Begins new sessions. An old one may wait for the one replica that it has used.
+    pub(super) fn reconnect(&mut self) {
+        self.all = Default::default();
+    }
+
+    pub(super) fn assert_linearizable(&self) {
+        let numbered = (0..).map(OperationId).zip(&self.history);
+        let operations: Vec<_> = numbered
+            .filter(|(_, it)| it.may_have_effect || it.reply.is_some())
+            .map(|(id, it)| {
+                let reply = it.reply.as_ref().map(|(time, reply)| (*time, reply));
+                histories::Operation::new(id, (it.called_at, &it.operation), reply)
+            })
+            .collect();
+        let apply = |value: &mut Option<String>, operation: &Operation| {
+            let (next, reply) = operation.apply(value.as_ref());
+            *value = next;
+            reply
+        };
+        let key = |operation: &Operation| operation.key().clone();
+        let report = check_function(None, apply, key, &operations, Limits::default());
+        assert_eq!(report.verdict(), Verdict::Valid, "{:?}", self.history);
+    }
+}
+
+/// True if calls at these levels must have a replica in common. Where the ring can change, only
+/// majorities are promised to.
+fn overlap(cluster: &Cluster, one: Level, other: Level) -> bool {
+    let machine = &cluster.members.values().next().unwrap().machine;
+    let factor = machine.database.placement.replicas("").len();
+    let [one, other] = [one, other].map(|level| match level {
+        Level::LocalQuorum => 1,
+        Level::One | Level::Two | Level::Quorum | Level::All => level.needed(factor),
+    });
+    if machine.nodes.is_empty() {
+        one + other > factor
+    } else {
+        one.min(other) > factor / 2
+    }
+}
+
+/// The answer to an operation on an agreed key, as a command would get it.
+fn reply_in(event: Event) -> Reply {
+    match event {
+        Event::Replied { reply, .. } => reply,
+        Event::Read { mut values, .. } => Reply::Value(values.pop()),
+        Event::Transacted { outcome, .. } => match outcome {
+            Outcome::Applied => Reply::Done,
+            Outcome::Unexpected(_) => Reply::Mismatched,
+            Outcome::Found(value) => Reply::Value(value),
+        },
+        Event::Wrote { .. } | Event::Refused { .. } | Event::Failed { .. } => panic!("{event:?}"),
+    }
+}
