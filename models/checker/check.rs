@@ -121,7 +121,7 @@ impl fmt::Display for Size {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Depth {
-    /// Runs in every `cargo test`.
+    /// Runs without being asked for.
     Default,
     /// Runs with `--deep`, or `DEEP=1 cargo test`.
     Deep,

@@ -18,10 +18,12 @@
 //! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
 //! comparing them. Read the difference before you commit it.
 //!
-//! `DEEP=1` adds the worlds that take minutes each.
+//! Without a filter, the [`long`] tests are ignored. `DEEP=1` adds them, and the worlds that take
+//! minutes each.
 
 mod counts;
 mod cuts;
+mod long;
 mod overview;
 mod proofs;
 mod second_opinion;
@@ -63,6 +65,7 @@ fn main() -> ExitCode {
     // stateright replays the stored traces, so its tests cannot run while `BLESS` writes those.
     let first = [documents(&registry), second_opinion::trials(&registry)];
     let trials: Vec<Trial> = first.into_iter().flatten().chain(trials).collect();
+    let trials = long::set_aside(trials, &arguments);
     let runs = |it: &&Trial| !arguments.is_filtered_out(it) && !arguments.is_ignored(it);
     let names = trials
         .iter()
@@ -72,6 +75,9 @@ fn main() -> ExitCode {
     let conclusion = libtest_mimic::run(&arguments, trials);
     if !arguments.list && !conclusion.has_failed() {
         print!("{}", summary::of(&registry, &names));
+        if conclusion.num_ignored > 0 && !arguments.ignored {
+            println!("The ignored tests take longest: `cargo test-long` runs them.");
+        }
     }
     conclusion.exit_code()
 }

@@ -126,6 +126,7 @@ fn crafted() -> String {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn the_only_inclusion_proofs_accepted_are_those_of_the_log() {
     let digests = subterms();
     let crafted = crafted();
@@ -157,6 +158,7 @@ fn the_only_inclusion_proofs_accepted_are_those_of_the_log() {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn the_only_consistency_proofs_accepted_are_those_of_the_log() {
     let digests = subterms();
     let newest: usize = 5 + usize::from(std::env::var_os("DEEP").is_some());

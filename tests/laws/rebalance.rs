@@ -24,6 +24,7 @@ mod storm;
 
 /// Every set of rules that is left out violates a property, and so does each rule by itself.
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn every_rule_is_needed() {
     let effects: Vec<Effect> = effects(3).collect();
     assert_eq!(effects.len(), 64);
@@ -55,6 +56,7 @@ fn every_rule_is_needed() {
 /// With two replicas a quorum is all of them: a test of ring changes with two replicas shows
 /// nothing.
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn two_replicas_need_no_rule() {
     let violated: Vec<Effect> = effects(2)
         .filter(|effect| effect.violated.is_some())

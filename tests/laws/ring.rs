@@ -364,31 +364,37 @@ fn holds(property: Property) {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn replicas_are_rf_distinct_nodes_in_every_small_ring() {
     holds(replicas_are_rf_distinct_nodes);
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn replicas_are_of_as_many_racks_as_possible_in_every_small_ring() {
     holds(replicas_are_of_many_racks);
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn the_order_of_joining_does_not_matter_in_any_small_ring() {
     holds(the_order_of_joining_does_not_matter);
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn only_the_joiners_keys_move_in_every_small_ring() {
     holds(only_the_joiners_keys_move);
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn ranges_are_the_replicas_in_every_small_ring() {
     holds(ranges_are_the_replicas);
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn every_small_ring_places_as_specified() {
     for layout in &*SMALL {
         let expected = specified(layout, None, &SPACE);
@@ -504,6 +510,7 @@ fn moves_are_the_difference(old: &Ring, new: &Ring, tokens: &[i64]) {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn moves_are_the_difference_in_every_small_ring() {
     for layout in &*SMALL {
         let ring = layout.ring();

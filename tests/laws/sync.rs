@@ -129,6 +129,7 @@ fn all_maps(keys: &[&str]) -> Vec<BTreeMap<String, u8>> {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn the_difference_of_every_pair_of_small_maps_is_exact() {
     let maps = all_maps(&["a", "b", "e", "i", "j"]);
     assert_eq!(maps.len(), 243);

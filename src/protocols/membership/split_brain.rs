@@ -44,9 +44,10 @@
 //!   broken link stops a whole cluster of three nodes until it heals.
 //!   [`membership`](crate) has no such limit, because SWIM probes around the link and a
 //!   lease excludes a second side.
-//! - **Limits of the check.** `cargo test` checks crashes and repeated cuts with two nodes, and a
-//!   single cut with three. A crash or a second cut among three nodes, four nodes, a member that
-//!   leaves, and strategies other than the majority are only in deep worlds, which need `DEEP=1`.
+//! - **Limits of the check.** `cargo test split_brain` checks crashes and repeated cuts with two
+//!   nodes, and a single cut with three. A crash or a second cut among three nodes, four nodes, a
+//!   member that leaves, and strategies other than the majority are only in deep worlds, which need
+//!   `DEEP=1`.
 //!
 //! # What is stored, and what frees it
 //!

@@ -25,8 +25,8 @@
 //!   of a node contain exactly the keys that it replicates.
 //! - **Assumes.** No two nodes share a token, which [`Ring::new`] checks.
 //! - **Leaves out.** Several data centres. Weights of nodes, except by their number of tokens.
-//! - **Limits of the check.** No world states these guarantees. `cargo test --test laws ring`
-//!   checks them on every small ring, and some of them on random larger rings.
+//! - **Limits of the check.** No world states these guarantees. `cargo test-long ring` checks them
+//!   on every small ring, and `cargo test --test laws ring` some of them on random larger rings.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
