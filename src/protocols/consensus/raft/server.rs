@@ -51,6 +51,9 @@ pub struct Server {
     /// The maximum size, in bytes, of the entries that the log keeps from before its snapshot. For
     /// a follower that is catching up, a leader keeps up to half the size of its store, if that is
     /// more. The entries since the previous snapshot are always kept.
+    ///
+    /// This should exceed the size of the entries that [`Snapshots::Every`] keeps anyway. Otherwise
+    /// a follower may need one snapshot after another for as long as writes go on.
     pub kept_bytes_max: usize,
     /// The delays of the timers that a server has besides those of Raft.
     pub timeouts: Timeouts,
