@@ -400,6 +400,51 @@ fn a_member_does_not_confirm_its_own_suspicion() {
     }
 }
 
+#[test]
+fn a_failed_probe_confirms_the_suspicion_of_another_member() {
+    let mut member = Member::new(machine(0, 2));
+    member.receive(2, message_about(1, at(Status::Suspect, 0)));
+    member.fire(probe(1)).fire(Timer::Direct { health: 0 });
+    assert_eq!(member.member_state(1).unwrap().confirmations, 1);
+}
+
+/// Otherwise requests and rejections could cause each other for as long as the target is down.
+#[test]
+fn the_rejection_of_an_earlier_request_does_not_restart_a_probe() {
+    let mut member = Member::new(machine(0, 3));
+    member.fire(probe(1)).fire(Timer::Direct { health: 0 });
+    for latest in [0, 1] {
+        assert_eq!(member.receive(2, Message::Outdated { latest }).sent(), []);
+    }
+}
+
+/// Otherwise the round after a healed partition would be as long as the other side is large.
+#[test]
+fn with_a_partial_view_a_new_member_is_not_pinged_unless_it_is_a_neighbour() {
+    let mut member = Member::new(Swim {
+        neighbours_max: Some(1),
+        ..machine(0, 2)
+    });
+    member.receive(1, message_about(5, MemberState::alive(0)));
+    assert_eq!(member.fire(probe(5)).sent(), []);
+}
+
+/// §4.1. Otherwise steady news of some members could keep that of others from spreading.
+#[test]
+fn a_fresh_update_goes_before_those_that_have_been_sent() {
+    let mut member = Member::new(machine(0, 2));
+    for (number, node) in (1..).zip([2, 3, 4, 5, 6, 7]) {
+        for news in [node, node + 10] {
+            member.receive(1, message_about(news, at(Status::Left, 0)));
+        }
+        let [(_, Message::Ping { states, .. })] = &member.fire(probe(1)).sent()[..] else {
+            panic!("{:?}", member.sent());
+        };
+        assert!(states.contains_key(&NodeId(node + 10)));
+        member.receive(1, ack(NodeId(1), number));
+    }
+}
+
 /// A joining member knows one seed, and learns the other members from it.
 #[test]
 fn a_joining_member_contacts_its_seed_until_it_answers() {

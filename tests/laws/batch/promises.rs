@@ -164,3 +164,10 @@ fn every_acknowledged_item_is_in_the_log_once_and_in_order_whatever_the_faults()
         assert_eq!(log.cluster.traffic.messages, before, "idle, and so silent");
     }
 }
+
+#[test]
+fn the_linger_time_can_be_set_by_name() {
+    let mut machine = Batch::new(SERVER, NodeSet::first(2));
+    let timeouts = machine.timeouts_by_name();
+    assert!(timeouts.iter().any(|it| it.name == "linger_ms"));
+}

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_machine::{CallId, Machine, NodeId};
-use quorate_protocols::membership::lease::{Call, Epoch, Event, Lease, Outcome, VALUE_BYTES_MAX};
+use quorate_machine::{CallId, Durable as _, Machine, NodeId};
+use quorate_protocols::membership::lease::{
+    Call, Durable, Epoch, Event, Lease, Outcome, VALUE_BYTES_MAX,
+};
 
 use super::{AUTHORITY, RESOURCE, node};
 use crate::harness::pick;
@@ -155,4 +157,30 @@ fn a_holder_with_a_slow_clock_never_gets_the_token_of_its_successor() {
     }
     tokens.dedup();
     assert_eq!(tokens, [(HOLDERS[1], Epoch(2))]);
+}
+
+#[test]
+fn a_holder_with_a_slow_clock_is_told_that_its_successor_has_written() {
+    let slow = Lease {
+        term_ms: 100_000,
+        ..node(0)
+    };
+    let mut cluster = Simulation::new([slow, node(1), node(2), node(3)], FAST, 0);
+    for holder in HOLDERS {
+        cluster.call(holder, acquire);
+        cluster.run_for(TERM / 2);
+        cluster.call(holder, write);
+        cluster.run_for(TERM);
+    }
+    cluster.call(HOLDERS[0], write);
+    let events = cluster.run_for(TERM / 10);
+    let outcomes = pick!(events, (_, Event::Done { outcome, .. }) => outcome);
+    assert_eq!(outcomes, [Outcome::Fenced]);
+}
+
+/// Otherwise every message would wait for a flush of the disk.
+#[test]
+fn an_unchanged_state_is_not_written_again() {
+    let disk = Durable::default();
+    assert_eq!(disk.changes_since(&disk), []);
 }

@@ -121,7 +121,7 @@ fn one_worker_runs_at_a_time_and_the_service_returns_whatever_the_faults() {
     (0..20).for_each(storm);
 }
 
-/// Each of these links of the running worker fails in turn, so the service goes round the line.
+/// The running worker's links to the authority and to the resource fail in turn, in each direction.
 #[test]
 fn a_worker_that_loses_a_link_is_replaced_in_time_and_its_successor_stays() {
     let mut service = Service::new(3, 0);
@@ -278,4 +278,20 @@ fn in_a_large_cluster_every_worker_knows_that_all_are_alive() {
             .filter(|it| it.status == swim::Status::Alive);
         assert_eq!(alive.count(), 66);
     }
+}
+
+#[test]
+fn the_interval_of_pings_can_be_set_by_name() {
+    let mut machine = Membership::new(NodeId(0), &Group::first(3));
+    let timeouts = machine.timeouts_by_name();
+    assert!(timeouts.iter().any(|it| it.name == "ping_ms"));
+}
+
+#[test]
+fn the_lease_expires_once_a_bound_on_requests_is_reached() {
+    let mut service = Service::with_settings(1, 0, |it| it.requests_max = 2);
+    service.write_for(SECOND / 2);
+    assert!(service.write().is_some());
+    service.write_for(SECOND * 2);
+    assert_eq!(service.write(), None);
 }
