@@ -280,6 +280,40 @@ fn changes_cover_every_field_of_the_disk() {
         journal.apply(change);
     }
     assert_eq!(journal, newer);
+    assert!(newer.changes_since(&newer).is_empty(), "no needless flush");
+}
+
+/// A rival answers every attempt with a later epoch of its own. The last attempt is not passed,
+/// since that leader might be down.
+#[test]
+fn a_call_is_refused_as_deposed_after_claims_max_attempts_and_the_last_is_a_claim() {
+    let from = NodeId(1);
+    let rival_epoch = |number| Epoch {
+        number,
+        leader: Some(from),
+    };
+    for claims_max in [1, 2, 8] {
+        let setting = Setting::Leader {
+            claims_max,
+            clients_max: 1,
+        };
+        let mut node = Simulated::new(0, 3, setting);
+        node.state.durable.epoch = rival_epoch(1);
+        let mut outputs = node.give(get(7, "x"));
+        for attempt in 1..=claims_max {
+            let request = pick!(outputs, Output::Send { message, .. } => message).pop();
+            let operation = match request {
+                Some(Message::Pass { operation, .. }) if attempt < claims_max => operation,
+                Some(Message::Query { operation, .. }) => operation,
+                other => panic!("attempt {attempt} of {claims_max}: {other:?}"),
+            };
+            let epoch = rival_epoch(node.state.durable.epoch.number + 1);
+            let message = Message::Behind { operation, epoch };
+            outputs = node.give(Input::Message { from, message });
+        }
+        let refusals = pick!(events_in(outputs), Event::Refused { refusal, .. } => refusal);
+        assert_eq!(refusals, [Refusal::Deposed]);
+    }
 }
 
 fn time() -> impl Strategy<Value = u64> {

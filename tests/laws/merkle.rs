@@ -13,6 +13,8 @@ use quorate_protocols::values::merkle::{
 
 use crate::prelude::*;
 
+mod keyed;
+
 // Every small tree.
 
 const LETTERS: [&str; 2] = ["a", "b"];

@@ -525,6 +525,9 @@ fn assert_streams_every_moving_key(source: &Rebalance, durable: &Durable, keys: 
     assert!(expected.len() > 10, "many keys move: {}", expected.len());
     assert_eq!(streamed, expected);
     assert!(chunks > 5, "{chunks}");
+    if source.database.limits.chunk_keys_max > expected.len() {
+        assert!(chunks < expected.len(), "small items share a chunk");
+    }
 }
 
 #[test]

@@ -16,6 +16,8 @@ use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use super::ledger::Ledger;
 use crate::simulation::{FAST, Simulation};
 
+mod leaders;
+
 /// Time enough for any call to use up its claims.
 const PATIENCE: Duration = Duration::from_secs(12);
 

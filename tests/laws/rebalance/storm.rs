@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_machine::{CallId, Machine, NodeId, NodeSet};
+use quorate_machine::{CallId, Durable as _, Machine, NodeId, NodeSet};
 use quorate_protocols::storage::database::{self, CompareAndSet, Hints, Level, Outcome, Token};
 use quorate_protocols::storage::rebalance::{
     Call, Event, Message, Proposal, Rebalance, Stage, Step, View,
@@ -151,13 +151,17 @@ impl Cluster {
     /// Asks `node` to add `subject` to its next ring, or to remove it from that ring. If the
     /// subject is just joining or leaving, that is an abort.
     fn change(&mut self, node: NodeId, subject: NodeId) {
-        self.calls += 1;
-        let call_id = self.calls;
         let proposal = if self.view(node).next().members().contains(subject) {
             Proposal::Leave { node: subject }
         } else {
             join(subject.0)
         };
+        self.propose(node, proposal);
+    }
+
+    fn propose(&mut self, node: NodeId, proposal: Proposal) {
+        self.calls += 1;
+        let call_id = self.calls;
         let durable = &self.simulation.members[&node].state.durable;
         let change = Change {
             proposal,
@@ -295,6 +299,10 @@ impl Cluster {
             assert!(durable.hints.is_empty());
         }
         assert_eq!(stages.len(), 1);
+        for member in self.simulation.members.values() {
+            let disk = &member.state.durable;
+            assert!(disk.changes_since(disk).is_empty(), "no needless flush");
+        }
         self.replies = 0;
         for key in self.written.clone().into_keys() {
             self.read(key);
@@ -450,4 +458,50 @@ fn a_healthy_ring_accepts_a_join_and_each_replica_streams_a_key_about_once() {
     assert!(cluster.view(spare).members().contains(spare));
     assert!(chunks.get() <= 2 * 3 * KEYS, "{} chunks", chunks.get());
     cluster.assert_comes_to_rest();
+}
+
+/// A spare is no acceptor, so a proposal that reached no member dies with the spare's crash.
+#[test]
+fn the_ring_can_change_after_a_spare_has_crashed_in_the_middle_of_its_ballot() {
+    let mut cluster = Cluster::new(3, 0);
+    let (proposer, other_spare) = (NodeId(3), NodeId(4));
+    cluster.lose(|it| matches!(it, Message::Accept { .. }));
+    cluster.change(proposer, proposer);
+    cluster.run_for(Duration::from_millis(50));
+    cluster.simulation.restart(proposer);
+    cluster.assert_comes_to_rest();
+    cluster.change(NodeId(0), other_spare);
+    cluster.assert_comes_to_rest();
+    assert!(cluster.view(NodeId(0)).members().contains(other_spare));
+}
+
+/// With one replica of each key, a spare with one token takes keys from a single member. The
+/// other members crash when only the spare knows of the switch.
+#[test]
+fn after_the_switch_a_change_needs_only_the_old_replicas_of_the_keys_that_move() {
+    let mut cluster = Cluster::new(3, 0);
+    let members = (0..3).map(|node| (NodeId(node), Member::new(NodeId(node), Rack(0), 4)));
+    let ring = Ring::new(1, members).expect("a ring");
+    for member in cluster.simulation.members.values_mut() {
+        member.machine.first = ring.clone();
+    }
+    cluster.lose(|it| matches!(it, Message::Learn { stage, .. } if stage.step == Step::Switched));
+    let spare = NodeId(3);
+    let proposal = Proposal::Join {
+        node: spare,
+        rack: Rack(0),
+        virtual_nodes: 1,
+    };
+    cluster.propose(NodeId(0), proposal);
+    cluster.run_for(Duration::from_millis(100));
+    let view = cluster.view(spare);
+    assert_eq!(view.stage().step, Step::Switched);
+    let old_replicas: NodeSet = view.moves().iter().flat_map(|one| one.old).collect();
+    assert_eq!(old_replicas.len(), 1);
+    for node in ring.members().difference(old_replicas) {
+        cluster.simulation.crash(node);
+    }
+    cluster.lose(|_| false);
+    cluster.run_for(Duration::from_secs(2));
+    assert_eq!(cluster.view(spare).stage().step, Step::Settled);
 }
