@@ -11,7 +11,7 @@ use quorate_protocols::values::keyspace::{
 };
 use quorate_protocols::values::kv::{Operation, Record, Records, Reply};
 use quorate_protocols::values::transaction::{
-    Abort, Action, Batch, Condition, Expiry, Outcome, Transaction, Verdict,
+    Abort, Action, Batch, Condition, Expiry, Outcome, Transaction, VALUE_BYTES_MAX, Verdict,
 };
 
 mod histories;
@@ -130,6 +130,16 @@ fn a_pattern_gets_a_bounded_number_of_steps() {
         run(keyspace, 0, ["a".repeat(key_bytes)], Action::Increment(1));
         let scan = Action::Scan(1, format!("*{}b", "a".repeat(pattern_bytes)).into());
         assert_eq!(run(keyspace, 0, [""], scan), [Err(Abort::TooLarge)]);
+    }
+}
+
+/// The cost of an increment does not count the length of the value, and a transaction may have very
+/// many increments. If each of them read the whole value, this law would take minutes.
+#[test]
+fn a_long_value_is_no_number_without_being_read() {
+    let digits = Bytes::from("9".repeat(VALUE_BYTES_MAX));
+    for _ in 0..2_000_000 {
+        assert_eq!(digits.number(), None);
     }
 }
 
@@ -290,8 +300,12 @@ fn short_rows_share_entries_of_a_moderate_size() {
         let pages_max = 2 + 4 * sizes().sum::<usize>() / page_bytes_max;
         assert!(keyspace.rows().len() <= entries_min + pages_max);
     };
-    let keyspace = &mut Keyspace::default();
     let keys = || (0..3000).map(|key| format!("{key:020}"));
+    let descending = &mut Keyspace::default();
+    run(descending, 0, keys().rev(), put("v"));
+    assert_packed(descending);
+
+    let keyspace = &mut Keyspace::default();
     run(keyspace, 0, keys(), put("v"));
     assert_packed(keyspace);
     let most = keys().filter(|key| !key.ends_with('0'));

@@ -11,7 +11,7 @@ use quorate_protocols::storage::store::{
 };
 use quorate_protocols::values::transaction::Batch;
 
-use super::{get, machine, put, refused};
+use super::{get, machine, put, refused, swap};
 use crate::prelude::*;
 use crate::simulation::{FAST, Simulation};
 
@@ -260,6 +260,35 @@ fn only_a_write_that_was_sent_has_an_unknown_outcome() {
     assert_eq!(given_up(Member::follower(), get(0, "x")), no_leader);
     let unknown = [Event::Unknown { call_id: 0 }];
     assert_eq!(given_up(Member::follower(), put(0, "x", "A")), unknown);
+}
+
+#[test]
+fn a_forwarded_get_outlives_a_change_of_leader() {
+    let mut follower = Member::follower();
+    follower.answers([get(0, "x")]);
+    let outputs = follower.receive(2, Message::Heartbeat { term: Term(3) });
+    let forwarded = pick!(outputs, Output::Send {
+        to,
+        message: Message::Forward { call, .. },
+    } => (to, call));
+    assert_eq!(forwarded, [(NodeId(2), get(0, "x"))]);
+}
+
+/// Nothing ever frees the record of a key, so failed swaps of absent keys would fill the disk.
+#[test]
+fn a_call_without_effect_writes_nothing() {
+    let mut alone = Member::new(machine(0, 1), after_commands(3, 2));
+    alone.give(Input::Timer(Timer::Election));
+    let before = alone.state.durable.clone();
+    let mismatched = swap(9, "absent", Some("A"), "B");
+    let (forgotten, retry) = (delete(0), delete(1));
+    let key = "x".into();
+    let conflicting = command(2, Operation::Increment { key, by: 1 });
+    for call in [mismatched, forgotten, retry, conflicting] {
+        let events = alone.answers([call]);
+        assert!(!events.is_empty());
+        assert_eq!(alone.state.durable, before, "{events:?}");
+    }
 }
 
 /// A member chooses request ids from its own record of the key. If it stayed stale, the leader

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_machine::NodeSet;
+use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::store::server::Server;
-use quorate_protocols::storage::store::{Call, ELECTION_DOUBLINGS_MAX, Event, Role};
+use quorate_protocols::storage::store::{Call, ELECTION_DOUBLINGS_MAX, Event, Message, Role, Term};
 
 use crate::simulation::{FAST, Member, Simulation, Speed};
 
@@ -89,7 +89,9 @@ impl Cluster {
         self.puts_done = 0;
         self.run(Duration::from_secs(25));
         // Two members get 100 puts each. A few are under way at either end of that time.
-        has_served && self.last_election < death + FAILOVER && 190 <= self.puts_done
+        has_served
+            && (death..death + FAILOVER).contains(&self.last_election)
+            && 190 <= self.puts_done
     }
 }
 
@@ -139,5 +141,31 @@ fn slow_links_permit_an_election_with_any_time_of_reset() {
 fn an_election_needs_a_timeout_of_only_one_round_trip() {
     for seed in 0..3 {
         assert!(Cluster::led(seed, 1).fails_over(SLOW_LINKS));
+    }
+}
+
+/// The leader's heartbeats are 1.1 seconds apart, so n0 needs its longer timeout for each of them.
+/// The shorter time of reset ends while n0 is waiting for a heartbeat.
+#[test]
+fn a_timeout_does_not_shrink_while_it_is_needed() {
+    let (follower, leader) = (NodeId(0), NodeId(1));
+    let is_still_following = |simulation: &mut Simulation<Server>| {
+        simulation.inject(leader, follower, Message::Heartbeat { term: Term(1) });
+        simulation.run_for(Duration::from_millis(1_100));
+        let role = &simulation.members[&follower].state.volatile.role;
+        matches!(role, Role::Follower { leader: Some(_) })
+    };
+    for reset_ms in [10_000, 700] {
+        let server = Server::new(follower, NodeSet::first(3));
+        let mut simulation = Simulation::new([server], FAST, 0);
+        // The timeout grows while n0 loses its leader a few times.
+        for _ in 0..8 {
+            is_still_following(&mut simulation);
+        }
+        let member = simulation.members.get_mut(&follower).unwrap();
+        member.machine.0.timeouts.election_reset_ms = reset_ms;
+        for _ in 0..100 {
+            assert!(is_still_following(&mut simulation), "{reset_ms}");
+        }
     }
 }

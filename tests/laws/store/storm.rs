@@ -148,18 +148,23 @@ impl Storm {
     }
 
     /// Asserts that only heartbeats and their answers travel, and that no member writes to its
-    /// journal or holds a call.
+    /// journal or holds a call. Only the leader may still keep answers for retransmission.
     fn assert_idle(&mut self) {
+        let members = self.simulation.members.values();
+        let disks: Vec<Durable> = members.map(|it| it.state.durable.clone()).collect();
         let before = self.simulation.traffic.messages;
         self.run(10 * ms(TIMEOUTS.heartbeat_ms.into()));
         let links = 2 * (self.live().len() - 1);
         assert!(self.simulation.traffic.messages - before <= 11 * links);
-        for member in self.simulation.members.values() {
-            let disk = &member.state.durable;
-            assert_eq!(disk.changes_since(disk), []);
+        for (member, disk) in self.simulation.members.values().zip(&disks) {
+            assert_eq!(member.state.durable.changes_since(disk), []);
             let memory = &member.state.volatile;
             assert!(memory.pending.is_empty());
-            assert!(!matches!(&memory.role, Role::Leader(leader) if !leader.work.is_empty()));
+            if let Role::Leader(leader) = &memory.role {
+                assert!(leader.work.is_empty());
+            } else {
+                assert!(memory.slots.is_empty());
+            }
         }
     }
 
