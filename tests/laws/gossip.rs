@@ -3,6 +3,7 @@
 
 mod repair;
 mod storm;
+mod tree;
 
 use std::collections::{BTreeSet, VecDeque};
 

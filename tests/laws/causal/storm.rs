@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate_machine::{CallId, Machine as _, NodeId, NodeSet};
+use quorate_machine::{CallId, Durable as _, Machine as _, NodeId, NodeSet};
 use quorate_protocols::storage::causal::{Call, Causal, Durable, Event, Refusal, Update};
 use quorate_protocols::values::clock::Vector;
 
@@ -198,6 +198,7 @@ impl Storm {
     }
 
     /// Without calls, all members must soon have every write, keep no log, and fall silent.
+    /// They must write nothing more to their disks, either.
     fn assert_comes_to_rest(&mut self) {
         self.run_for(5);
         self.assert_running_members_agree();
@@ -205,8 +206,11 @@ impl Storm {
         assert!(delivered.all(|it| it.len() == self.writes.len()));
         assert_eq!(self.longest_log(), 0, "seed {}", self.seed);
         let before = self.simulation.traffic.messages;
+        let disk = |storm: &Self| storm.simulation.members[&NodeId(0)].state.durable.clone();
+        let disk_before = disk(self);
         self.run_for(1);
         assert_eq!(self.simulation.traffic.messages, before);
+        assert_eq!(disk(self).changes_since(&disk_before), []);
     }
 }
 

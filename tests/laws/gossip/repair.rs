@@ -1,11 +1,11 @@
 //! Members get the writes that they have missed, however few peers are left and however bad the
 //! network is.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_machine::NodeId;
+use quorate_machine::{CallId, NodeId};
 use quorate_protocols::storage::gossip::{
     Call, Exchange, Gossip, Message, Overwrites, VALUE_BYTES_MAX,
 };
@@ -26,11 +26,11 @@ const LAGGARD: NodeId = NodeId(0);
 /// The member that made those writes. The third member, n1, is the peer that has them.
 const ORIGIN: NodeId = NodeId(2);
 
-fn settings(members: usize) -> Gossip {
+pub(super) fn settings(members: usize) -> Gossip {
     Gossip::new(NodeId(0), Group::first(members))
 }
 
-fn start(settings: &Gossip) -> Simulation<Gossip> {
+pub(super) fn start(settings: &Gossip) -> Simulation<Gossip> {
     let machines = settings.members.ids().iter().map(|&me| Gossip {
         me,
         ..settings.clone()
@@ -38,8 +38,16 @@ fn start(settings: &Gossip) -> Simulation<Gossip> {
     Simulation::new(machines, FAST, 0)
 }
 
+fn delete(call_id: CallId, key: &str) -> Call {
+    Call::Delete {
+        call_id,
+        key: key.to_owned(),
+        overwrites: Overwrites::Local,
+    }
+}
+
 /// Adds a value of the greatest length to a key, and gives the pushes time to arrive.
-fn write(cluster: &mut Simulation<Gossip>, node: NodeId, key: &str) {
+pub(super) fn write(cluster: &mut Simulation<Gossip>, node: NodeId, key: &str) {
     let value = "v".repeat(VALUE_BYTES_MAX);
     let blind = Overwrites::Read(Vector::new());
     cluster.call(node, |call_id| put(call_id, key, &value, blind));
@@ -47,7 +55,7 @@ fn write(cluster: &mut Simulation<Gossip>, node: NodeId, key: &str) {
 }
 
 /// True if all running members come to store the same values, of this many keys, in time.
-fn agree_within(cluster: &mut Simulation<Gossip>, seconds: u64, keys: usize) -> bool {
+pub(super) fn agree_within(cluster: &mut Simulation<Gossip>, seconds: u64, keys: usize) -> bool {
     (0..seconds).any(|_| {
         cluster.run_for(Duration::from_secs(1));
         let mut stores = cluster.members.values().map(|it| &it.state.durable.cells);
@@ -56,7 +64,7 @@ fn agree_within(cluster: &mut Simulation<Gossip>, seconds: u64, keys: usize) -> 
     })
 }
 
-/// In a tree of radix 2, members at a distance of 3 or 5 are in neither's partial view.
+/// With radix 2, two members at a distance of 3 or 5 are not in each other's partial views.
 #[test]
 fn any_two_survivors_get_each_others_writes() {
     for (is_partial, exchange) in flags_and_exchanges() {
@@ -74,24 +82,6 @@ fn any_two_survivors_get_each_others_writes() {
             write(&mut cluster, NodeId(0), "x");
             write(&mut cluster, other, "y");
             assert!(agree_within(&mut cluster, 40, 2), "{other}, {settings:?}");
-        }
-    }
-}
-
-#[test]
-fn without_anti_entropy_a_write_passes_any_two_dead_members() {
-    let settings = Gossip {
-        exchange: None,
-        radix: 2,
-        ..settings(8)
-    };
-    for one in 1..8 {
-        for other in one..8 {
-            let mut cluster = start(&settings);
-            cluster.crash(NodeId(one));
-            cluster.crash(NodeId(other));
-            write(&mut cluster, NodeId(0), "x");
-            assert!(agree_within(&mut cluster, 2, 1), "{one} and {other}");
         }
     }
 }
@@ -169,6 +159,75 @@ fn a_long_repair_ends_despite_loss_while_its_origin_keeps_writing() {
     assert_eq!(laggard.cells.len(), BACKLOG + 1);
 }
 
+/// Counts the messages of one kind that are sent from now on.
+fn count(cluster: &mut Simulation<Gossip>, is_counted: fn(&Message) -> bool) -> Rc<Cell<usize>> {
+    let total = Rc::new(Cell::new(0));
+    let counter = Rc::clone(&total);
+    cluster.interceptor = Some(Box::new(move |_, _, message| {
+        counter.set(counter.get() + usize::from(is_counted(&message)));
+        vec![message]
+    }));
+    total
+}
+
+/// Under load, the answer to a repeated fetch covers more writes than the first answer did. It is
+/// still a copy, and to follow it up would multiply the traffic with every batch.
+#[test]
+fn repeated_fetches_do_not_multiply_while_the_origin_keeps_writing() {
+    let settings = Gossip {
+        batch_max: 1,
+        ..settings(3)
+    };
+    let mut cluster = with_backlog(&settings, false);
+    cluster.restart(ORIGIN);
+    cluster.speed.round_trip = Duration::from_millis(40);
+    cluster.faults.repeated_percent = 100;
+    cluster.faults.lateness_max = Duration::from_millis(40);
+    let fetches = count(&mut cluster, |it| matches!(it, Message::Fetch { .. }));
+    for _ in 0..600 {
+        cluster.call(ORIGIN, |call_id| put(call_id, "x", "A", Overwrites::Local));
+        cluster.run_for(Duration::from_millis(4));
+    }
+    assert!(agree_within(&mut cluster, 5, BACKLOG + 1));
+    assert!(fetches.get() <= 2 * BACKLOG, "{}", fetches.get());
+}
+
+#[test]
+fn a_dead_peer_is_asked_no_more_often_than_the_retries_allow() {
+    for retries_max in [0, 3, u8::MAX] {
+        let mut cluster = start(&Gossip {
+            exchange: None,
+            retries_max,
+            ..settings(3)
+        });
+        cluster.crash(LAGGARD);
+        write(&mut cluster, ORIGIN, "missed");
+        cluster.restart(LAGGARD);
+        write(&mut cluster, ORIGIN, "shows the gap");
+        cluster.crash(ORIGIN);
+        let fetches = count(&mut cluster, |it| matches!(it, Message::Fetch { .. }));
+        cluster.run_for(Duration::from_secs(100));
+        assert_eq!(fetches.get(), 1 + usize::from(retries_max));
+    }
+}
+
+/// A tally has entries for all members, and polls go on for as long as one member is down.
+#[test]
+fn tallies_stop_travelling_while_a_member_is_down_even_if_deletes_continue() {
+    let mut cluster = start(&settings(4));
+    cluster.crash(NodeId(3));
+    let tallies = count(&mut cluster, |it| matches!(it, Message::Tally { .. }));
+    let mut tallies_in_ten_seconds = || {
+        for node in [0, 1, 2, 0, 1].map(NodeId) {
+            cluster.call(node, |call_id| delete(call_id, "x"));
+            cluster.run_for(Duration::from_secs(2));
+        }
+        tallies.take()
+    };
+    assert!(tallies_in_ten_seconds() > 0);
+    assert_eq!(tallies_in_ten_seconds(), 0);
+}
+
 /// The peer gets an early write when its answer has already passed that write's time. The answer
 /// must not claim the write, or the laggard would never ask for it.
 #[test]
@@ -211,11 +270,7 @@ fn a_deleted_value_does_not_return_as_the_sibling_of_a_late_write() {
 
     // The writer misses the delete. Its clock is as late, so the sweep gets halfway.
     hold_writes_of(&mut cluster, deleter);
-    cluster.call(deleter, |call_id| Call::Delete {
-        call_id,
-        key: "x".to_owned(),
-        overwrites: Overwrites::Local,
-    });
+    cluster.call(deleter, |call_id| delete(call_id, "x"));
     write(&mut cluster, writer, "y");
     cluster.run_for(Duration::from_millis(1_500));
 

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_machine::{Machine as _, NodeId};
+use quorate_machine::{Durable as _, Machine as _, NodeId};
 use quorate_protocols::storage::gossip::{
     Call, Cell, Conflicts, Durable, Event, Exchange, Gossip, Message, Overwrites, Value,
 };
@@ -80,6 +80,9 @@ impl Storm {
         simulation.interceptor = Some(Box::new(move |from, to, message: Message| {
             if sweeps == Sweeps::ByPollsAlone && matches!(message, Message::Sweep { .. }) {
                 return Vec::new();
+            }
+            if let Message::Delta(update, _) = &message {
+                assert!(update.cells.len() <= settings.batch_max, "seed {seed}");
             }
             copies.borrow_mut().push((from, to, message.clone()));
             vec![message]
@@ -253,6 +256,7 @@ impl Storm {
     }
 
     /// Waits until the members send nothing but one message for each exchange that they begin.
+    /// From then on, they must write nothing to their disks.
     fn await_idleness(&mut self) {
         let exchanges_per_second = if self.settings.is_partial { 3 } else { 2 };
         let most = 2 * exchanges_per_second * self.simulation.members.len();
@@ -262,6 +266,11 @@ impl Storm {
             self.simulation.traffic.messages - before <= most
         });
         assert!(is_idle, "seed {}", self.seed);
+        let before: Vec<Durable> = self.disks().cloned().collect();
+        self.tick();
+        for (disk, before) in self.disks().zip(&before) {
+            assert_eq!(disk.changes_since(before), [], "seed {}", self.seed);
+        }
     }
 
     /// Delivers some messages of the whole past again.
