@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use quorate_machine::NodeId;
-use quorate_protocols::consensus::pbft::{Message, Pbft, ROUNDS_MAX, Signature, View};
+use quorate_machine::{NodeId, State};
+use quorate_models::pbft::Symbolic;
+use quorate_protocols::consensus::pbft::{
+    Digest, Keys, Message, Patch, Pbft, Piece, ROUNDS_MAX, Signature, Sizes, Start, Statement, View,
+};
 use quorate_protocols::values::kv::Operation;
+use serde::Serialize;
 
-use super::cluster::{Cluster, OUTSIDER, Replica, increment, put, request, signed, small};
+use super::cluster::{Cluster, OUTSIDER, Replica, bytes, increment, put, request, signed, small};
 use crate::harness::is_ignored;
 
 const SOURCE: NodeId = NodeId(1);
@@ -249,4 +253,82 @@ fn a_transfer_survives_a_view_change() {
         cluster.lose(|_, _, _| false);
         cluster.expect_one_state_within(500);
     }
+}
+
+/// The laggard waits for a request that the others have long executed, and no patch reaches it.
+#[test]
+fn a_replica_does_not_blame_the_primary_for_a_wait_between_two_rounds() {
+    let mut cluster = lagging(small());
+    cluster.expect_one_state_within(50);
+    cluster.lose(|_, to, message| to == LAGGARD && !matches!(message, Message::Checkpoint(_)));
+    let awaited = Message::Request(request(0, 2, put(0, 1)));
+    cluster.net.inject(OUTSIDER, LAGGARD, awaited);
+    // These end at a checkpoint, since nothing would tell the laggard of a later batch.
+    cluster.write(0..3, 10);
+    cluster.run(600);
+    cluster.lose(|_, _, _| false);
+    cluster.expect_one_state_within(200);
+    cluster.expect_rest_in(View(0));
+}
+
+#[test]
+fn a_replica_passes_on_a_state_that_it_has_only_received() {
+    let sizes = Sizes::of(7);
+    let mut cluster = Cluster::new(Pbft { sizes, ..small() }, 0);
+    let second = NodeId(4);
+    cluster.net.isolate(LAGGARD);
+    cluster.net.isolate(second);
+    cluster.write(0..7, 10);
+    cluster.net.heal();
+    cluster.lose(move |from, to, message| is_page(message) && to == second && from != LAGGARD);
+    cluster.write(7..8, 10);
+    cluster.expect_one_state_within(200);
+}
+
+/// Keys that refuse to digest a value that is much larger than a page.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct FrugalKeys(Symbolic);
+
+impl Keys for FrugalKeys {
+    fn digest<T: Serialize>(&self, value: &T) -> Digest {
+        assert!(bytes(value) <= 2 * small().page_bytes_max);
+        self.0.digest(value)
+    }
+
+    fn sign<T: Statement>(&self, statement: &T) -> Signature {
+        self.0.sign(statement)
+    }
+
+    fn verify<T: Statement>(&self, by: NodeId, statement: &T, signature: &Signature) -> bool {
+        self.0.verify(by, statement, signature)
+    }
+}
+
+/// Each piece of the patch takes a few bytes, and names the whole state. A receiver that built this
+/// page before it refused the digest could be made to run out of memory.
+#[test]
+fn a_short_patch_cannot_make_its_receiver_build_a_huge_page() {
+    let mut cluster = lagging(small());
+    cluster.lose(|from, _, message| is_page(message) && from != SOURCE);
+    cluster.expect_one_state_within(50);
+    cluster.net.isolate(LAGGARD);
+    cluster.write(0..3, 10);
+    let patch = Patch {
+        forgotten: 0,
+        pieces: vec![Piece::Kept(Start::Value("".into()), u32::MAX); 50],
+        rest: None,
+    };
+    let message = Message::Patches {
+        stable: cluster.state(SOURCE).durable.stable.clone().unwrap(),
+        index: 0,
+        patches: vec![patch],
+    };
+    let keys = FrugalKeys(Symbolic::Of(LAGGARD));
+    let laggard = Pbft {
+        page_bytes_max: small().page_bytes_max,
+        ..Pbft::new(LAGGARD, small().sizes, small().watermarks, keys)
+    };
+    let State { durable, volatile } = cluster.state(LAGGARD).clone();
+    let state = State { durable, volatile };
+    assert!(is_ignored(&laggard, &state, SOURCE, message));
 }

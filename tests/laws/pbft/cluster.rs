@@ -351,6 +351,7 @@ impl Cluster {
             disk.apply(change);
         }
         assert!(disk == durable, "the journal of {node} restores its disk");
+        assert_eq!(durable.changes_since(disk), [], "nothing is written twice");
         disk.clone_from(durable); // Shared memory makes the next comparison cheap.
 
         let limits = &self.settings;

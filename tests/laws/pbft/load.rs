@@ -1,13 +1,13 @@
 //! PBFT under load: who keeps a view and who loses it, and what a flood may cost.
 
-use quorate_machine::NodeId;
+use quorate_machine::{Durable as _, NodeId};
 use quorate_protocols::consensus::pbft::{
     Checkpoint, Digest, Message, OPERATION_BYTES_MAX, Pbft, Sequence, Service, View,
 };
 use quorate_protocols::values::kv::Operation;
 
 use super::cluster::{
-    Cluster, OUTSIDER, empty_view_change, get, increment, put, request, signed, small,
+    Cluster, OUTSIDER, bytes, empty_view_change, get, increment, put, request, signed, small,
 };
 
 /// The backups always wait for some batch, for longer than the timeout of a view. The requests are
@@ -87,22 +87,46 @@ fn the_calls_of_the_backups_themselves_replace_a_dead_primary() {
     cluster.expect_answers_within(300);
 }
 
-/// The client sends its requests once, and only to backups, whose first relays are lost.
+/// The client sends its requests once, and only to some replicas, whose next messages are lost.
 #[test]
 fn a_faulty_client_cannot_depose_a_correct_primary() {
-    for bytes in [1, 100, 1_000] {
-        let mut cluster = Cluster::new(small(), 0);
+    let depose = |settings, receivers: &[u64], bytes, loss_ms| {
+        let mut cluster = Cluster::new(settings, 0);
         cluster.lose(|_, _, _| true);
-        for (client, backup) in (0..4).flat_map(|client| [1, 2].map(|node| (client, node))) {
-            let request = Message::Request(request(client, 1, put(0, bytes)));
-            cluster.net.inject(OUTSIDER, NodeId(backup), request);
+        for client in 0..4 {
+            for receiver in receivers {
+                let request = Message::Request(request(client, 1, put(0, bytes)));
+                cluster.net.inject(OUTSIDER, NodeId(*receiver), request);
+            }
         }
-        cluster.run(30);
+        cluster.run(loss_ms);
         cluster.lose(|_, _, _| false);
         cluster.run(200);
         assert_eq!(cluster.state(NodeId(3)).durable.service.sessions.len(), 4);
         cluster.expect_rest_in(View(0));
+    };
+    for bytes in [1, 100, 1_000] {
+        depose(small(), &[0], bytes, 30);
+        depose(small(), &[1, 2], bytes, 30);
     }
+    // The pause between the copies of one long request must not hold back the next request.
+    let mut sparing = small();
+    sparing.timeouts.resend_long_ms = 2 * sparing.timeouts.suspect_ms;
+    depose(sparing, &[1, 2], 1_000, 5);
+}
+
+/// Otherwise each checkpoint would stall a replica for as long as its disk needs for the state.
+#[test]
+fn a_checkpoint_does_not_write_the_state_to_the_journal_again() {
+    let mut cluster = Cluster::new(small(), 0);
+    for key in 10..20 {
+        cluster.call(cluster.client(), put(key, 1_000));
+        cluster.expect_answers_within(10);
+    }
+    let before = cluster.state(NodeId(1)).durable.clone();
+    cluster.write(0..cluster.settings.watermarks.interval, 10);
+    let changes = cluster.state(NodeId(1)).durable.changes_since(&before);
+    assert!(bytes(&changes) < bytes(&before.service) / 2);
 }
 
 /// Nothing commits, so everything waits. The cluster checks the limits on memory. On a slow link,

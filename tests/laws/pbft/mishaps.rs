@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::mem::{Discriminant, discriminant};
 
 use quorate_machine::NodeId;
-use quorate_protocols::consensus::pbft::{Message, View};
+use quorate_protocols::consensus::pbft::{Message, Sequence, View};
 
 use super::cluster::{Cluster, get, put, small};
 
@@ -29,7 +29,7 @@ enum Mishap {
 fn serve(mut cluster: Cluster, bytes: usize, mishap: Option<Mishap>, view: View) -> Vec<Target> {
     println!("{mishap:?} with values of {bytes} bytes");
     let mut replicas: Vec<NodeId> = cluster.net.members.keys().copied().collect();
-    replicas.pop();
+    replicas.retain(|node| *node != cluster.client());
     cluster.lose(move |_, to, message| match mishap {
         Some(Mishap::Loss(target)) => (discriminant(message), to) == target,
         Some(Mishap::Blackout((kind, _))) => discriminant(message) == kind,
@@ -192,5 +192,44 @@ fn a_node_is_served_if_it_reaches_one_replica_more_than_may_be_faulty() {
         cluster.lose(|from, _, message| matches!(message, Message::Answer(_)) && from.0 > 1);
         cluster.call(caller, put(0, SHORT));
         cluster.expect_answers_within(10);
+    }
+}
+
+/// Only the backups can supply the batch, and they send a long one only on request. They must also
+/// vote for it again, although they have executed it and no client waits any more.
+#[test]
+fn a_new_primary_executes_a_carried_batch_that_it_has_never_seen() {
+    let mut cluster = Cluster::new(small(), 0);
+    cluster.lose(|_, to, message| {
+        if let Message::PrePrepare { order, .. } = message {
+            return to == NodeId(1) && order.value.0.view == View(0);
+        }
+        matches!(message, Message::Prepare(vote)
+            if vote.value.0.view == View(1) && vote.value.0.sequence == Sequence(1))
+    });
+    cluster.write(0..1, 10);
+    cluster.net.crash(NodeId(0));
+    cluster.write(1..2, 400);
+    cluster.lose(|_, _, _| false);
+    cluster.expect_one_state_within(100);
+    cluster.expect_rest_in(View(1));
+}
+
+/// The others answer the client without n3, and no checkpoint follows that would alert it.
+#[test]
+fn a_backup_that_knows_of_an_order_executes_it_without_further_calls() {
+    for later_writes in [0, 1] {
+        let mut settings = small();
+        settings.watermarks.interval = 4;
+        settings.watermarks.window = 8;
+        let mut cluster = Cluster::new(settings, 0);
+        // It misses the commits of the last write, or everything about the last but one.
+        cluster.lose(move |_, to, message| {
+            to == NodeId(3) && (later_writes > 0 || matches!(message, Message::Commit(_)))
+        });
+        cluster.write(0..1, 10);
+        cluster.lose(|_, _, _| false);
+        cluster.write(0..later_writes, 10);
+        cluster.expect_one_state_within(100);
     }
 }

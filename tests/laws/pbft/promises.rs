@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::consensus::pbft::{
     Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable, Kind, Message, NewView, Pbft,
-    PrePrepare, Prepare, Proof, Request, Sequence, Signed, Sizes, Timer, View, ViewChange,
-    ViewStatus,
+    PrePrepare, Prepare, Proof, Request, Sequence, Signed, Sizes, Timeouts, Timer, View,
+    ViewChange, ViewStatus,
 };
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_protocols::values::transaction;
@@ -38,6 +38,19 @@ impl Node {
     fn receive(&mut self, from: u64, message: Message) -> Vec<Output<Replica>> {
         let from = NodeId(from);
         self.give(Input::Message { from, message })
+    }
+
+    fn asked_for_view(&mut self, by: u64, view: u64) -> Vec<Output<Replica>> {
+        self.receive(by, Message::ViewChange(view_change(by, view, &[]).1))
+    }
+
+    /// Lets a quorum vote for the state that this node had at sequence number 2.
+    fn stabilise(&mut self) {
+        let snapshot = self.state.durable.snapshots.get(&Sequence(2));
+        let checkpoint = snapshot.unwrap().checkpoint();
+        for by in [0, 2] {
+            self.receive(by, Message::Checkpoint(signed(by, checkpoint)));
+        }
     }
 
     fn ignores(&self, from: u64, message: Message) -> bool {
@@ -122,11 +135,7 @@ fn a_batch_outlives_a_checkpoint_if_it_is_ordered_again_after_it() {
     execute(&mut node.state, 1, &batch);
     execute(&mut node.state, 2, &batch);
     node.receive(0, order(0, 3, &batch));
-    let snapshot = node.state.durable.snapshots.get(&Sequence(2));
-    let checkpoint = snapshot.unwrap().checkpoint();
-    for by in [0, 2] {
-        node.receive(by, Message::Checkpoint(signed(by, checkpoint)));
-    }
+    node.stabilise();
     let vote = Prepare(assignment(0, 3, digest(&batch)));
     let outputs = node.receive(2, Message::Prepare(signed(2, vote)));
     let commits = pick!(outputs, Output::Send { message: Message::Commit(it), .. } => it);
@@ -262,43 +271,141 @@ fn a_faulty_vote_neither_hides_nor_feigns_that_a_replica_is_behind() {
         };
         Message::Checkpoint(signed(by, checkpoint))
     };
-    for (faulty, correct) in [(2, 4), (4, 2), (100, 50), (50, 100)] {
+    for (faulty, correct) in [(2, 4), (4, 100), (100, 4), (2, 100), (100, 50), (50, 100)] {
         let mut node = Node::new(replica(1));
+        execute(&mut node.state, 1, &Batch::default());
+        execute(&mut node.state, 2, &Batch::default());
         assert!(node.receive(3, vote(3, faulty)).is_empty());
         let mut outputs = node.receive(0, vote(0, correct));
+        // The faulty replica also replays an earlier vote of a correct one.
+        outputs.extend(node.receive(3, vote(0, 2)));
         outputs.extend(node.receive(2, vote(2, correct)));
         let timers = pick!(outputs, Output::SetTimer(timer) => timer);
         assert!(timers.contains(&Timer::Resend), "it will ask for the state");
     }
 }
 
+/// The last timer in the outputs that will suspect the primary.
+fn suspicion(outputs: Vec<Output<Replica>>) -> Timer {
+    let mut timers = pick!(outputs, Output::SetTimer(it @ Timer::Suspect { .. }) => it);
+    timers.pop().expect("the replica waits for the primary")
+}
+
+/// The start of a view that n1, n2 and n3 have asked for, with nothing to carry.
+fn empty_new_view(view: u64) -> Message {
+    let changes = [1, 2, 3].map(|by| view_change(by, view, &[]));
+    let start = NewView {
+        view: View(view),
+        changes: changes.into_iter().collect(),
+        pre_prepares: Vec::new(),
+    };
+    Message::NewView(signed(view, start))
+}
+
 /// Otherwise no view would ever succeed on a network that is slower than the first timeout.
 #[test]
 fn each_view_that_fails_gives_the_next_one_more_time() {
-    let suspicion = |outputs: Vec<Output<Replica>>| {
-        let mut timers = pick!(outputs, Output::SetTimer(it @ Timer::Suspect { .. }) => it);
-        timers.pop().expect("the replica waits for the primary")
-    };
     for do_views_start in [false, true] {
         let mut node = Node::new(replica(0));
         let mut timer = suspicion(node.receive(9, Message::Request(increment(9, 1))));
         for view in 1..=3 {
             let before = node.machine.delay(&timer).start;
             let mut outputs = node.give(Input::Timer(timer));
-            let changes = [1, 2, 3].map(|by| view_change(by, view, &[]));
-            for (by, change) in changes.clone() {
-                outputs.extend(node.receive(by.0, Message::ViewChange(change)));
+            for by in 1..=3 {
+                outputs.extend(node.asked_for_view(by, view));
             }
             if do_views_start {
-                let start = NewView {
-                    view: View(view),
-                    changes: changes.into_iter().collect(),
-                    pre_prepares: Vec::new(),
-                };
-                outputs.extend(node.receive(view, Message::NewView(signed(view, start))));
+                outputs.extend(node.receive(view, empty_new_view(view)));
             }
             timer = suspicion(outputs);
             assert!(node.machine.delay(&timer).start >= before * 3 / 2);
         }
     }
+}
+
+/// Otherwise each failover would take twice as long as the one before. A busy replica always has
+/// some request pending.
+#[test]
+fn the_timeout_shrinks_again_in_a_view_that_works_whether_it_is_busy_or_idle() {
+    let request = || Message::Request(increment(9, 1));
+    let shortest = suspicion(Node::new(replica(0)).receive(9, request()));
+    let start_view = |node: &mut Node| {
+        for by in 1..=3 {
+            node.asked_for_view(by, 1);
+        }
+        node.receive(1, empty_new_view(1));
+    };
+    let mut idle = Node::new(replica(0));
+    start_view(&mut idle);
+    assert_eq!(suspicion(idle.receive(9, request())), shortest);
+
+    let mut busy = Node::new(replica(0));
+    busy.receive(9, request());
+    start_view(&mut busy);
+    let batch = Batch(vec![increment(8, 1)]);
+    let vote = assignment(1, 1, digest(&batch));
+    let order = signed(1, PrePrepare(vote));
+    busy.receive(1, Message::PrePrepare { order, batch });
+    busy.receive(2, Message::Prepare(signed(2, Prepare(vote))));
+    busy.receive(1, Message::Commit(signed(1, Commit(vote))));
+    let outputs = busy.receive(2, Message::Commit(signed(2, Commit(vote))));
+    assert_eq!(suspicion(outputs), shortest);
+}
+
+/// With only the rest of the previous view's time, it could leave a working view alone.
+#[test]
+fn a_replica_that_missed_a_view_change_gives_the_new_primary_a_whole_timeout() {
+    let mut node = Node::new(replica(0));
+    let first = suspicion(node.receive(9, Message::Request(increment(9, 1))));
+    assert_eq!(suspicion(node.receive(1, empty_new_view(1))), first);
+}
+
+/// A Byzantine replica could otherwise prevent every view change, by repeating the earlier ones.
+#[test]
+fn a_replayed_view_change_does_not_keep_a_later_view_from_starting() {
+    let mut node = Node::new(replica(2));
+    node.asked_for_view(1, 2);
+    node.asked_for_view(1, 1);
+    node.asked_for_view(3, 2);
+    let durable = &node.state.durable;
+    assert_eq!(
+        (durable.view, durable.status),
+        (View(2), ViewStatus::Active)
+    );
+}
+
+/// On a slow link, such copies would delay the primary's batch, or the pages of the state.
+#[test]
+fn a_backup_sends_no_long_batch_unasked_or_to_a_replica_that_needs_a_state_first() {
+    let mut node = Node::new(replica(1));
+    execute(&mut node.state, 1, &Batch::default());
+    execute(&mut node.state, 2, &Batch::default());
+    node.stabilise();
+    let key = "k".repeat(2_000);
+    let batch = Batch(vec![request(9, Operation::Get { key })]);
+    node.receive(0, order(0, 3, &batch));
+    let mut outputs = node.receive(3, status(0, &[]));
+    for _ in 0..9 {
+        outputs.extend(node.give(Input::Timer(Timer::Resend)));
+    }
+    let messages = pick!(outputs, Output::Send { message, .. } => message);
+    assert!(pick!(messages, Message::PrePrepare { batch, .. } => batch).is_empty());
+}
+
+#[test]
+fn timeouts_that_just_follow_the_advice_are_accepted_and_shorter_ones_are_not() {
+    let is_accepted = |suspect_ms, resend_long_ms, fetch_ms| {
+        let timeouts = Timeouts {
+            suspect_ms,
+            resend_ms: 100,
+            resend_long_ms,
+            fetch_ms,
+            ..Timeouts::DEFAULT
+        };
+        timeouts.conflict().is_none()
+    };
+    assert!(is_accepted(200, 100, 100));
+    assert!(!is_accepted(199, 100, 100));
+    assert!(!is_accepted(200, 99, 100));
+    assert!(!is_accepted(200, 100, 99));
 }
