@@ -4,6 +4,7 @@
 mod catching_up;
 mod cluster;
 mod electing;
+mod limits;
 mod operating;
 mod serving;
 mod storm;
@@ -532,6 +533,33 @@ fn a_read_needs_no_further_write_however_much_of_the_log_is_compacted() {
         node.read(7);
         assert_eq!(node.receive_answer(1).answered(), [7], "{kept} kept");
     }
+}
+
+/// The entries may come from a new leader that has not compacted them.
+#[test]
+fn a_part_of_a_snapshot_is_freed_once_its_last_entry_is_committed() {
+    let mut node = Simulated::new(Reads::ReadIndex);
+    let (term, index) = (Term(1), Index(1));
+    let chunk = Chunk {
+        position: Position { term, index },
+        members: None,
+        forgotten: 0,
+        offset: 0,
+        pieces: vec![Piece::Value("x".into(), "1".into())],
+        rest: Rest::More,
+        round: 0,
+    };
+    node.receive(Message::InstallSnapshot { term, chunk });
+    assert!(node.state.volatile.receiving.is_some());
+    let command = Command::NoOp;
+    node.receive(Message::AppendEntries {
+        term: Term(2),
+        previous: Position::default(),
+        entries: vec![Entry { term, command }],
+        commit: index,
+        round: 0,
+    });
+    assert_eq!(node.state.volatile.receiving, None);
 }
 
 #[test]

@@ -3,9 +3,10 @@
 
 use quorate_machine::{Durable as _, NodeId};
 use quorate_protocols::consensus::raft::server::{Message, Server};
-use quorate_protocols::consensus::raft::{Flow, MemberChange, NO_WINDOW, Snapshots};
+use quorate_protocols::consensus::raft::{FirstEntry, Flow, MemberChange, NO_WINDOW, Snapshots};
 
 use super::cluster::{Cluster, SPARE, encoded_bytes, ms};
+use crate::simulation::FAST;
 
 const KEYS: u64 = 100;
 const VALUE_BYTES: usize = 600;
@@ -79,10 +80,115 @@ fn one_snapshot_is_enough_while_writes_go_on() {
         raft.snapshots = Server::new(raft.me, raft.members, 5, None).raft.snapshots;
     };
     for configure in COMPACTIONS.map(|it| it.0).into_iter().chain([deployed]) {
-        let (mut cluster, [leader, _, lagging]) = during_a_transfer(configure);
-        write(&mut cluster, 70, 30);
-        assert!(cluster.commit(leader) - cluster.commit(lagging) < 5);
-        assert_eq!(cluster.observed.installed_snapshots, 1);
+        // A new leader sends its latest snapshot, whereas the first one may send an older one.
+        for has_new_leader in [false, true] {
+            let (mut cluster, [mut leader, other, lagging]) = during_a_transfer(configure);
+            if has_new_leader {
+                cluster.transfer(leader, other);
+                cluster.run(ms(200));
+                leader = other;
+            }
+            write(&mut cluster, 70, 30);
+            assert!(cluster.commit(leader) - cluster.commit(lagging) < 5);
+            assert_eq!(cluster.observed.installed_snapshots, 1);
+        }
+    }
+}
+
+/// To start again with each newer snapshot would leave the follower with none of them.
+#[test]
+fn a_transfer_ends_under_load_although_the_leader_keeps_no_entries_for_it() {
+    let (mut cluster, _) = during_a_transfer(|server| {
+        server.raft.snapshots = Snapshots::Every {
+            entries: 5,
+            kept: 10,
+            kept_max: 10,
+            pieces_max: 1,
+        };
+    });
+    write(&mut cluster, 70, 30);
+    assert!(cluster.observed.installed_snapshots > 0);
+}
+
+/// While long chunks occupy a narrow link, a transport lets only heartbeats pass.
+#[test]
+fn heartbeats_alone_keep_the_leader_in_office_during_a_transfer() {
+    let (mut cluster, [leader, other, _]) =
+        during_a_transfer(|server| server.raft.snapshots = every(5));
+    cluster.simulation.crash(other);
+    cluster.lose(|_, _, message| !message.is_heartbeat());
+    cluster.run(ms(1000));
+    assert!(cluster.leads(leader));
+}
+
+/// At one chunk per round trip, the second attempt would take three seconds.
+#[test]
+fn a_follower_that_restarts_late_in_a_transfer_gets_the_snapshot_at_full_speed() {
+    let (mut cluster, [_, _, lagging]) =
+        during_a_transfer(|server| server.raft.snapshots = every(5));
+    cluster.within(ms(1000), |it| it.overhead(lagging) > STORE_BYTES * 3 / 4);
+    cluster.simulation.restart(lagging);
+    cluster.within(ms(1500), |it| it.is_level(lagging));
+}
+
+#[test]
+fn a_follower_keeps_no_second_copy_of_a_repeated_chunk() {
+    let (mut cluster, [_, _, lagging]) = during_a_transfer(|server| {
+        server.raft.snapshots = every(5);
+        server.raft.flow = Flow::Pipelined { messages_max: 100 };
+        server.raft.window_bytes_max = 2000;
+    });
+    cluster.simulation.faults.repeated_percent = 100;
+    cluster.within(ms(2000), |it| {
+        assert!(it.overhead(lagging) < STORE_BYTES * 5 / 4);
+        it.is_level(lagging)
+    });
+}
+
+/// The number of messages in flight is limited, so tiny chunks would make a transfer crawl.
+#[test]
+fn small_values_share_a_chunk() {
+    let mut cluster = Cluster::new(1, 0, |server| server.snapshot_bytes = 100);
+    let [leader, learner] = [0, 1].map(NodeId);
+    for key in 0..KEYS {
+        cluster.put(leader, key, 1);
+    }
+    cluster.run(ms(10));
+    let before = cluster.simulation.traffic.messages;
+    cluster.make(MemberChange::AddLearner(learner));
+    cluster.within(ms(200), |it| it.is_level(learner));
+    assert!(cluster.simulation.traffic.messages - before < 30);
+}
+
+/// A member must not need memory for two whole stores, when it installs a snapshot or recovers.
+#[test]
+fn an_installed_snapshot_does_not_double_the_memory_of_a_follower() {
+    let mut cluster = Cluster::new(3, 0, |server| server.raft.snapshots = every(5));
+    let [leader, _, lagging] = cluster.roles();
+    write(&mut cluster, 20, 4);
+    let mut disk = cluster.state(lagging).durable.clone();
+    let address_of_a_value = |cluster: &Cluster| {
+        let rows = cluster.state(lagging).volatile.raft.store.values.rows();
+        let value = rows.values().find(|value| value.len() >= VALUE_BYTES);
+        value.expect("a value that was written").as_ptr()
+    };
+    let address = address_of_a_value(&cluster);
+    // The follower misses writes that leave its values as they are.
+    cluster.simulation.isolate(lagging);
+    for _ in 0..30 {
+        cluster.increment(leader, 0);
+        cluster.run(ms(4));
+    }
+    cluster.simulation.heal();
+    cluster.within(ms(1000), |it| it.observed.installed_snapshots > 0);
+    assert_eq!(address_of_a_value(&cluster), address, "a second copy");
+
+    // Recovery holds the state so far together with the next change.
+    let after = &cluster.state(lagging).durable;
+    for change in after.changes_since(&disk) {
+        let bytes = encoded_bytes(&disk.snapshot) + encoded_bytes(&change);
+        assert!(bytes < encoded_bytes(&after.snapshot) * 5 / 4);
+        disk.apply(change);
     }
 }
 
@@ -166,6 +272,45 @@ fn a_follower_that_dies_during_a_transfer_holds_nothing_back() {
     }
 }
 
+/// Only a follower that is catching up may make the leader keep more than its usual log.
+#[test]
+fn the_log_stays_short_while_a_follower_is_dead() {
+    let deaths: [fn(&mut Cluster, [NodeId; 3]); 3] = [
+        // The follower dies during its transfer.
+        |cluster, [_, _, lagging]| {
+            cluster.simulation.crash(lagging);
+            write(cluster, u64::from(KEPT_MAX) + 10, 4);
+        },
+        // It dies after it has caught up.
+        |cluster, [_, _, lagging]| {
+            write(cluster, 40, 4);
+            cluster.simulation.crash(lagging);
+        },
+        // It dies before the leader is elected.
+        |cluster, [leader, other, lagging]| {
+            cluster.simulation.crash(lagging);
+            cluster.transfer(leader, other);
+            cluster.run(ms(100));
+        },
+    ];
+    // The entries that stay are those of two intervals between snapshots, or of one if the limit
+    // on their size is low.
+    for ((configure, _), kept) in COMPACTIONS.into_iter().zip([10, 6, 3]) {
+        for die in deaths {
+            let (mut cluster, roles) = during_a_transfer(configure);
+            cluster.simulation.speed = FAST;
+            cluster.run(ms(30));
+            die(&mut cluster, roles);
+            write(&mut cluster, 10, 4);
+            for _ in 0..10 {
+                write(&mut cluster, 3, 4);
+                let disk = &cluster.state(cluster.find_leader().unwrap()).durable;
+                assert!(disk.snapshot.position.index.0 - disk.log.base().index.0 <= kept);
+            }
+        }
+    }
+}
+
 #[test]
 fn a_follower_that_answers_but_never_catches_up_holds_back_a_bounded_log() {
     for (configure, kept_max) in COMPACTIONS {
@@ -203,7 +348,9 @@ fn the_cost_of_a_write_does_not_grow_with_the_store() {
 
 #[test]
 fn a_follower_that_lags_a_little_needs_no_snapshot_even_from_a_new_leader() {
-    for (configure, _) in &COMPACTIONS[..2] {
+    // Without a no-op, the new leader has no entry of its own to send.
+    let without_no_op: Configure = |server| server.raft.first_entry = FirstEntry::Client;
+    for configure in [COMPACTIONS[0].0, COMPACTIONS[1].0, without_no_op] {
         let mut cluster = Cluster::new(3, 0, configure);
         let [leader, successor, lagging] = cluster.roles();
         write(&mut cluster, 20, 4);

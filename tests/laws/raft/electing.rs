@@ -112,15 +112,16 @@ fn a_member_with_a_higher_term_and_a_shorter_log_follows_again() {
 fn the_only_member_that_reaches_a_majority_is_elected_whatever_its_id() {
     for center in NodeSet::first(3) {
         let mut cluster = Cluster::new(5, 0, |_| {});
+        // After failed elections, members with lower ids take precedence for a while.
         for node in NodeSet::first(5) {
-            cluster.simulation.restart(node);
+            raise_term(&mut cluster, node);
         }
         cluster.lose(move |from, to, _| from.0.max(to.0) >= 3 || from != center && to != center);
         // By then the others are asking for pre-votes themselves.
         cluster.simulation.crash(center);
         cluster.run(ms(500));
         cluster.simulation.restart(center);
-        assert_eq!(cluster.await_leader(ms(2000)), center);
+        assert_eq!(cluster.await_leader(ms(10_000)), center);
     }
 }
 

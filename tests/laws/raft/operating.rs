@@ -111,7 +111,8 @@ fn a_leader_that_becomes_the_only_voter_answers_the_calls_that_wait() {
         } else {
             cluster.simulation.crash(other);
             let read = cluster.read(leader, 0);
-            cluster.make(Remove(other));
+            let removal = cluster.change(leader, Remove(other));
+            cluster.await_reply(ms(4), removal);
             cluster.await_reply(ms(100), read);
         }
     }
@@ -218,12 +219,40 @@ fn a_transfer_to_a_dead_voter_ends_and_the_leader_serves_again() {
     let call_id = cluster.transfer(leader, dead);
     let write = cluster.increment(leader, 0);
     let second = cluster.transfer(leader, dead);
-    assert_eq!(
-        cluster.await_refusal(ms(10), second),
-        Refusal::TransferUnderWay
-    );
+    let change = cluster.change(leader, AddLearner(SPARE));
+    for call in [second, change] {
+        let refusal = cluster.await_refusal(ms(10), call);
+        assert_eq!(refusal, Refusal::TransferUnderWay);
+    }
     let outcome = Outcome::TimedOut;
     let answer = cluster.await_answer(ms(400), call_id);
     assert_eq!(answer, Event::Transferred { call_id, outcome });
     cluster.await_reply(ms(200), write);
+}
+
+#[test]
+fn a_transferee_takes_over_as_soon_as_it_has_the_last_entry() {
+    let mut cluster = Cluster::new(3, 0, |_| {});
+    let [leader, successor, _] = cluster.roles();
+    cluster.increment(leader, 0);
+    cluster.transfer(leader, successor);
+    cluster.within(ms(8), |it| it.leads(successor));
+}
+
+#[test]
+fn a_transfer_succeeds_although_entries_or_the_request_to_campaign_are_lost_at_first() {
+    let losses: [fn(&Message) -> bool; 2] = [
+        |message| matches!(message, Message::AppendEntries { .. }),
+        |message| matches!(message, Message::TimeoutNow { .. }),
+    ];
+    for is_lost in losses {
+        let mut cluster = Cluster::new(3, 0, |_| {});
+        let [leader, successor, _] = cluster.roles();
+        cluster.lose(move |_, to, message| to == successor && is_lost(message));
+        cluster.increment(leader, 0);
+        cluster.transfer(leader, successor);
+        cluster.run(ms(10));
+        cluster.simulation.interceptor = None;
+        cluster.within(ms(100), |it| it.leads(successor));
+    }
 }

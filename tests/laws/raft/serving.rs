@@ -114,3 +114,15 @@ fn a_member_without_a_leader_keeps_few_calls_and_refuses_them_in_the_end() {
         assert_eq!(cluster.await_refusal(ms(3000), call), Refusal::NotLeader);
     }
 }
+
+/// Otherwise each command would wait for two flushes, one after the other.
+#[test]
+fn the_leader_writes_an_entry_without_waiting_for_its_followers() {
+    let mut cluster = Cluster::new(3, 0, |_| {});
+    let [leader, _, _] = cluster.roles();
+    cluster.simulation.isolate(leader);
+    let before = cluster.state(leader).durable.log.last();
+    cluster.increment(leader, 0);
+    cluster.run(ms(1));
+    assert!(cluster.state(leader).durable.log.last() > before);
+}
