@@ -48,7 +48,7 @@ pub(super) fn write(now: u64, key: &str, value: Option<&str>) -> Call {
     }
 }
 
-fn quorum_read(key: &str) -> Call {
+pub(super) fn quorum_read(key: &str) -> Call {
     Call::Read {
         call_id: 0,
         key: key.into(),
@@ -265,5 +265,21 @@ fn a_read_that_begins_again_returns_only_what_a_quorum_has() {
     network.in_flight = acknowledgement;
     network.deliver(|_, _, _| true);
     let returned = pick!(network.events.clone(), Event::Read { values, .. } => values).pop();
-    assert!(returned <= read(&mut network, 1, Some(0), "k"));
+    let at_quorum = read(&mut network, 1, Some(0), "k");
+    assert!(returned.is_none() || returned == at_quorum);
+}
+
+/// The collector learns that its only key is in use, and has yet to hear from the third replica.
+#[test]
+fn a_collection_that_is_left_without_keys_does_not_block_the_next_one() {
+    let mut network = members();
+    ask(&mut network, 0, None, write(1, "in use", None));
+    ask(&mut network, 1, Some(0), write(2, "in use", Some("A")));
+    for _ in 0..2 {
+        network.give(0, Input::Timer(Timer::Collect));
+        network.deliver(|_, to, _| to != 2);
+        network.in_flight.clear();
+    }
+    ask(&mut network, 0, None, write(3, "in use", Some("B")));
+    delete_and_collect(&mut network);
 }

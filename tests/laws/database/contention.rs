@@ -6,15 +6,21 @@
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::storage::database::{Attempt, Call, Database, Event, Failure};
+use quorate_protocols::storage::database::{Attempt, Call, Database, Event, Failure, Level, Token};
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
+use super::collection::write;
 use crate::simulation::{FAST, Simulation, Speed};
 
 const KEY: &str = "n";
 const NEAR: Speed = Speed {
     round_trip: Duration::from_millis(10),
+    ..FAST
+};
+/// A ballot takes three round trips, and so outlasts the interval between two retries.
+const FAR: Speed = Speed {
+    round_trip: Duration::from_millis(90),
     ..FAST
 };
 
@@ -125,7 +131,47 @@ fn the_clients_of_a_key_take_turns_on_a_fast_network() {
     assert_all_layouts_are_fair(FAST, 1);
 }
 
+#[test]
+fn the_clients_of_a_key_take_turns_on_a_slow_network() {
+    let clients = [1; 5];
+    assert_fair(&compete(&mut start(&clients, FAR, 1), 20), &clients);
+}
+
+/// The read always finds replicas that differ, and its repair takes longer than a retry.
+#[test]
+fn a_key_that_is_written_all_the_time_can_be_read_on_a_very_slow_network() {
+    let mut simulation = start(&[0; 3], FAR, 1);
+    simulation.speed.round_trip = Duration::from_millis(300);
+    let mut events = Vec::new();
+    for now in 1..50 {
+        simulation.call(NodeId(0), |_| write(now, KEY, Some("A")));
+        if now == 5 {
+            simulation.call(NodeId(1), |call_id| Call::Read {
+                call_id,
+                key: KEY.into(),
+                level: Level::All,
+                token: Token::default(),
+            });
+        }
+        events.extend(simulation.run_for(Duration::from_millis(50)));
+    }
+    assert!(events.iter().any(|it| matches!(it.1, Event::Read { .. })));
+}
+
+/// With one replica down, no other answer can make up for a lost one.
+#[test]
+fn no_call_fails_although_a_replica_is_down_and_messages_are_lost() {
+    let clients = [1, 1, 0];
+    for seed in 1..=3 {
+        let mut simulation = start(&clients, NEAR, seed);
+        simulation.crash(NodeId(2));
+        simulation.faults.lost_percent = 10;
+        assert_fair(&compete(&mut simulation, 30), &clients);
+    }
+}
+
 /// A coordinator that hears nothing begins ballots and ends none, so each of its turns expires.
+/// The others wait for that, so they are slower, and a few of their calls may fail.
 #[test]
 fn a_deaf_coordinator_leaves_the_key_to_the_others_and_gets_its_share_once_it_hears() {
     let clients = [2, 2, 12];
@@ -145,9 +191,14 @@ fn a_deaf_coordinator_leaves_the_key_to_the_others_and_gets_its_share_once_it_he
 }
 
 /// A queue that is too long for the deadline costs errors, but none that leaves a client in doubt.
+/// The calls that have failed keep no places in it, so every member is still served.
 #[test]
 fn calls_that_wait_too_long_fail_without_effect() {
-    let all = compete(&mut start(&[200, 1, 1], NEAR, 1), 8);
-    assert!(all[0].without_effect > 0 && all[0].done > 0, "{all:?}");
-    assert!(all.iter().all(|it| it.unknown == 0), "{all:?}");
+    for (clients, speed, seconds) in [(200, NEAR, 8), (40, FAR, 20)] {
+        let mut simulation = start(&[clients, 1, 1], speed, 1);
+        let all = compete(&mut simulation, seconds);
+        assert!(all[0].without_effect > 0, "{all:?}");
+        assert!(all.iter().all(|it| it.done >= 10), "{all:?}");
+        assert!(all.iter().all(|it| it.unknown == 0), "{all:?}");
+    }
 }

@@ -13,7 +13,7 @@ use crate::prelude::*;
 
 const KEY: &str = DELETED;
 
-fn swap(now: u64, expected: Option<&str>, new: &str) -> Call {
+pub(super) fn swap(now: u64, expected: Option<&str>, new: &str) -> Call {
     let (expected, new) = (expected.map(String::from), Some(new.into()));
     let change = Some(CompareAndSet { expected, new });
     Call::Transact {
@@ -43,6 +43,14 @@ fn expire_turns(network: &mut Network<Database>) {
 
 fn is_commit(message: &Message) -> bool {
     matches!(message, Message::Commit { .. })
+}
+
+fn is_acceptance(message: &Message) -> bool {
+    matches!(message, Message::Accepted { .. })
+}
+
+fn outcomes(events: Vec<Event>) -> Vec<Outcome> {
+    pick!(events, Event::Transacted { outcome, .. } => outcome)
 }
 
 /// Each call finds a value that only one replica has, and whose stamp is ahead of its own clock.
@@ -96,6 +104,34 @@ fn a_transaction_that_leaves_a_key_absent_does_not_hold_up_the_next_one() {
     }
 }
 
+#[test]
+fn a_transaction_with_a_slow_clock_waits_for_no_timer() {
+    let mut network = members();
+    ask(&mut network, 0, None, swap(500, None, "A"));
+    let answers = ask(&mut network, OUTSIDER, None, swap(1, Some("A"), "B"));
+    assert_eq!(outcomes(answers), [Outcome::Applied]);
+}
+
+/// Each reservation arrives twice in a row, and once more after its transaction has ended.
+#[test]
+fn a_repeated_reservation_takes_no_further_place_and_holds_nobody_up() {
+    let mut network = members();
+    network.give(0, Input::Call(swap(10, None, "A")));
+    network.give(0, Input::Call(swap(11, Some("A"), "B")));
+    let is_reservation = |message: &Message| matches!(message, Message::Reserve { .. });
+    network.deliver(|_, _, it| matches!(it, Message::Prepare { .. } | Message::Promised { .. }));
+    let mut reservations = network.in_flight.clone();
+    reservations.retain(|(_, _, message)| is_reservation(message));
+    network.in_flight.extend(reservations.clone());
+    network.deliver(|_, _, message| is_reservation(message));
+    assert_eq!(network.states[1].volatile.queues.get(KEY).unwrap().len(), 2);
+    network.deliver(|_, _, _| true);
+    network.in_flight = reservations;
+    network.deliver(|_, _, _| true);
+    let answers = ask(&mut network, 1, None, swap(20, Some("B"), "C"));
+    assert_eq!(outcomes(answers), [Outcome::Applied]);
+}
+
 /// Lets n0 collect, and returns the messages that would make the other replicas sweep.
 fn collect_at_n0_alone(network: &mut Network<Database>) -> Vec<(u64, u64, Message)> {
     for _ in 0..2 {
@@ -122,9 +158,51 @@ fn a_chosen_change_survives_late_messages_about_the_past_of_its_key() {
         network.deliver(|_, _, _| true);
         expire_turns(&mut network);
         let answers = ask(&mut network, coordinator, Some(2), swap(40, None, "B"));
-        let outcomes = pick!(answers, Event::Transacted { outcome, .. } => outcome);
-        assert_eq!(outcomes, [Outcome::Unexpected(Some("A".into()))]);
+        assert_eq!(outcomes(answers), [Outcome::Unexpected(Some("A".into()))]);
     }
+}
+
+/// The ballot of n0 and its collection both follow the abandoned ballot, so their stamps are equal.
+#[test]
+fn a_chosen_change_survives_a_sweep_that_has_the_stamp_of_its_ballot() {
+    let mut network = members();
+    network.give(OUTSIDER, Input::Call(swap(20, None, "abandoned")));
+    network.deliver(|_, to, _| to != OUTSIDER);
+    network.in_flight.clear();
+    network.give(0, Input::Call(swap(1, None, "A")));
+    let sweep = collect_at_n0_alone(&mut network);
+    expire_turns(&mut network);
+    network.deliver(|_, _, message| !is_commit(message));
+    network.in_flight = sweep;
+    network.deliver(|_, _, _| true);
+    expire_turns(&mut network);
+    let answers = ask(&mut network, 1, Some(0), swap(40, None, "B"));
+    assert_eq!(outcomes(answers), [Outcome::Unexpected(Some("A".into()))]);
+}
+
+#[test]
+fn a_transaction_succeeds_although_a_collection_of_another_key_overtakes_its_commit() {
+    let mut network = members();
+    network.give(OUTSIDER, Input::Call(swap(10, None, "A")));
+    network.deliver(|_, _, message| !is_commit(message));
+    let commits = std::mem::take(&mut network.in_flight);
+    ask(&mut network, 0, None, write(20, "other", None));
+    network.in_flight = [collect_at_n0_alone(&mut network), commits].concat();
+    finish(&mut network, OUTSIDER, |_| true);
+    assert_eq!(outcomes(network.events), [Outcome::Applied]);
+}
+
+/// Three calls get the same time. The plain write loses all records up to that time.
+#[test]
+fn a_new_command_is_not_taken_for_forgotten_after_it_has_finished_another_change() {
+    let mut network = members();
+    network.give(0, Input::Call(write(100, KEY, Some("1"))));
+    network.give(1, Input::Call(swap(100, Some("1"), "2")));
+    network.deliver(|_, _, message| !is_acceptance(message));
+    network.in_flight.clear();
+    expire_turns(&mut network);
+    ask(&mut network, OUTSIDER, None, increment(0, Attempt::First));
+    assert_eq!(read(&mut network, 0, None, KEY).unwrap(), ["3"]);
 }
 
 /// The first coordinator's proposal is lost. Its next ballot finishes that of the second instead.
@@ -136,17 +214,14 @@ fn a_coordinator_does_not_take_the_success_of_another_change_for_its_own() {
     network.in_flight.clear();
     orphan_a_proposal(&mut network);
     finish(&mut network, OUTSIDER, |_| true);
-    assert!(
-        pick!(&network.events, Event::Transacted { outcome: Outcome::Applied, .. } => ())
-            .is_empty()
-    );
+    assert!(!outcomes(network.events).contains(&Outcome::Applied));
 }
 
 /// Lets all replicas accept B from n0, which hears nothing of it.
 fn orphan_a_proposal(network: &mut Network<Database>) {
     expire_turns(network);
     network.give(0, Input::Call(swap(20, None, "B")));
-    network.deliver(|_, _, message| !matches!(message, Message::Accepted { .. }));
+    network.deliver(|_, _, message| !is_acceptance(message));
     network.in_flight.clear();
     expire_turns(network);
 }
@@ -183,7 +258,7 @@ fn a_command_whose_record_has_expired_is_answered_and_not_executed_again() {
     for (others, have_forgotten) in [(16, false), (19, false), (19, true)] {
         let mut network = members();
         network.give(OUTSIDER, Input::Call(increment(0, Attempt::First)));
-        network.deliver(|_, _, message| !matches!(message, Message::Accepted { .. }));
+        network.deliver(|_, _, message| !is_acceptance(message));
         network.in_flight.clear();
         expire_turns(&mut network);
         for client in 1..=others {
@@ -212,4 +287,19 @@ fn a_command_whose_record_has_expired_is_answered_and_not_executed_again() {
             [(others + 1).to_string()]
         );
     }
+}
+
+#[test]
+fn a_retry_whose_record_has_expired_is_answered_after_it_has_finished_another_command() {
+    let mut network = members();
+    for client in 0..20 {
+        ask(&mut network, 0, None, increment(client, Attempt::First));
+    }
+    network.give(0, Input::Call(increment(20, Attempt::First)));
+    network.deliver(|_, _, message| !is_acceptance(message));
+    network.in_flight.clear();
+    expire_turns(&mut network);
+    let answers = ask(&mut network, OUTSIDER, None, increment(0, Attempt::Retry));
+    let replies = pick!(answers, Event::Replied { reply, .. } => reply);
+    assert_eq!(replies, [Reply::Value(Some("1".into()))]);
 }

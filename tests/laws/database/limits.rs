@@ -1,7 +1,7 @@
 //! A served node refuses what exceeds its limits, and takes no harm from messages that no correct
 //! node would send. No world has such calls or messages.
 
-use quorate_machine::{Input, Map, NodeId, NodeSet, Output, State, boot};
+use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::storage::database::{
     Attempt, Call, Cell, CompareAndSet, Database, Durable, Event, Hints, KEY_BYTES_MAX, Level,
     Message, OperationId, Refusal, Reply, Stamp, Timer, Token, VALUE_BYTES_MAX, Version,
@@ -183,6 +183,7 @@ fn a_node_whose_peers_are_silent_keeps_a_bounded_number_of_calls_and_hints() {
     for call in [write(&[("a", 1)], Level::One), read("a"), set("a", 1)] {
         assert_eq!(refusal(&machine, &mut state, call), Some(Refusal::Busy));
     }
+    assert!(machine.holds(&state), "a busy node would be stopped");
 }
 
 fn assert_ignored(machine: &Database, state: &State<Database>, from: NodeId, message: &Message) {

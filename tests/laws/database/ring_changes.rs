@@ -7,10 +7,13 @@ use quorate_protocols::storage::database::{
     self, Accepted, Cell, Hints, Level, OperationId, Promise, Token,
 };
 use quorate_protocols::storage::rebalance::{
-    Call, Durable, Item, Message, Proposal, Rebalance, View,
+    Call, Durable, Event, Item, Message, Proposal, Rebalance, Refusal, Timer, VIRTUAL_NODES, View,
 };
 
-use super::upkeep::stamp;
+use super::collection::{quorum_read, write};
+use super::interruptions::swap;
+use super::network::Network;
+use super::upkeep::{disk, stamp};
 use crate::prelude::*;
 use crate::simulation::{FAST, Simulation};
 
@@ -196,4 +199,66 @@ fn a_change_settles_only_once_no_moving_key_has_an_old_majority_that_is_unaware_
             .all(|it| it.old.difference(aware).len() < 2);
         assert_eq!(is_settled, is_safe, "{aware}");
     }
+}
+
+/// Replicas drop requests from before the step, and answers from before it must not count.
+#[test]
+fn a_call_that_a_step_of_the_ring_overtakes_begins_again_and_waits_for_no_timer() {
+    let proposal = Some(node(SPARE).join(SPARE));
+    let stage = after_announcement(&node(SPARE)).1.stage();
+    for call in [write(1, "k", None), quorum_read("k"), swap(1, None, "A")] {
+        let mut network = Network::new(5, |me| node(NodeId(me)));
+        network.give(0, Input::Call(Call::Database(call.clone())));
+        for to in 0..5 {
+            let (from, message) = (NodeId(1), Message::Learn { stage, proposal });
+            network.give(to, Input::Message { from, message });
+        }
+        network.deliver(|_, _, message| matches!(message, Message::Database { .. }));
+        let answers = pick!(network.events, Event::Database(answer) => answer);
+        let has_succeeded = matches!(
+            answers[..],
+            [database::Event::Wrote { .. }
+                | database::Event::Read { .. }
+                | database::Event::Transacted { .. }]
+        );
+        assert!(has_succeeded, "{call:?}: {answers:?}");
+    }
+}
+
+#[test]
+fn a_node_that_joins_gets_as_many_tokens_as_each_member() {
+    let (_, view) = after_announcement(&node(SPARE));
+    assert_eq!(view.next().tokens().count(), 5 * VIRTUAL_NODES as usize);
+}
+
+/// Otherwise all its data would become hints, and leave no room for those of new writes.
+#[test]
+fn a_node_pauses_handing_over_cells_while_their_replicas_are_silent() {
+    let mut machine = node(SPARE);
+    machine.database.limits.pending_max = 4;
+    machine.database.limits.handover_keys_max = 1;
+    let durable = Durable {
+        database: disk(0..10, 1, stamp(1, 0, 0), Some("A")),
+        ..Durable::default()
+    };
+    let mut state = boot(&machine, durable).state;
+    for _ in 0..10 {
+        give(&machine, &mut state, Input::Timer(Timer::Poll));
+    }
+    assert_eq!(state.durable.database.hints.len(), 2);
+}
+
+/// With two replicas, a majority is both of them, so the keys of a dead member cannot be streamed.
+#[test]
+fn a_change_is_refused_if_moving_keys_lack_a_majority_of_their_old_replicas() {
+    let (members, spares) = (NodeSet::first(4), NodeSet::from_iter([SPARE]));
+    let machine = |me| Rebalance::in_racks(me, members, spares, 2, Vec::new()).unwrap();
+    let mut cluster = Simulation::new(NodeSet::first(5).iter().map(machine), FAST, 1);
+    cluster.crash(NodeId(3));
+    cluster.run_for(Duration::from_secs(4));
+    let proposal = Proposal::Leave { node: NodeId(3) };
+    cluster.call(NodeId(0), |call_id| Call::Change { call_id, proposal });
+    let events = cluster.run_for(Duration::from_secs(1));
+    let refusals = pick!(events, (_, Event::Refused { refusal, .. }) => refusal);
+    assert!(matches!(refusals[..], [Refusal::Unreachable(_)]));
 }

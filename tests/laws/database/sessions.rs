@@ -81,6 +81,18 @@ fn a_write_with_a_slow_clock_follows_the_collected_delete_that_its_session_has_r
     assert_eq!(read(&mut network, 0, None, DELETED), Some(vec!["A".into()]));
 }
 
+/// Even without a session, a node's clock follows the versions that pass through it.
+#[test]
+fn a_write_with_a_slow_clock_follows_what_its_coordinator_has_stored_or_read() {
+    for node in [1, OUTSIDER] {
+        let mut network = members();
+        ask(&mut network, 0, None, write(500, "k", Some("A")));
+        read(&mut network, OUTSIDER, None, "k");
+        ask(&mut network, node, None, write(1, "k", Some("B")));
+        assert_eq!(read(&mut network, 0, None, "k").unwrap(), ["B"]);
+    }
+}
+
 #[test]
 fn a_read_waits_until_a_replica_that_lags_has_what_its_session_wrote() {
     for node in [2, OUTSIDER] {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_machine::{Machine, NodeId, NodeSet, State};
+use quorate_machine::{Durable as _, Machine, NodeId, NodeSet, State};
 use quorate_protocols::storage::database::{Hints, Level, Limits, Tombstones};
 use quorate_protocols::storage::rebalance::{Call, Durable, Proposal, Rebalance, View};
 use quorate_protocols::values::merkle::keyed::Shape;
@@ -128,13 +128,16 @@ fn come_to_rest(cluster: &mut Cluster, clients: &mut Clients) {
 }
 
 /// An idle member sends each other member one comparison in a second, and polls where the ring can
-/// change.
+/// change. It writes nothing to its disk.
 fn assert_idle(cluster: &mut Cluster, clients: &mut Clients, spares: usize) {
+    let disk = cluster.members[&NodeId(0)].state.durable.clone();
     let before = cluster.traffic.messages;
     clients.wait(cluster, Duration::from_secs(2));
     let links = cluster.members.len() * (cluster.members.len() - 1);
     let allowed = links * if spares == 0 { 2 } else { 9 };
     assert!(cluster.traffic.messages - before <= allowed);
+    let later = &cluster.members[&NodeId(0)].state.durable;
+    assert_eq!(later.changes_since(&disk), []);
 }
 
 /// Makes one call after the other at a quorum. If there are three replicas, one member is gone.

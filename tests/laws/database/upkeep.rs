@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Cell, Database, Durable, Hints, KEY_BYTES_MAX, Message, Stamp, Version,
+    Call, Cell, Database, Durable, Hints, KEY_BYTES_MAX, Level, Message, Stamp, Token, Version,
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::clock::HybridTime;
@@ -42,7 +42,12 @@ pub(super) fn stamp(physical: u64, counter: u32, writer: u64) -> Stamp {
 }
 
 /// A disk on which these keys, padded to `key_bytes`, all have the same version.
-fn disk(keys: Range<usize>, key_bytes: usize, stamp: Stamp, value: Option<&str>) -> Durable {
+pub(super) fn disk(
+    keys: Range<usize>,
+    key_bytes: usize,
+    stamp: Stamp,
+    value: Option<&str>,
+) -> Durable {
     let cell = Cell::Last(Version {
         stamp,
         value: value.map(String::from),
@@ -128,7 +133,7 @@ fn hints_reach_a_replica_that_returns_while_their_coordinator_goes_on_writing() 
 }
 
 #[test]
-fn hints_for_a_dead_replica_expire() {
+fn hints_for_a_dead_replica_expire_unless_they_must_last() {
     let interludes: [fn(&mut Simulation<Database>); 3] = [
         |_| {},
         |cluster| cluster.restart(N0),
@@ -139,13 +144,22 @@ fn hints_for_a_dead_replica_expire() {
             cluster.crash(N2);
         },
     ];
-    for interlude in interludes {
+    for (interlude, batches) in interludes.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         let mut cluster = hinting_cluster();
+        for _ in 0..batches {
+            cluster.call(N0, |call_id| Call::Write {
+                call_id,
+                now: 1,
+                writes: vec![("a".into(), None), ("b".into(), None)],
+                level: Level::Quorum,
+                token: Token::default(),
+            });
+        }
         write_keys(&mut cluster, 0..2);
         interlude(&mut cluster);
-        assert_eq!(cluster.members[&N0].state.durable.hints.len(), 2);
+        assert_eq!(cluster.members[&N0].state.durable.hints.len(), batches + 2);
         cluster.run_for(21 * SECOND);
-        assert!(cluster.members[&N0].state.durable.hints.is_empty());
+        assert_eq!(cluster.members[&N0].state.durable.hints.len(), batches);
     }
 }
 
