@@ -505,3 +505,17 @@ fn after_the_switch_a_change_needs_only_the_old_replicas_of_the_keys_that_move()
     cluster.run_for(Duration::from_secs(2));
     assert_eq!(cluster.view(spare).stage().step, Step::Settled);
 }
+
+/// When a member leaves, most others gain keys, and each of them proposes the switch. On links
+/// almost as slow as the default timeouts allow, their ballots must not preempt each other forever.
+#[test]
+fn a_member_can_leave_a_large_ring_over_slow_links() {
+    for seed in 0..3 {
+        let mut cluster = Cluster::new(7, seed);
+        cluster.simulation.speed.round_trip = Duration::from_millis(250);
+        let (operator, leaver) = (NodeId(0), NodeId(1));
+        cluster.change(operator, leaver);
+        cluster.run_for(Duration::from_secs(15));
+        assert!(!cluster.view(operator).members().contains(leaver));
+    }
+}
