@@ -25,7 +25,7 @@ fn node(me: NodeId) -> Rebalance {
 }
 
 /// The first key that `is_wanted`.
-fn key_with(is_wanted: impl Fn(&str) -> bool) -> String {
+pub(super) fn key_with(is_wanted: impl Fn(&str) -> bool) -> String {
     let mut keys = (0..1000).map(|number| number.to_string());
     keys.find(|key| is_wanted(key)).unwrap()
 }
@@ -44,7 +44,7 @@ fn write_alone(cluster: &mut Simulation<Rebalance>, replica: NodeId, key: &str) 
     });
 }
 
-fn copies(cluster: &Simulation<Rebalance>, key: &str) -> usize {
+pub(super) fn copies(cluster: &Simulation<Rebalance>, key: &str) -> usize {
     let members = cluster.members.values();
     members
         .filter(|it| it.state.durable.database.table.has_value(key))

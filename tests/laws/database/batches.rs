@@ -1,0 +1,113 @@
+//! A batch whose keys have different replicas meets its level for each key, and stays whole.
+
+use std::time::Duration;
+
+use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::storage::database::{
+    Call, Database, Event, KEY_BYTES_MAX, Level, Refusal, Token, WRITE_KEYS_MAX,
+};
+use quorate_protocols::storage::rebalance::{self, Rebalance, View};
+
+use super::collection::{ask, finish};
+use super::network::Network;
+use super::ring_changes::{copies, key_with};
+use crate::simulation::{FAST, Simulation};
+
+const SPARE: NodeId = NodeId(3);
+
+/// A node of a ring with three members and a spare, in which each key has a single replica.
+fn node(me: NodeId) -> Rebalance {
+    let spares = NodeSet::from_iter([SPARE]);
+    Rebalance::in_racks(me, NodeSet::first(3), spares, 1, Vec::new()).unwrap()
+}
+
+fn members() -> Network<Database> {
+    Network::new(3, |me| {
+        let mut database = node(NodeId(me)).database;
+        database.limits.pending_max = 2;
+        database
+    })
+}
+
+fn keys_of(member: u64, count: usize) -> Vec<String> {
+    let placement = node(SPARE).database.placement;
+    let keys = (0..1000).map(|number| number.to_string());
+    keys.filter(|key| placement.replicas(key).contains(NodeId(member)))
+        .take(count)
+        .collect()
+}
+
+fn batch(keys: &[String]) -> Call {
+    let write = |key: &String| (key.clone(), Some("A".into()));
+    Call::Write {
+        call_id: 0,
+        now: 1,
+        writes: keys.iter().map(write).collect(),
+        level: Level::All,
+        token: Token::default(),
+    }
+}
+
+fn succeeds(network: &mut Network<Database>, away: Option<u64>, keys: &[String]) -> bool {
+    matches!(
+        ask(network, 0, away, batch(keys))[..],
+        [Event::Wrote { .. }]
+    )
+}
+
+#[test]
+fn a_batch_succeeds_exactly_if_the_replicas_of_all_its_keys_answer() {
+    let spread = [keys_of(0, 1), keys_of(1, 1)].concat();
+    for keys in [spread, keys_of(1, WRITE_KEYS_MAX)] {
+        assert!(succeeds(&mut members(), Some(2), &keys), "{keys:?}");
+        assert!(!succeeds(&mut members(), Some(1), &keys), "{keys:?}");
+    }
+}
+
+/// A replica would drop the long key, so the rest would take effect alone, and the hint would stay.
+#[test]
+fn one_key_that_is_too_long_spoils_a_batch() {
+    let keys = ["k".into(), "k".repeat(KEY_BYTES_MAX + 1)];
+    let (call_id, refusal) = (0, Refusal::Malformed);
+    assert_eq!(
+        ask(&mut members(), 0, None, batch(&keys)),
+        [Event::Refused { call_id, refusal }]
+    );
+}
+
+#[test]
+fn hints_for_a_dead_member_do_not_block_a_batch_that_needs_no_other_node() {
+    let mut network = members();
+    for _ in 0..2 {
+        ask(&mut network, 0, Some(1), batch(&keys_of(1, 2)));
+        finish(&mut network, 0, |to| to != 1);
+    }
+    assert!(succeeds(&mut network, Some(1), &keys_of(0, 2)));
+}
+
+#[test]
+fn a_failed_batch_becomes_whole_when_its_coordinator_gains_the_key_that_is_missing() {
+    let mut cluster = Simulation::new(NodeSet::first(4).iter().map(node), FAST, 1);
+    let proposal = node(SPARE).join(SPARE);
+    let settled = View::Settled(node(SPARE).first);
+    let joined = settled.advanced(Some(proposal)).unwrap();
+    let moving = key_with(|key| joined.writers(key).new.contains(SPARE));
+    let deaf = joined.writers(&moving).old;
+    let involved = joined.writers(&moving).all();
+    let staying = key_with(|key| joined.writers(key).all().is_disjoint(involved));
+    cluster.interceptor = Some(Box::new(move |_, to, message| {
+        let is_lost = deaf.contains(to) && matches!(message, rebalance::Message::Database { .. });
+        if is_lost { Vec::new() } else { vec![message] }
+    }));
+    let keys = [moving, staying];
+    cluster.call(SPARE, |_| rebalance::Call::Database(batch(&keys)));
+    cluster.run_for(Duration::from_secs(5));
+    cluster.call(NodeId(0), |call_id| rebalance::Call::Change {
+        call_id,
+        proposal,
+    });
+    cluster.run_for(Duration::from_secs(3));
+    cluster.interceptor = None;
+    cluster.run_for(Duration::from_secs(2));
+    assert_eq!(keys.map(|key| copies(&cluster, &key)), [1, 1]);
+}

@@ -1,0 +1,106 @@
+//! The promises of settings that a user of the library can choose, and that no served node has.
+
+use quorate_machine::{Input, NodeId, NodeSet};
+use quorate_protocols::storage::database::{
+    Attempt, Call, Database, Event, Hints, Level, QuorumMode, Refusal, Timer, Token,
+};
+use quorate_protocols::storage::rebalance::Rebalance;
+use quorate_protocols::values::kv::{Operation, RequestId};
+
+use super::collection::{OUTSIDER, ask, finish, write};
+use super::network::Network;
+use crate::prelude::*;
+
+/// Three replicas of every key and the outsider, with the served settings except for `change`.
+pub(super) fn members_with(change: impl Fn(&mut Database)) -> Network<Database> {
+    let served = Rebalance::new(NodeId(0), NodeSet::first(3), NodeSet::EMPTY);
+    let mut database = served.expect("there is a member").database;
+    change(&mut database);
+    Network::new(4, |me| Database {
+        me: NodeId(me),
+        ..database.clone()
+    })
+}
+
+#[test]
+fn a_sloppy_write_succeeds_exactly_if_enough_nodes_have_it_as_a_replica_or_as_a_hint() {
+    for hints in [Hints::Off, Hints::Kept { max: 1 }] {
+        for coordinator in [0, OUTSIDER] {
+            for reachable in 1..=3 {
+                let mut network = members_with(|database| {
+                    database.quorum_mode = QuorumMode::Sloppy;
+                    database.hints = hints;
+                });
+                network.give(coordinator, Input::Call(write(1, "k", Some("A"))));
+                finish(&mut network, coordinator, |to| {
+                    to < reachable || to == coordinator
+                });
+                let disks = network.states.iter().map(|state| &state.durable);
+                let copies = disks.filter(|it| it.table.has_value("k") || !it.hints.is_empty());
+                assert_eq!(
+                    matches!(network.events[..], [Event::Wrote { .. }]),
+                    copies.count() >= 2,
+                    "{hints:?}, at n{coordinator}, which reaches {reachable} replicas"
+                );
+            }
+        }
+    }
+}
+
+/// A hint is the last resort, since reads do not see it.
+#[test]
+fn a_sloppy_write_waits_for_a_quorum_of_replicas_until_its_first_timeout() {
+    let mut network = members_with(|database| database.quorum_mode = QuorumMode::Sloppy);
+    network.give(OUTSIDER, Input::Call(write(1, "k", Some("A"))));
+    network.deliver(|_, to, _| to == 0 || to == OUTSIDER);
+    assert_eq!(network.events, []);
+}
+
+#[test]
+fn without_hints_a_dead_replica_takes_no_room_at_a_coordinator() {
+    let mut network = members_with(|database| database.hints = Hints::Off);
+    ask(&mut network, 0, Some(2), write(1, "k", Some("A")));
+    assert!(network.states[0].durable.hints.is_empty());
+}
+
+#[test]
+fn a_call_with_unlimited_retries_outlasts_a_long_cut() {
+    let mut network = members_with(|database| {
+        database.retries_max = None;
+        assert_eq!(database.conflict(), None);
+    });
+    let call = Call::Read {
+        call_id: 0,
+        key: "k".into(),
+        level: Level::All,
+        token: Token::default(),
+    };
+    network.give(0, Input::Call(call));
+    for _ in 0..100 {
+        network.in_flight.clear();
+        network.give(0, Input::Timer(Timer::Retry(0)));
+    }
+    network.deliver(|_, _, _| true);
+    assert!(matches!(network.events[..], [Event::Read { .. }]));
+}
+
+/// Asserts that the only answer is that the settings of the node rule the call out.
+pub(super) fn assert_not_here(answers: &[Event]) {
+    let refusal = Refusal::NotHere;
+    let call_id = 0;
+    assert_eq!(answers, [Event::Refused { call_id, refusal }]);
+}
+
+/// Such a node could not tell a retry from a new command.
+#[test]
+fn a_node_that_remembers_no_clients_refuses_commands_that_write() {
+    let mut network = members_with(|database| database.clients_max = 0);
+    let call = Call::Command {
+        call_id: 0,
+        now: 1,
+        request_id: RequestId::new(7, 1),
+        attempt: Attempt::First,
+        operation: Operation::Delete { key: "k".into() },
+    };
+    assert_not_here(&ask(&mut network, 0, None, call));
+}
