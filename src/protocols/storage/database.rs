@@ -159,7 +159,8 @@ pub const KEY_BYTES_MAX: usize = 128;
 /// Longest value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
 /// The maximum total size of the keys and values in one write, and of the siblings of one key, in
-/// bytes. The limit lets a message fit in one datagram.
+/// bytes. The limit lets a message fit in one datagram. Only concurrent writes at several replicas
+/// can leave more siblings than that.
 pub const WRITE_BYTES_MAX: usize = 896;
 /// The maximum number of keys in one write.
 pub const WRITE_KEYS_MAX: usize = 16;

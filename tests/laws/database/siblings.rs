@@ -65,7 +65,6 @@ fn a_session_overwrites_its_own_write_however_many_absent_keys_it_has_read_since
 }
 
 #[test]
-#[ignore = "a full token drops the first key in the alphabet, since siblings have no stamps"]
 fn a_session_with_a_full_token_overwrites_what_it_has_just_written() {
     let (mut network, mut session) = (members(), Token::default());
     for number in 0..TOKEN_KEYS_MAX {
@@ -131,7 +130,6 @@ fn siblings_that_outgrow_a_write_can_be_read_once_the_replicas_agree() {
 }
 
 #[test]
-#[ignore = "replicas drop the read repair as oversized, so the read waits for other repairs"]
 fn siblings_that_outgrow_a_write_can_be_read_while_the_replicas_differ() {
     let mut network = members_with_long_siblings();
     assert_eq!(read(&mut network, 0, None, "k").unwrap().len(), 2);

@@ -92,7 +92,11 @@ fn is_oversized(writes: &[(Key, Cell)]) -> bool {
         .iter()
         .map(|(key, cell)| key.len() + cell.bytes())
         .sum();
+    // Each coordinator keeps the siblings that it knows within the limit, but a read repair sends
+    // those of all coordinators together.
+    let coordinators = writes.iter().map(|(_, cell)| cell.context().iter().count());
+    let coordinators = coordinators.fold(1, usize::max);
     writes.len() > WRITE_KEYS_MAX
-        || bytes > WRITE_BYTES_MAX + KEY_BYTES_MAX
+        || bytes > coordinators * WRITE_BYTES_MAX + KEY_BYTES_MAX
         || writes.iter().any(|(key, _)| key.len() > KEY_BYTES_MAX)
 }

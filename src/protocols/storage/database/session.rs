@@ -15,7 +15,8 @@ pub const TOKEN_KEYS_MAX: usize = 16;
 /// merges the token of the answer. Calls with the empty token belong to no session.
 ///
 /// A token has at most [`TOKEN_KEYS_MAX`] keys, those with the latest stamps. For older keys it
-/// keeps only the time, so that later writes still get later stamps.
+/// keeps only the time, so that later writes still get later stamps. With siblings it always has
+/// the key that was used last, and a write to a key that it lacks overwrites nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token {
     /// Latest time of everything seen.
@@ -96,7 +97,10 @@ impl Token {
         }
         seen.context.merge(&new.context);
         if self.seen.len() > TOKEN_KEYS_MAX {
-            let oldest = self.seen.iter().min_by_key(|(_, seen)| seen.stamp);
+            // Siblings have no stamps, and the session is most likely to overwrite the key that it
+            // has just used.
+            let all = self.seen.iter();
+            let oldest = all.min_by_key(|(other, seen)| (seen.stamp, other.as_str() == key));
             if let Some(key) = oldest.map(|(key, _)| key.clone()) {
                 self.seen.remove(&key);
             }

@@ -35,7 +35,7 @@ use quorate_machine::{NodeId, NodeSet, Outbox, State};
 /// The time for which a coordinator's turn may last, in multiples of the timeout `retry_ms`.
 pub(super) const TURN_RETRIES: u32 = 5;
 /// The time for which a replica does not wait for a slow coordinator, in the same unit. That
-/// coordinator can thus hold up a key for about a quarter of the time.
+/// coordinator can thus hold up each replica for a quarter of the time, and their waits add up.
 pub(super) const PARDON_RETRIES: u32 = 3 * TURN_RETRIES;
 
 /// The place of one coordinator in a replica's queue for a key.
