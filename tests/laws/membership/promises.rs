@@ -262,6 +262,27 @@ fn a_successor_that_keeps_crashing_before_it_asks_for_the_lease_is_passed_over()
     }
 }
 
+/// Nobody has ever had the lease, and the line has to move twice.
+#[test]
+fn the_service_begins_although_the_first_two_workers_keep_restarting() {
+    let mut service = Service::new(5, 0);
+    let mut writers = Vec::new();
+    // Once it has passed them over, the authority's first answer makes workers settle again.
+    for worker in service.workers.clone() {
+        service.cluster.crash(worker);
+    }
+    service.cluster.run_for(SECOND * 5 / 4);
+    service.cluster.heal();
+    while service.cluster.now < SECOND * 15 {
+        service.cluster.restart(NodeId(0));
+        service.cluster.restart(NodeId(1));
+        service.cluster.run_for(SECOND / 4);
+        writers.push(service.write());
+    }
+    let last = &writers[writers.len() - 5..];
+    assert!(last.iter().all(Option::is_some), "{last:?}");
+}
+
 /// Workers from n64 on are no candidates, but are watched like the others.
 #[test]
 fn in_a_large_cluster_every_worker_knows_that_all_are_alive() {
