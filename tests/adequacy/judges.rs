@@ -137,8 +137,8 @@ impl Judge {
     }
 }
 
-/// Reads the end of a run. Only an explicit report counts as a failure: a process that dies or runs
-/// out of time has no verdict.
+/// Reads the end of a run. Only an explicit report counts as a failure, and a law that runs out of
+/// memory. Any other process that dies or runs out of time has no verdict.
 fn verdict(kind: Kind, ended: &Ended) -> Verdict {
     let lines = || {
         let lines = ended.output.lines();
@@ -157,7 +157,11 @@ fn verdict(kind: Kind, ended: &Ended) -> Verdict {
         }
         Kind::Law => {
             let failure = after("test result: FAILED").map(|_| panic().unwrap_or("it fails"));
-            (after("test result: ok. 1 passed").is_some(), failure)
+            let growth = after("memory allocation of").map(|_| "it runs out of memory");
+            (
+                after("test result: ok. 1 passed").is_some(),
+                failure.or(growth),
+            )
         }
         Kind::Simulation => {
             let report = panic().or(lines().next());
@@ -219,10 +223,11 @@ pub fn worlds(program: &Path, states_max: Option<u32>) -> Result<Vec<Judge>> {
 fn tests(program: &Path, suite: &str, prefix: &str) -> Result<Vec<Judge>> {
     let list = |options: &str| process::output(Command::new(program).args(words(options)));
     let all = list("--list --format=terse")?;
+    // The ignored laws are merely long, and CI runs them. Other ignored tests are measurements.
     let ignored = list("--list --format=terse --ignored")?;
     let names = all
         .lines()
-        .filter(|line| !ignored.lines().any(|it| it == *line))
+        .filter(|line| suite == "laws" || !ignored.lines().any(|it| it == *line))
         .filter_map(|line| line.strip_suffix(": test"))
         .filter(|name| name.starts_with(prefix))
         .filter(|name| !NO_JUDGES.iter().any(|it| name.starts_with(it)));
@@ -231,7 +236,9 @@ fn tests(program: &Path, suite: &str, prefix: &str) -> Result<Vec<Judge>> {
         name: format!("test {suite} {name}"),
         protocol: String::new(),
         program: program.to_owned(),
-        arguments: words(&format!("--exact {name} --test-threads=1")),
+        arguments: words(&format!(
+            "--exact {name} --include-ignored --test-threads=1"
+        )),
         estimated_seconds: 0.0,
     };
     let judges: Vec<Judge> = names.map(judge).collect();

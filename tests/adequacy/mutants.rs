@@ -11,7 +11,7 @@ use rayon::prelude::*;
 use crate::runs::{Runs, Switch};
 use crate::sample::{Mutant, Sample};
 use crate::source::Source;
-use crate::subjects::{self, Kind};
+use crate::subjects;
 use crate::switched::{self, Viability};
 use crate::trial::{Court, Fate};
 use crate::{Scope, judges, report};
@@ -32,6 +32,9 @@ pub struct Options {
     /// recorded as harmless
     #[arg(long)]
     again: bool,
+    /// Run no judge on the mutants that are recorded as harmless, which would use up their budgets
+    #[arg(long)]
+    skip_harmless: bool,
     /// Print the sample, and run no judge
     #[arg(long)]
     list: bool,
@@ -64,10 +67,7 @@ pub fn run(scope: &Scope, options: &Options) -> Result<bool> {
     let built = switched::build(&folder, &names)?;
     let runs = Runs::open(&folder.join("runs.jsonl"))?;
     if options.again {
-        mutants.retain(|mutant| {
-            let is_harmless = mutant.record().is_some_and(|it| it.kind == Kind::Harmless);
-            !is_harmless && runs.earlier_catcher(mutant.name()).is_none()
-        });
+        mutants.retain(|it| !it.is_harmless() && runs.earlier_catcher(it.name()).is_none());
         println!("Trying {} of them again.", mutants.len());
     }
     let mut judges = judges::all(&built.programs, scope.skip_above, options.simulations)?;
@@ -80,6 +80,9 @@ pub fn run(scope: &Scope, options: &Options) -> Result<bool> {
     eprintln!("Running the cheapest of {} judges unmutated.", judges.len());
     let court = Court::new(&judges, &runs, budget_seconds)?;
     let try_mutant = |mutant: &Mutant| {
+        if options.skip_harmless && mutant.is_harmless() {
+            return Ok(Fate::default());
+        }
         let switch = Switch {
             name: mutant.name(),
             number: built.numbers[mutant.name()],
@@ -91,7 +94,7 @@ pub fn run(scope: &Scope, options: &Options) -> Result<bool> {
     let fates = mutants.par_iter().with_max_len(1).map(try_mutant);
     let fates: Vec<Fate> = fates.collect::<Result<_>>()?;
     let results: Vec<(Mutant, Fate)> = mutants.into_iter().zip(fates).collect();
-    let is_adequate = report::print(&subjects, &results);
+    let is_adequate = report::print(&subjects, &results, options.skip_harmless);
 
     let broken = court.into_broken();
     if !broken.is_empty() {

@@ -108,10 +108,11 @@ fn print_row(name: &str, standings: &[Standing]) {
 }
 
 /// Prints the survivors in the order of the sources, and a table. Returns true if every survivor is
-/// recorded as harmless.
-pub fn print(subjects: &[Subject], results: &[(Mutant, Fate)]) -> bool {
+/// recorded as harmless. With `skip_harmless`, those appear only in the table.
+pub fn print(subjects: &[Subject], results: &[(Mutant, Fate)], skip_harmless: bool) -> bool {
     let mut survivors: Vec<&(Mutant, Fate)> = results.iter().collect();
     survivors.retain(|(_, fate)| fate.caught_by.is_none());
+    survivors.retain(|(mutant, _)| !(skip_harmless && mutant.is_harmless()));
     survivors.sort_by_key(|(it, _)| (&it.subject.name, &it.source.file, it.mutation.range.start));
     for (mutant, fate) in &survivors {
         print_survivor(mutant, fate);

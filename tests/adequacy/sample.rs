@@ -10,7 +10,7 @@ use siphasher::sip::SipHasher;
 
 use crate::process;
 use crate::source::{Mutation, Source};
-use crate::subjects::{Subject, Survivor};
+use crate::subjects::{Kind, Subject, Survivor};
 
 #[derive(Args)]
 #[command(next_help_heading = "The sample")]
@@ -50,7 +50,12 @@ impl<'a> Mutant<'a> {
     /// The judgement of a reader, if one is recorded.
     pub fn record(&self) -> Option<&'a Survivor> {
         let mut survivors = self.subject.survivor.iter();
-        survivors.find(|survivor| survivor.mutant == self.name())
+        survivors.find(|survivor| survivor.mutants.contains(&self.mutation.name))
+    }
+
+    /// True if a reader has recorded this mutant as harmless.
+    pub fn is_harmless(&self) -> bool {
+        self.record().is_some_and(|it| it.kind == Kind::Harmless)
     }
 }
 

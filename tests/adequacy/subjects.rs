@@ -43,12 +43,12 @@ pub struct Unexecuted {
     pub reason: String,
 }
 
-/// The judgement of a mutant that nothing catches.
+/// The judgement of one or more mutants that nothing catches.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Survivor {
-    /// The mutation, as the report prints it.
-    pub mutant: String,
+    /// The mutations, as the report prints them.
+    pub mutants: Vec<String>,
     pub kind: Kind,
     pub reason: String,
     /// The words of a second reader, who has read the code and agrees that the mutant is harmless.
@@ -143,7 +143,7 @@ mod tests {
                     stale.push(function);
                 }
             }
-            for Survivor { mutant, .. } in subject.survivor {
+            for mutant in subject.survivor.into_iter().flat_map(|it| it.mutants) {
                 let mut mutations = sources.iter().flat_map(|source| &source.mutations);
                 if !mutations.any(|it| it.name == mutant) {
                     stale.push(mutant);

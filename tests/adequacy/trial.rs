@@ -3,14 +3,14 @@
 //! A judge's *baseline* is its run without a mutation. The baseline must pass, and it tells which
 //! switches make a difference in that run. Only those mutants are given to the judge.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::Result;
 use rayon::prelude::*;
 
 use crate::judges::{Judge, Kind, Run, SECONDS_MAX, Verdict};
-use crate::runs::{Runs, Switch};
+use crate::runs::{Runs, Switch, lock};
 use crate::subjects::Subject;
 
 /// The baselines of the judges that are estimated to take at most this many seconds are run first,
@@ -19,6 +19,10 @@ const CHEAP_SECONDS: f64 = 0.05;
 
 /// A mutation may make a run endless. So a mutant gets this multiple of the baseline's time.
 const SLOWDOWN_MAX: f64 = 3.0;
+
+/// `cargo test` does not pass if a law never ends. A law is taken to be endless once it has run for
+/// [`WATCHDOG_SECONDS`], if that is at least this multiple of its baseline's time.
+const ENDLESS_SLOWDOWN: f64 = 30.0;
 
 /// The checker's watchdog needs ten seconds to tell an endless step from an endless search.
 const WATCHDOG_SECONDS: f64 = 12.0;
@@ -32,6 +36,8 @@ pub struct Court<'a> {
     budget_seconds: f64,
     /// The judges whose baseline does not pass, by name.
     broken: Mutex<BTreeMap<String, Verdict>>,
+    /// By function, the names of the judges that have caught a mutant in it.
+    catchers: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
 /// The result of a mutant's trial.
@@ -43,6 +49,8 @@ pub struct Fate {
     pub efforts: [Effort; 3],
     /// The runs that ended without a verdict, each with the reason.
     pub undecided: Vec<String>,
+    /// True once a run has been given the time to show that the mutant is endless.
+    has_waited: bool,
 }
 
 /// The work of one kind of judge on one mutant.
@@ -73,6 +81,7 @@ impl<'a> Court<'a> {
             runs,
             budget_seconds,
             broken: Mutex::default(),
+            catchers: Mutex::default(),
         };
         let with_time = |judge: &'a Judge| {
             if judge.estimated_seconds > CHEAP_SECONDS {
@@ -101,19 +110,25 @@ impl<'a> Court<'a> {
         let seconds_max = (self.budget_seconds / share).min(SECONDS_MAX);
         let run = self.runs.get(judge, None, seconds_max)?;
         if matches!(run.verdict, Verdict::Fails(_) | Verdict::None(_)) {
-            let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
-            broken.insert(judge.name.clone(), run.verdict.clone());
+            lock(&self.broken).insert(judge.name.clone(), run.verdict.clone());
         }
         Ok(run)
     }
 
     /// Gives a mutant to one judge after the other, until one fails or none fits the budget. The
-    /// three kinds of judges take turns so that they get equal time.
+    /// three kinds of judges take turns so that they get equal time. Within a kind, those that have
+    /// caught a mutant in the same function come first.
     pub fn try_mutant(&self, switch: Switch, subject: &Subject) -> Result<Fate> {
         let mut fate = Fate::default();
         let catcher = self.runs.earlier_catcher(switch.name);
         let mut queues: [VecDeque<(&Judge, f64)>; 3] = Default::default();
-        for &(judge, seconds) in self.judges.iter().filter(|it| it.0.concerns(subject)) {
+        let function = switch.name.split(": ").next().unwrap_or_default();
+        let nearby = lock(&self.catchers).get(function).cloned();
+        let nearby = nearby.unwrap_or_default();
+        let mut judges = self.judges.clone();
+        judges.retain(|(judge, _)| judge.concerns(subject));
+        judges.sort_by_key(|(judge, _)| !nearby.contains(&judge.name));
+        for (judge, seconds) in judges {
             if catcher == Some(&judge.name) {
                 self.hear(judge, switch, &mut fate)?;
             } else {
@@ -138,6 +153,11 @@ impl<'a> Court<'a> {
                 fate.efforts[judge.kind as usize].untried += 1;
             }
         }
+        if let Some((judge, _)) = &fate.caught_by {
+            let mut catchers = lock(&self.catchers);
+            let of_function = catchers.entry(function.to_owned()).or_default();
+            of_function.insert(judge.clone());
+        }
         Ok(fate)
     }
 
@@ -154,12 +174,23 @@ impl<'a> Court<'a> {
             effort.untried += 1;
             return Ok(());
         }
-        // A budget has no room for the watchdog, and one long wait for it is enough.
-        let has_waited = fate.undecided.iter().any(|it| it.starts_with("world"));
-        let waits = judge.kind == Kind::World && seconds_left.is_infinite() && !has_waited;
-        let grace_seconds = if waits { WATCHDOG_SECONDS } else { 0.5 };
-        let seconds_max = (baseline.seconds * SLOWDOWN_MAX).min(seconds_left) + grace_seconds;
-        let run = self.runs.get(judge, Some(switch), seconds_max)?;
+        let seconds_max = (baseline.seconds * SLOWDOWN_MAX).min(seconds_left) + 0.5;
+        let mut run = self.runs.get(judge, Some(switch), seconds_max)?;
+        // Only a much longer run shows that a mutant is endless. A small budget has no room for
+        // one, and one for each mutant is enough.
+        let has_room = self.budget_seconds >= WATCHDOG_SECONDS / 2.0;
+        let is_cheap = baseline.seconds * ENDLESS_SLOWDOWN <= WATCHDOG_SECONDS;
+        let may_wait = has_room && is_cheap && judge.kind != Kind::Simulation && !fate.has_waited;
+        if run.verdict == Verdict::OutOfTime && may_wait {
+            fate.has_waited = true;
+            let longer = self.runs.get(judge, Some(switch), WATCHDOG_SECONDS)?;
+            run.verdict = match longer.verdict {
+                Verdict::OutOfTime if judge.kind == Kind::Law => {
+                    Verdict::Fails("it does not end".into())
+                }
+                verdict => verdict,
+            };
+        }
         effort.tried += 1;
         effort.seconds += run.seconds;
         let why = match run.verdict {
@@ -170,8 +201,7 @@ impl<'a> Court<'a> {
             }
             // The run has failed before the mutation changed anything, so the judge is erratic.
             Verdict::Fails(report) => {
-                let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
-                broken.insert(judge.name.clone(), Verdict::Fails(report.clone()));
+                lock(&self.broken).insert(judge.name.clone(), Verdict::Fails(report.clone()));
                 report
             }
             Verdict::OutOfTime => format!("killed after {:.0} s", run.seconds),
