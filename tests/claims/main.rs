@@ -18,12 +18,11 @@
 //! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
 //! comparing them. Read the difference before you commit it.
 //!
-//! Without a filter, the [`long`] tests are ignored. `DEEP=1` adds them, and the worlds that take
-//! minutes each.
+//! The audits are ignored tests, which `cargo test-long` runs. `DEEP=1` adds them, and the worlds
+//! that take minutes each.
 
 mod counts;
 mod cuts;
-mod long;
 mod overview;
 mod proofs;
 mod second_opinion;
@@ -65,7 +64,6 @@ fn main() -> ExitCode {
     // stateright replays the stored traces, so its tests cannot run while `BLESS` writes those.
     let first = [documents(&registry), second_opinion::trials(&registry)];
     let trials: Vec<Trial> = first.into_iter().flatten().chain(trials).collect();
-    let trials = long::set_aside(trials, &arguments);
     let runs = |it: &&Trial| !arguments.is_filtered_out(it) && !arguments.is_ignored(it);
     let names = trials
         .iter()
@@ -75,8 +73,8 @@ fn main() -> ExitCode {
     let conclusion = libtest_mimic::run(&arguments, trials);
     if !arguments.list && !conclusion.has_failed() {
         print!("{}", summary::of(&registry, &names));
-        if conclusion.num_ignored > 0 && !arguments.ignored {
-            println!("The ignored tests take longest: `cargo test-long` runs them.");
+        if conclusion.num_ignored > 0 {
+            println!("`cargo test-long` runs the ignored tests, which audit the reductions.");
         }
     }
     conclusion.exit_code()
@@ -148,7 +146,7 @@ fn trials_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
         if place < protocol.worlds.len() {
             let name = format!("{}::{} audited", protocol.name, check.name());
             let shared = Arc::clone(registry);
-            trials.push(Trial::test(name, move || {
+            let audit = Trial::test(name, move || {
                 let states = if is_set("DEEP") {
                     3_000_000
                 } else {
@@ -156,7 +154,8 @@ fn trials_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
                 };
                 shared[at].worlds[place].audit(states)?;
                 Ok(())
-            }));
+            });
+            trials.push(audit.with_ignored_flag(!is_set("DEEP")));
         }
         let name = format!("{}::{}", protocol.name, check.name());
         let shared = Arc::clone(registry);

@@ -68,7 +68,7 @@ fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
     checks.map(Check::world).collect()
 }
 
-/// The bounds of the worlds that are not deep. The size is the median, because the largest
+/// The bounds of the worlds that `cargo test` exhausts. The size is the median, because the largest
 /// worlds fix most of their steps. No one world need have all the faults.
 fn bounds(protocol: &Suite) -> String {
     let worlds = default_worlds(protocol);

@@ -11,7 +11,7 @@ use quorate_checker::world::AnyWorld;
 use super::root;
 use super::second_opinion::{is_verified, violates_safety};
 
-/// The figures of the checks that are not deep.
+/// The figures of the checks that `cargo test` runs. No deep check is among them.
 #[derive(Default)]
 struct Figures {
     worlds: usize,
@@ -215,9 +215,7 @@ fn worlds(protocol: &Suite) -> String {
     if let Some(file) = files.find(|file| root().join(file).exists()) {
         text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
     }
-    let name = protocol.name;
-    text += &format!("\n## Worlds\n\n`cargo test {name}::`");
-    text += " exhausts these with quorate's own engine, unless a world \
+    text += "\n## Worlds\n\n`cargo test` exhausts these with quorate's own engine, unless a world \
         is deep: it visits every state, or the maximal states of a [search by \
         subsumption](../../../models/book/concepts/reductions.md#subsumption). `cargo test \
         stateright` verifies the safety properties of the marked ones again. A *scenario* is a \
