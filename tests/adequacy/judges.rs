@@ -157,7 +157,8 @@ fn verdict(kind: Kind, ended: &Ended) -> Verdict {
         }
         Kind::Law => {
             let failure = after("test result: FAILED").map(|_| panic().unwrap_or("it fails"));
-            let growth = after("memory allocation of").map(|_| "it runs out of memory");
+            let death = after("memory allocation of").or(after("fatal runtime error: stack over"));
+            let growth = death.map(|_| "it runs out of memory");
             (
                 after("test result: ok. 1 passed").is_some(),
                 failure.or(growth),

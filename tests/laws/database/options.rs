@@ -2,14 +2,13 @@
 
 use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Attempt, Call, Database, Event, Hints, Level, QuorumMode, Refusal, Timer, Token,
+    Attempt, Call, Database, Event, Hints, Level, Message, QuorumMode, Refusal, Timer, Token,
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, RequestId};
 
 use super::collection::{OUTSIDER, ask, finish, write};
 use super::network::Network;
-use crate::prelude::*;
 
 /// Three replicas of every key and the outsider, with the served settings except for `change`.
 pub(super) fn members_with(change: impl Fn(&mut Database)) -> Network<Database> {
@@ -103,4 +102,21 @@ fn a_node_that_remembers_no_clients_refuses_commands_that_write() {
         operation: Operation::Delete { key: "k".into() },
     };
     assert_not_here(&ask(&mut network, 0, None, call));
+}
+
+/// A read that always wrote back would take twice as long, whichever settings are chosen.
+#[test]
+fn a_read_of_replicas_that_agree_writes_nothing() {
+    let mut network = members_with(|_| {});
+    ask(&mut network, 0, None, write(1, "k", Some("A")));
+    network.events.clear();
+    let read = Call::Read {
+        call_id: 0,
+        key: "k".into(),
+        level: Level::Quorum,
+        token: Token::default(),
+    };
+    network.give(1, Input::Call(read));
+    network.deliver(|_, _, message| !matches!(message, Message::Write { .. }));
+    assert!(matches!(network.events[..], [Event::Read { .. }]));
 }

@@ -222,31 +222,36 @@ fn the_flapping_link_of_another_worker_does_not_postpone_the_service() {
 }
 
 /// The first worker loses its lease, and the next in line is up for `up` and down for `down` in
-/// turn. Returns true if a worker gets the lease again.
-fn is_served_beside_a_crash_loop(up: Duration, down: Duration) -> bool {
+/// turn. Returns the time until a worker gets the lease again, or 20 seconds if none does.
+fn outage_beside_a_crash_loop(up: Duration, down: Duration) -> Duration {
     let mut service = Service::new(3, 0);
     service.write_for(SECOND);
     service.cluster.crash(NodeId(1));
     service.write_for(SECOND * 3 / 2);
     service.cluster.restart(NodeId(0));
-    let mut leases = 0;
-    while service.cluster.now < SECOND * 20 {
+    let start = service.cluster.now;
+    let is_held = |(_, event): &(NodeId, Event)| {
+        matches!(
+            event,
+            Event::Singleton(singleton::Event::Lease(lease::Event::Held { .. }))
+        )
+    };
+    while service.cluster.now < start + SECOND * 20 {
         service.cluster.restart(NodeId(1));
         let mut events = service.cluster.run_for(up);
         service.cluster.crash(NodeId(1));
         events.extend(service.cluster.run_for(down));
-        leases += pick!(
-            events,
-            (_, Event::Singleton(singleton::Event::Lease(lease::Event::Held { .. }))) => ()
-        )
-        .len();
+        if events.iter().any(is_held) {
+            break;
+        }
     }
-    leases > 0
+    service.cluster.now.saturating_sub(start)
 }
 
 #[test]
 fn a_successor_that_restarts_before_its_links_are_tested_is_passed_over() {
-    assert!(is_served_beside_a_crash_loop(SECOND / 4, Duration::ZERO));
+    let outage = outage_beside_a_crash_loop(SECOND / 4, Duration::ZERO);
+    assert!(outage < SECOND * 4, "{outage:?}");
 }
 
 /// The successor lives long enough to report working links, so it stays first in line, but not long
@@ -256,31 +261,29 @@ fn a_successor_that_keeps_crashing_before_it_asks_for_the_lease_is_passed_over()
     let ms = Duration::from_millis;
     for up in [450, 500, 600] {
         for down in [0, 300, 500, 600] {
-            let is_served = is_served_beside_a_crash_loop(ms(up), ms(down));
-            assert!(is_served, "up for {up} ms, and down for {down}");
+            let outage = outage_beside_a_crash_loop(ms(up), ms(down));
+            assert!(outage < SECOND * 9, "{outage:?}: up {up} ms, down {down}");
         }
     }
 }
 
-/// Nobody has ever had the lease, and the line has to move twice.
+/// So no number of workers that never ask for the lease can keep it from one that would.
 #[test]
-fn the_service_begins_although_the_first_two_workers_keep_restarting() {
-    let mut service = Service::new(5, 0);
-    let mut writers = Vec::new();
-    // Once it has passed them over, the authority's first answer makes workers settle again.
+fn while_nobody_takes_the_lease_each_worker_has_its_turn_at_the_front() {
+    let mut service = Service::new(4, 0);
     for worker in service.workers.clone() {
         service.cluster.crash(worker);
     }
-    service.cluster.run_for(SECOND * 5 / 4);
-    service.cluster.heal();
-    while service.cluster.now < SECOND * 15 {
-        service.cluster.restart(NodeId(0));
-        service.cluster.restart(NodeId(1));
-        service.cluster.run_for(SECOND / 4);
-        writers.push(service.write());
+    let mut fronts = Vec::new();
+    for _ in 0..18 {
+        service.cluster.run_for(SECOND);
+        let authority = &service.cluster.members[&service.authority];
+        fronts.push(authority.state.volatile.singleton.links.front);
     }
-    let last = &writers[writers.len() - 5..];
-    assert!(last.iter().all(Option::is_some), "{last:?}");
+    assert!(
+        service.workers.iter().all(|it| fronts.contains(it)),
+        "{fronts:?}"
+    );
 }
 
 /// Workers from n64 on are no candidates, but are watched like the others.

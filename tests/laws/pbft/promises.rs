@@ -409,3 +409,16 @@ fn timeouts_that_just_follow_the_advice_are_accepted_and_shorter_ones_are_not() 
     assert!(!is_accepted(200, 99, 100));
     assert!(!is_accepted(200, 100, 99));
 }
+
+/// A primary that waited for each batch would order only one in every two round trips.
+#[test]
+fn a_primary_orders_short_requests_ahead_up_to_the_high_watermark() {
+    let mut node = Node::new(replica(0));
+    let mut outputs = Vec::new();
+    for client in 6..=10 {
+        outputs.extend(node.receive(client, Message::Request(increment(client, 1))));
+    }
+    let messages = pick!(outputs, Output::Send { to: NodeId(1), message } => message);
+    let ordered = pick!(messages, Message::PrePrepare { order, .. } => order.value.0.sequence.0);
+    assert_eq!(ordered, [1, 2, 3, 4], "the fifth waits for a checkpoint");
+}
