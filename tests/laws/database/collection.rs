@@ -284,17 +284,17 @@ fn a_collection_that_is_left_without_keys_does_not_block_the_next_one() {
     delete_and_collect(&mut network);
 }
 
-/// The replica has missed the later write, so only the collection has told it how late it is.
+/// A collection fences off stamps that are slightly later than its tombstones. A replica that went
+/// on from the tombstone's stamp would have its own next write rejected as too old.
 #[test]
 fn a_replica_with_a_slow_clock_can_write_after_a_collection() {
     let mut network = members();
-    ask(&mut network, 0, Some(2), write(50, "later", Some("A")));
-    ask(&mut network, 2, None, write(20, DELETED, None));
+    ask(&mut network, 0, None, write(20, DELETED, None));
     for _ in 0..2 {
-        network.give(0, Input::Timer(Timer::Collect));
+        network.give(2, Input::Timer(Timer::Collect));
         network.deliver(|_, _, _| true);
     }
-    assert!(!network.states[2].durable.table.cells.contains_key(DELETED));
-    ask(&mut network, 2, None, write(21, "new", Some("B")));
-    assert_eq!(read(&mut network, 1, None, "new").unwrap(), ["B"]);
+    assert!(!network.states[0].durable.table.cells.contains_key(DELETED));
+    let answers = ask(&mut network, 0, None, write(1, "new", Some("B")));
+    assert!(matches!(answers[..], [Event::Wrote { .. }]), "{answers:?}");
 }
