@@ -17,6 +17,7 @@ use crate::trial::{Court, Fate};
 use crate::{Scope, judges, report};
 
 #[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Options {
     /// The CPU time after which a mutant counts as a survivor, whatever judges are left
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]

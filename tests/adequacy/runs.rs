@@ -31,6 +31,16 @@ struct Key {
     mutant: Option<String>,
 }
 
+impl Key {
+    fn of(judge: &Judge, switch: Option<Switch>) -> Result<Self> {
+        Ok(Self {
+            built: fs::metadata(&judge.program)?.modified()?,
+            judge: judge.name.clone(),
+            mutant: switch.map(|it| it.name.to_owned()),
+        })
+    }
+}
+
 /// One line of the file.
 #[derive(Serialize, Deserialize)]
 struct Record {
@@ -89,11 +99,7 @@ impl Runs {
     /// The result of a judge with one switch on, or with none. The judge runs unless the result is
     /// known. A run that was killed for lack of time is repeated if it may now take longer.
     pub fn get(&self, judge: &Judge, switch: Option<Switch>, seconds_max: f64) -> Result<Run> {
-        let key = Key {
-            built: fs::metadata(&judge.program)?.modified()?,
-            judge: judge.name.clone(),
-            mutant: switch.map(|it| it.name.to_owned()),
-        };
+        let key = Key::of(judge, switch)?;
         let seconds_max = seconds_max.ceil();
         let slot = Arc::clone(lock(&self.slots).entry(key.clone()).or_default());
         let mut slot = lock(&slot);
@@ -114,10 +120,23 @@ impl Runs {
         };
         // Without a verdict the cause may be outside the program, such as a lack of memory.
         if !matches!(run.verdict, Verdict::None(_)) {
-            let line = serde_json::to_string(&record)? + "\n";
-            lock(&self.file).write_all(line.as_bytes())?;
+            self.append(&record)?;
         }
         *slot = Some(record);
         Ok(run)
+    }
+
+    /// Saves another verdict on a run. Later commands find it in place of the first.
+    pub fn revise(&self, judge: &Judge, switch: Switch, run: &Run) -> Result<()> {
+        self.append(&Record {
+            key: Key::of(judge, Some(switch))?,
+            seconds_max: run.seconds,
+            run: run.clone(),
+        })
+    }
+
+    fn append(&self, record: &Record) -> Result<()> {
+        let line = serde_json::to_string(record)? + "\n";
+        Ok(lock(&self.file).write_all(line.as_bytes())?)
     }
 }

@@ -184,15 +184,15 @@ impl<'a> Court<'a> {
         if run.verdict == Verdict::OutOfTime && may_wait {
             fate.has_waited = true;
             let longer = self.runs.get(judge, Some(switch), WATCHDOG_SECONDS)?;
-            run.verdict = match longer.verdict {
-                Verdict::OutOfTime if judge.kind == Kind::Law => {
-                    Verdict::Fails("it does not end".into())
-                }
-                verdict => verdict,
-            };
+            run.verdict = longer.verdict;
+            if run.verdict == Verdict::OutOfTime && judge.kind == Kind::Law {
+                run.verdict = Verdict::Fails("it does not end".into());
+                self.runs.revise(judge, switch, &run)?;
+            }
         }
         effort.tried += 1;
-        effort.seconds += run.seconds;
+        // The long run costs no budget, also when a later command finds it saved.
+        effort.seconds += run.seconds.min(seconds_max.ceil());
         let why = match run.verdict {
             Verdict::Passes => return Ok(()),
             Verdict::Fails(report) if run.switches.contains(&switch.number) => {
