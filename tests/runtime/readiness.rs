@@ -154,6 +154,9 @@ fn a_returning_member_counts_only_once_it_has_caught_up() {
         for other in &others {
             members.ask(*other, "CHAOS DELAY 40");
         }
+        // The others believe the last report of a killed member for up to two seconds. The writes
+        // may take less than that.
+        thread::sleep(Duration::from_millis(2_500));
         members.serve(late, "");
         let needs_all = !matches!(protocol, "gossip" | "causal");
         eventually(protocol, || {
