@@ -156,7 +156,8 @@ fn a_call_to_acquire_gives_up_after_its_last_attempt() {
 fn a_late_refusal_does_not_keep_a_lease_from_ending() {
     let machine = node(0);
     let mut state = boot(&machine, Durable::default()).state;
-    let (request, epoch) = (request(1), Epoch(7));
+    let request = request(1);
+    let epoch = Epoch(7);
     give(&machine, &mut state, call(Call::Acquire { call_id: 0 }));
     give(
         &machine,
@@ -178,7 +179,8 @@ fn a_grant_from_before_a_restart_is_ignored() {
     let first_run = boot(&machine, Durable::default()).state;
     let mut state = boot(&machine, first_run.durable).state;
     give(&machine, &mut state, call(Call::Acquire { call_id: 0 }));
-    let (request, epoch) = (request(1), Epoch(7));
+    let request = request(1);
+    let epoch = Epoch(7);
     assert!(is_ignored(
         &machine,
         &state,
@@ -220,7 +222,8 @@ fn an_unanswered_message_is_sent_again_and_again() {
 #[test]
 fn messages_of_a_node_without_a_role_are_ignored() {
     let outsider = NodeId(9);
-    let (request, epoch) = (request(1), Epoch(7));
+    let request = request(1);
+    let epoch = Epoch(7);
     let renews = None;
     let ask = message(outsider, Message::Request { request, renews });
     assert_eq!(outputs_of(&node(2), [ask]), []);

@@ -539,7 +539,8 @@ fn a_read_needs_no_further_write_however_much_of_the_log_is_compacted() {
 #[test]
 fn a_part_of_a_snapshot_is_freed_once_its_last_entry_is_committed() {
     let mut node = Simulated::new(Reads::ReadIndex);
-    let (term, index) = (Term(1), Index(1));
+    let term = Term(1);
+    let index = Index(1);
     let chunk = Chunk {
         position: Position { term, index },
         members: None,

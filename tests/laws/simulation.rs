@@ -74,7 +74,7 @@ impl<M: Machine> Member<M> {
     }
 }
 
-fn encoded_bytes(value: &impl serde::Serialize) -> usize {
+pub(crate) fn encoded_bytes(value: &impl serde::Serialize) -> usize {
     postcard::experimental::serialized_size(value).expect("plain data can be encoded")
 }
 
@@ -216,7 +216,7 @@ impl<M: Machine> Simulation<M> {
         ((self.random >> 32) * end) >> 32
     }
 
-    /// A random one of the items.
+    /// Picks one of `items` at random.
     pub(crate) fn any_of<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         &items[usize::try_from(self.below(items.len() as u64)).unwrap()]
     }

@@ -29,7 +29,8 @@ struct Stored {
     value: Option<String>,
     /// The time of the next put of the key, or `Duration::MAX`.
     replaced: Duration,
-    /// The time at which a later put was reported to be everywhere, or `Duration::MAX`.
+    /// The time at which a later put was reported to have reached every cache. Until then, this is
+    /// `Duration::MAX`.
     invalidated: Duration,
 }
 
@@ -66,7 +67,8 @@ impl Observer {
         let Some(member) = cluster.members.get(&node) else {
             return;
         };
-        let (incarnation, began) = (member.state.durable.incarnation, cluster.now);
+        let incarnation = member.state.durable.incarnation;
+        let began = cluster.now;
         cluster.call(node, |call_id| {
             let call = if is_put {
                 let value = call_id.to_string();

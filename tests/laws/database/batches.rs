@@ -68,7 +68,8 @@ fn a_batch_succeeds_exactly_if_the_replicas_of_all_its_keys_answer() {
 #[test]
 fn one_key_that_is_too_long_spoils_a_batch() {
     let keys = ["k".into(), "k".repeat(KEY_BYTES_MAX + 1)];
-    let (call_id, refusal) = (0, Refusal::Malformed);
+    let call_id = 0;
+    let refusal = Refusal::Malformed;
     assert_eq!(
         ask(&mut members(), 0, None, batch(&keys)),
         [Event::Refused { call_id, refusal }]

@@ -14,7 +14,8 @@ use crate::prelude::*;
 const KEY: &str = DELETED;
 
 pub(super) fn swap(now: u64, expected: Option<&str>, new: &str) -> Call {
-    let (expected, new) = (expected.map(String::from), Some(new.into()));
+    let expected = expected.map(String::from);
+    let new = Some(new.into());
     let change = Some(CompareAndSet { expected, new });
     Call::Transact {
         call_id: 0,

@@ -161,7 +161,8 @@ fn a_new_replica_honours_the_promises_and_proposals_of_all_its_sources() {
                 key: key.clone(),
                 ballot: stamp(ballot, 0, 0),
             };
-            let (from, message) = (NodeId(0), Message::Database { stage, message });
+            let from = NodeId(0);
+            let message = Message::Database { stage, message };
             let outputs = give(&machine, &mut state, Input::Message { from, message });
             let sent = pick!(outputs, Output::Send { message, .. } => message);
             let sent = pick!(sent, Message::Database { message, .. } => message);
@@ -210,7 +211,8 @@ fn a_call_that_a_step_of_the_ring_overtakes_begins_again_and_waits_for_no_timer(
         let mut network = Network::new(5, |me| node(NodeId(me)));
         network.give(0, Input::Call(Call::Database(call.clone())));
         for to in 0..5 {
-            let (from, message) = (NodeId(1), Message::Learn { stage, proposal });
+            let from = NodeId(1);
+            let message = Message::Learn { stage, proposal };
             network.give(to, Input::Message { from, message });
         }
         network.deliver(|_, _, message| matches!(message, Message::Database { .. }));
@@ -251,7 +253,8 @@ fn a_node_pauses_handing_over_cells_while_their_replicas_are_silent() {
 /// With two replicas, a majority is both of them, so the keys of a dead member cannot be streamed.
 #[test]
 fn a_change_is_refused_if_moving_keys_lack_a_majority_of_their_old_replicas() {
-    let (members, spares) = (NodeSet::first(4), NodeSet::from_iter([SPARE]));
+    let members = NodeSet::first(4);
+    let spares = NodeSet::from_iter([SPARE]);
     let machine = |me| Rebalance::in_racks(me, members, spares, 2, Vec::new()).unwrap();
     let mut cluster = Simulation::new(NodeSet::first(5).iter().map(machine), FAST, 1);
     cluster.crash(NodeId(3));

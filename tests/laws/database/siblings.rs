@@ -53,7 +53,8 @@ fn compare(network: &mut Network<Database>) {
 
 #[test]
 fn a_session_overwrites_its_own_write_however_many_absent_keys_it_has_read_since() {
-    let (mut network, mut session) = (members(), Token::default());
+    let mut network = members();
+    let mut session = Token::default();
     write_in(&mut session, &mut network, None, ("k", "A"));
     for number in 0..TOKEN_KEYS_MAX {
         let call = read_one(&session, &format!("never written {number}"));
@@ -66,7 +67,8 @@ fn a_session_overwrites_its_own_write_however_many_absent_keys_it_has_read_since
 
 #[test]
 fn a_session_with_a_full_token_overwrites_what_it_has_just_written() {
-    let (mut network, mut session) = (members(), Token::default());
+    let mut network = members();
+    let mut session = Token::default();
     for number in 0..TOKEN_KEYS_MAX {
         let key = format!("other {number}");
         write_in(&mut session, &mut network, None, (&key, "A"));
@@ -78,7 +80,8 @@ fn a_session_with_a_full_token_overwrites_what_it_has_just_written() {
 
 #[test]
 fn a_replica_that_missed_an_overwrite_shows_the_session_no_old_value_and_catches_up() {
-    let (mut network, mut session) = (members(), Token::default());
+    let mut network = members();
+    let mut session = Token::default();
     write_in(&mut session, &mut network, None, ("k", "A"));
     write_in(&mut session, &mut network, Some(2), ("k", "B"));
     network.events.clear();

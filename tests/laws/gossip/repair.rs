@@ -264,7 +264,8 @@ fn hold_writes_of(cluster: &mut Simulation<Gossip>, sender: NodeId) -> Rc<RefCel
 /// a value that was deleted there, and whose tombstone is gone.
 #[test]
 fn a_deleted_value_does_not_return_as_the_sibling_of_a_late_write() {
-    let (deleter, writer) = (NodeId(0), NodeId(1));
+    let deleter = NodeId(0);
+    let writer = NodeId(1);
     let mut cluster = start(&settings(2));
     write(&mut cluster, deleter, "x");
 

@@ -342,7 +342,8 @@ fn bear_steady_loads(seeds: Range<u64>) {
         (0..15).for_each(|_| storm.make_any_call());
         storm.simulation.heal();
         if seed % 3 > 0 {
-            let (root, child) = (NodeId(0), NodeId(seed % 3));
+            let root = NodeId(0);
+            let child = NodeId(seed % 3);
             storm.simulation.faults.cuts = [(root, child), (child, root)].into();
         }
         for _ in 0..2 {

@@ -23,7 +23,8 @@ fn lagging(settings: Replica) -> Cluster {
     cluster.net.isolate(LAGGARD);
     cluster.write(0..7, 10);
     for node in [NodeId(0), LAGGARD] {
-        let (key, value) = ("long key".repeat(10), "v".into());
+        let key = "long key".repeat(10);
+        let value = "v".into();
         let last = Message::Request(request(0, 1, Operation::Put { key, value }));
         cluster.net.inject(OUTSIDER, node, last);
     }

@@ -318,7 +318,8 @@ fn assert_replay_is_futile(cluster: &Cluster, (from, to, message): &Sent) {
     give(&member.machine, &mut later, timeout);
     for before in [&member.state, &later] {
         let mut after = before.clone();
-        let (from, message) = (*from, message.clone());
+        let from = *from;
+        let message = message.clone();
         give(
             &member.machine,
             &mut after,

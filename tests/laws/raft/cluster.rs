@@ -11,6 +11,7 @@ use quorate_protocols::consensus::raft::{
 };
 use quorate_protocols::values::keyspace::Keyspace;
 
+pub(super) use crate::simulation::encoded_bytes;
 use crate::simulation::{FAST, Simulation};
 
 /// The spare of a cluster with three voters.
@@ -18,10 +19,6 @@ pub(super) const SPARE: NodeId = NodeId(3);
 
 pub(super) const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
-}
-
-pub(super) fn encoded_bytes(value: &impl serde::Serialize) -> usize {
-    postcard::experimental::serialized_size(value).expect("plain data can be encoded")
 }
 
 /// A counter, as its clients know it.

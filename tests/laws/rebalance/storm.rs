@@ -464,7 +464,8 @@ fn a_healthy_ring_accepts_a_join_and_each_replica_streams_a_key_about_once() {
 #[test]
 fn the_ring_can_change_after_a_spare_has_crashed_in_the_middle_of_its_ballot() {
     let mut cluster = Cluster::new(3, 0);
-    let (proposer, other_spare) = (NodeId(3), NodeId(4));
+    let proposer = NodeId(3);
+    let other_spare = NodeId(4);
     cluster.lose(|it| matches!(it, Message::Accept { .. }));
     cluster.change(proposer, proposer);
     cluster.run_for(Duration::from_millis(50));
@@ -513,7 +514,8 @@ fn a_member_can_leave_a_large_ring_over_slow_links() {
     for seed in 0..3 {
         let mut cluster = Cluster::new(7, seed);
         cluster.simulation.speed.round_trip = Duration::from_millis(250);
-        let (operator, leaver) = (NodeId(0), NodeId(1));
+        let operator = NodeId(0);
+        let leaver = NodeId(1);
         cluster.change(operator, leaver);
         cluster.run_for(Duration::from_secs(15));
         assert!(!cluster.view(operator).members().contains(leaver));

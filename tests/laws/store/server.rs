@@ -281,7 +281,8 @@ fn a_call_without_effect_writes_nothing() {
     alone.give(Input::Timer(Timer::Election));
     let before = alone.state.durable.clone();
     let mismatched = swap(9, "absent", Some("A"), "B");
-    let (forgotten, retry) = (delete(0), delete(1));
+    let forgotten = delete(0);
+    let retry = delete(1);
     let key = "x".into();
     let conflicting = command(2, Operation::Increment { key, by: 1 });
     for call in [mismatched, forgotten, retry, conflicting] {

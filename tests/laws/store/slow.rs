@@ -148,7 +148,8 @@ fn an_election_needs_a_timeout_of_only_one_round_trip() {
 /// The shorter time of reset ends while n0 is waiting for a heartbeat.
 #[test]
 fn a_timeout_does_not_shrink_while_it_is_needed() {
-    let (follower, leader) = (NodeId(0), NodeId(1));
+    let follower = NodeId(0);
+    let leader = NodeId(1);
     let is_still_following = |simulation: &mut Simulation<Server>| {
         simulation.inject(leader, follower, Message::Heartbeat { term: Term(1) });
         simulation.run_for(Duration::from_millis(1_100));

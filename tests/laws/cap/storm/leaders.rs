@@ -29,7 +29,8 @@ fn calls_in_a_healthy_cluster_take_the_documented_round_trips() {
         clients_max: 0,
     };
     let get = || Operation::Get { key: "x".into() };
-    let (leader, follower) = (NodeId(0), NodeId(1));
+    let leader = NodeId(0);
+    let follower = NodeId(1);
     for (setting, node, operation, round_trips) in [
         (Setting::CP, leader, get(), 1),
         (Setting::CP, leader, put("x"), 2),
@@ -91,8 +92,9 @@ fn a_command_with_a_request_id_is_answered_although_its_leader_is_deposed_while_
     assert!(cluster.waiting.is_empty() && cluster.failures == 0);
 }
 
-/// Node 1 passes a put. One of the leader's two replies, to the get before the write or to the
-/// write itself, arrives only when node 2 has taken over and died. The put is not left in doubt.
+/// Node 1 passes a put on to the leader, which takes two requests: a get, and then the write. The
+/// reply to one of them arrives only after node 2 has taken over and died. The client must still
+/// learn the outcome of its put.
 #[test]
 fn a_passed_write_succeeds_although_a_reply_arrives_after_a_change_of_leader() {
     for late_reply in [Reply::Value(None), Reply::Done] {
