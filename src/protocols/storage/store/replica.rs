@@ -19,7 +19,8 @@ impl Durable {
 impl Store {
     /// Answers an inquiry with this member's record of the key. The members that report also reject
     /// older terms, so an older record that none of a majority has reported can no longer be
-    /// decided. The report also confirms that this member has promised no later term.
+    /// decided in its own term. The report also confirms that this member has promised no later
+    /// term.
     pub(super) fn on_inquire(
         state: &mut State<Self>,
         from: NodeId,
