@@ -12,7 +12,21 @@ use quorate_models::specifications;
 use super::root;
 
 /// The protocols whose page in the book lists all properties, because their headers do not.
-pub(super) const WITH_LIST: [&str; 4] = ["raft", "pbft", "database", "gossip"];
+pub(super) const WITH_LIST: [&str; 13] = [
+    "raft",
+    "pbft",
+    "vsr",
+    "commit",
+    "paxos_commit",
+    "register",
+    "store",
+    "database",
+    "rebalance",
+    "causal",
+    "gossip",
+    "sync",
+    "replace",
+];
 
 /// The protocols that tolerate Byzantine members. The worlds of others use such nodes only to send
 /// arbitrary input.

@@ -1,58 +1,72 @@
 //! # Paxos Commit
 //!
-//! An atomic commit protocol that no single crash can block. As in [two-phase
-//! commit](crate::two_phase_commit), the *coordinator* asks every *participant* to prepare,
-//! and a participant that can commit makes its vote and its locks durable and is bound by them. But
-//! no single node decides. Instead, 2F + 1 *acceptors* agree on each participant's vote, in a
-//! separate instance of Paxos, and F of them may fail. The transaction commits if *prepared* is
-//! chosen in every instance, and aborts if *aborted* is chosen in any instance. A node knows the
-//! outcome once F + 1 acceptors have reported accepting the deciding values in the same ballot.
+//! An atomic commit protocol that no single crash can block. As in
+//! [two-phase commit](crate::two_phase_commit), the *coordinator* asks every *participant* to
+//! prepare, and a participant that can commit makes its vote and its locks durable and is bound by
+//! them. But no single node decides. Instead, 2F + 1 *acceptors* agree on each participant's vote,
+//! in a separate *instance* of Paxos, and F of them may fail. The transaction commits if *prepared*
+//! is chosen in every instance, and aborts if *aborted* is chosen in any instance.
 //!
-//! *Ballot 0* of an instance belongs to its participant, which proposes its vote without phase 1:
-//! no other node proposes in ballot 0. A fault-free run needs no other ballot, and each acceptor
-//! sends one answer for all instances. A coordinator or a participant in doubt that waits too long
-//! becomes a *leader*: it begins a higher ballot of all instances at once, collects promises, and
-//! proposes in each instance the value accepted in the highest ballot, or *aborted* where there is
-//! none. Any number of nodes may lead at once. They may preempt each other, but they cannot
-//! disagree.
-//!
-//! So there is no commit record and no request for the outcome. The acceptors' disks hold the
-//! decision, and a node that has not learned it finds it by leading a ballot. With one acceptor, F
-//! = 0, this is two-phase commit.
+//! *Ballot 0* of an instance belongs to its participant, which proposes its vote without phase 1. A
+//! fault-free run needs no other ballot. A coordinator or a participant in doubt that waits too
+//! long becomes a *leader*, and begins a higher ballot of all instances at once. Any number of
+//! nodes may lead at once. They may preempt each other, but they cannot disagree.
 //!
 //! - **Source.** Gray and Lamport, *Consensus on Transaction Commit*, ACM TODS 31(1), 2006, §4.
 //!   Each message between a leader and an acceptor covers all instances of a transaction, as §4.2
 //!   allows. Quorums need not be majorities: Howard, Malkhi, Spiegelman, *Flexible Paxos*, OPODIS
 //!   2016.
-//! - **Guarantees.** The properties AC1 to AC5 are named as in Babaoğlu and Toueg, *Non-Blocking
-//!   Atomic Commitment*, 1993. *AC1 agreement*: no two nodes decide differently. *AC2 unanimity*: a
-//!   commit is decided only if every participant voted yes. *AC3 no abort without a cause*: an
-//!   abort is decided only if a participant voted no, a node timed out, or a node crashed. *AC4
-//!   decisions are stable*: a node that has decided neither changes its decision nor votes again.
-//!   *AC5 non-blocking*: every participant that stays up decides, if at most F acceptors stay down.
-//!   *one lock per key*: no two transactions in doubt write the same key at the same node. *one
-//!   order*: two transactions with keys in common at two nodes take effect in the same order at
-//!   both. *recovery*: once every node is up and faults end, every participant decides and no key
-//!   stays locked. *calls return*: once faults end, every call at a live node returns. *yes votes
-//!   are kept*, whichever nodes crash. *decides while a cut lasts*: if one node cannot receive,
-//!   cannot send or is isolated, or one link is down, every node that is connected to a majority of
-//!   the acceptors decides, and new transactions commit.
+//! - **Guarantees.** The safety of two-phase commit. In addition, every participant that stays up
+//!   decides, if at most F acceptors stay down.
 //! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not
-//!   Byzantine. Nothing is assumed of the network or of time, with one exception: AC5 and recovery
-//!   require that leaders do not preempt each other forever, which their randomized delays make
-//!   unlikely.
-//! - **Leaves out.** Forgetting outcomes: an acceptor keeps two ballots and two sets of nodes for
-//!   each transaction, and a participant keeps the outcome. *Faster Paxos Commit* (§4.3), which
-//!   saves one message delay at the cost of more messages. Reads; waiting for locks.
+//!   Byzantine. Safety assumes nothing of the network or of time. Progress requires that leaders do
+//!   not preempt each other forever, which their randomized delays make unlikely.
+//! - **Leaves out.** Forgetting outcomes: acceptors and participants keep a record of every
+//!   transaction. *Faster Paxos Commit* (§4.3), which saves one message delay at the cost of more
+//!   messages. Reads, and waiting for locks.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/paxos_commit.md` has all properties, assumptions and
+//! limits, and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! n0 coordinates a transaction with the participants n1 and n2. All three are acceptors, so F = 1.
+//! n0 crashes permanently after its first messages, which would block two-phase commit.
+//!
+//! ```text
+//! message    from     effect
+//! Prepare    n0       n1 and n2 lock their keys and vote yes. n0 crashes.
+//! Phase2a    n1, n2   Each proposes "prepared" in ballot 0 of its own instance. Both accept both.
+//! Phase2b    n1, n2   Each reports both votes in one message to n0, which is down.
+//!
+//! Phase1a    n1       n1 has waited too long, and begins a ballot of round 1.
+//! Phase1b    n1, n2   Both promise, and report "prepared" in both instances.
+//! Phase2a    n1       n1 proposes the values that it has found.
+//! Phase2b    n1, n2   Two acceptors have accepted "prepared" in both instances, so n1 commits.
+//! Decision   n1       n2 commits too.
+//! ```
+//!
+//! The transaction was already committed when two acceptors had accepted both votes, although no
+//! node knew it. There is no commit record: the acceptors' disks hold the decision, and a node
+//! finds it by leading a ballot. Had the request to prepare never reached n2, n1 would have found
+//! no value in the instance of n2. It would have proposed *aborted* there, and the transaction
+//! would have aborted.
+//!
+//! # The paper's names
+//!
+//! | Gray and Lamport | here |
 //! |---|---|
-//! | pending calls of a coordinator | The outcome: *calls return*. At most [`VOTING_MAX`]. |
-//! | prepared writes, their locks, and the ballots that a node leads | The outcome: *recovery*, *AC5 non-blocking* if the coordinator stays down, and *decides while a cut lasts*. |
-//! | promises and accepted values | Nothing: an acceptor keeps two ballots and two sets of nodes for each transaction. |
-//! | outcomes at a participant | Nothing: the outcome of every transaction is kept. |
+//! | resource manager | participant, whose state is [`Durable::branches`] |
+//! | the initial leader | the coordinator |
+//! | the values of all instances of a transaction | [`Values`] |
+//! | an acceptor's state | an [`Acceptance`] for each transaction |
+//! | F + 1 acceptors | a quorum of [`PaxosCommit::acceptors`] |
+//! | the Commit and Abort messages | [`Message::Decision`] |
+//!
+//! This file has the coordinator and the participant, `acceptor.rs` has the acceptor, and
+//! `leader.rs` has the leader. There, [`Leading::promised`] chooses what to propose, and
+//! [`Leading::outcome`] decides. `models/book/proofs/paxos-commit.md` explains the specification,
+//! which is proved for any size.
 
 use alloc::vec::Vec;
 use core::ops::Range;

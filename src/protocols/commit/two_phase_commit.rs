@@ -7,48 +7,62 @@
 //! participants vote yes, the coordinator makes a commit record durable, which decides the
 //! transaction, and sends the decision. In every other case the coordinator aborts.
 //!
-//! The protocol uses presumed abort: a coordinator without a commit record answers that the
-//! transaction aborted. So the coordinator records no aborts, and participants do not acknowledge
-//! them. A commit record stays until every participant has acknowledged the commit. A participant
-//! that waits too long for the decision asks the coordinator and the other participants. A node
-//! that knows the outcome answers with it, a participant that has not voted aborts durably, and a
-//! participant that is itself in doubt does not answer.
-//!
 //! - **Source.** Gray, *Notes on Data Base Operating Systems*, 1978; Mohan, Lindsay, Obermarck,
 //!   *Transaction Management in the R\* Distributed Database Management System*, TODS 11(4), 1986
 //!   (presumed abort); Bernstein, Hadzilacos, Goodman, *Concurrency Control and Recovery in
 //!   Database Systems*, 1987, §7.4 (cooperative termination).
-//! - **Guarantees.** The properties AC1 to AC5 are named as in Babaoğlu and Toueg, *Non-Blocking
-//!   Atomic Commitment*, 1993. *AC1 agreement*: no two nodes decide differently. *AC2 unanimity*: a
-//!   commit is decided only if every participant voted yes. *AC3 no abort without a cause*: an
-//!   abort is decided only if a participant voted no, a node timed out, or a node crashed. *AC4
-//!   decisions are stable*: a node that has decided neither changes its decision nor votes again.
-//!   *one lock per key*: no two transactions in doubt write the same key at the same node. *one
-//!   order*: two transactions with keys in common at two nodes take effect in the same order at
-//!   both. *recovery*: once every node is up and faults end, every participant decides and no key
-//!   stays locked. *termination*: the same is true on every fair run. *calls return*: once faults
-//!   end, every call at a live node returns. *decides while a cut lasts*: if one link is down, or
-//!   one participant cannot receive, cannot send or is isolated, the other nodes decide. A
-//!   participant that cannot ask the coordinator learns the outcome from another participant.
+//! - **Guarantees.** No two nodes decide differently, and none changes its decision. A transaction
+//!   commits only if every participant voted yes, and aborts only after a no, a timeout or a crash.
+//!   Once every node is up and faults end, every participant decides and no key stays locked.
 //! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not
 //!   Byzantine. Nothing is assumed of the network or of time.
-//! - **Leaves out.** *AC5 non-blocking*: every participant that stays up decides. No protocol in
-//!   which one node decides can guarantee it: when all participants have voted yes and the
-//!   coordinator stays down, no node knows the decision, and the locks stay
-//!   (`commit/coordinator-stays-down`). [Paxos Commit](crate::paxos_commit) guarantees it.
-//!   Also left out: reads; waiting for locks; forgetting outcomes. A participant keeps the outcome
-//!   of every transaction forever, because a delayed request to prepare can arrive at any time. A
-//!   coordinator that cannot send or cannot receive blocks the participants just as a crashed one
-//!   does.
+//! - **Leaves out.** Deciding without the coordinator: while it is down or cut off, keys may stay
+//!   locked. [Paxos Commit](crate::paxos_commit) avoids that. Reads, and waiting for locks: a
+//!   participant votes no if a key is locked. Forgetting outcomes: a participant keeps them all.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/commit.md` has all properties, assumptions and limits,
+//! and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! n0 coordinates a transaction that writes x at n1, and y at n2.
+//!
+//! ```text
+//! message       from     effect
+//! Prepare       n0       n1 locks x and n2 locks y, on disk. Both are now in doubt.
+//! Vote          n1, n2   Both say yes. n0 writes the commit record, and answers the call.
+//! Decision      n0       n1 writes x and unlocks it. The message to n2 is lost, and n0 crashes.
+//!
+//! Inquire       n2       n2 has waited too long, and asks n0 and n1.
+//! Decision      n1       n1 knows the outcome. n2 writes y and unlocks it.
+//!
+//! Decision      n0       n0 has restarted and found its commit record, so it tells both again.
+//! Acknowledge   n1, n2   Nobody can be in doubt any more, so n0 deletes the record.
+//! ```
+//!
+//! Had n0 crashed just before it wrote the record, n1 and n2 would both be in doubt, and neither
+//! would answer the other. They cannot tell that case from one in which n0 has committed, so x and
+//! y stay locked until n0 returns. n0 then has no record, and answers that the transaction aborted.
+//!
+//! That answer is the rule of *presumed abort*. Because of it, the coordinator records no aborts,
+//! and participants do not acknowledge them. Asking the other participants is *cooperative
+//! termination*. A participant that is asked before it has voted aborts durably, and answers so.
+//!
+//! # The steps
+//!
+//! | step | function |
 //! |---|---|
-//! | votes that a coordinator counts | The decision, at the latest after a timeout: *calls return*. At most [`VOTING_MAX`] transactions. |
-//! | prepared writes and their locks | The outcome: *recovery* and *decides while a cut lasts*. They stay while no reachable node knows it. |
-//! | commit records | The acknowledgements of all participants: *recovery*. A record stays while the link to a participant is down, but no new transaction with that participant commits meanwhile. |
-//! | outcomes at a participant | Nothing: the outcome of every transaction is kept. |
+//! | the coordinator begins a [`Transaction`] | [`Commit::on_call`] |
+//! | phase 1: a participant votes | [`Commit::on_prepare`] |
+//! | the coordinator counts the votes, and decides | [`Commit::on_vote`], [`Commit::end_voting`] |
+//! | phase 2: a participant applies the [`Outcome`] | [`Commit::on_decision`] |
+//! | the coordinator deletes its record from [`Durable::commits`] | [`Commit::on_acknowledge`] |
+//! | any node answers a participant in doubt | [`Commit::on_inquire`] |
+//! | a node restarts | [`Commit::boot`] |
+//!
+//! A participant's votes, locks and values are in `branches.rs`, which Paxos Commit uses too.
+//! `models/book/proofs/two-phase-commit.md` explains the specification, which is proved for any
+//! size.
 
 use alloc::vec::Vec;
 use core::ops::Range;

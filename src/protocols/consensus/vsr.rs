@@ -7,9 +7,57 @@
 //! next primary collects f + 1 logs and adopts the most recent one. A replica that restarts has
 //! lost its state, and does not participate until f + 1 others have answered its recovery request.
 //!
-//! **Source.** Liskov and Cowling, *Viewstamped Replication Revisited*, MIT-CSAIL-TR-2012-021. This
-//! module uses that paper's names and section numbers. As published, the protocol loses committed
-//! operations in two ways. Both are corrected here:
+//! - **Source.** Liskov and Cowling, *Viewstamped Replication Revisited*, MIT-CSAIL-TR-2012-021.
+//!   This module uses that paper's names and section numbers, and corrects two errors in it.
+//! - **Guarantees.** However many replicas crash, the store is linearizable, and committed
+//!   operations survive into each later view. Calls return while at most f replicas are down or
+//!   recovering.
+//! - **Assumes.** The disk keeps one number, the count of boots. Progress needs a view change to
+//!   take under a second. **If more than f replicas are down or recovering at once, the store may
+//!   stop permanently.**
+//! - **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log
+//!   only grows, and view change and recovery send it in one message, so they fail once it outgrows
+//!   the 5 MiB that the runtime sends.
+//!
+//! The book's page `models/book/protocols/vsr.md` has all properties, assumptions and limits, and
+//! says what frees each thing that a node stores.
+//!
+//! # An example
+//!
+//! There are three replicas, so f = 1. n0 is the primary of view 0, and a client requests A. The
+//! columns show the logs, in which `A?` is not known to be committed.
+//!
+//! ```text
+//! n0    n1   n2
+//! A?    -    A?   n0 gives A op-number 1. Its `Prepare` reaches only n2.
+//! A     -    A?   n2 answers `PrepareOk`. n0 executes A, replies to the client, and crashes.
+//! down            n1 and n2 time out, and exchange `Suspect` and then `StartViewChange`.
+//! down  A?   A?   n1, the primary of view 1, gets the log of n2 in `DoViewChange`, and adopts it.
+//! down  A    A?   n1 sends `StartView`. n2 answers `PrepareOk`, and n1 executes A.
+//! -     A    A?   n0 restarts with an empty log, and sends `Recovery`.
+//! A     A    A?   Both answer, and n1 includes its log. n0 is now a backup in view 1.
+//! ```
+//!
+//! n2 executes A when the next message of n1 tells it the commit-number. A was never on a disk. It
+//! survived because f + 1 replicas had it, and any f + 1 logs include one of theirs. That is also
+//! why n0 must stay silent while it recovers: its empty log must not count as one of the f + 1.
+//!
+//! # The parts of the paper
+//!
+//! The handlers stand in this order in the file.
+//!
+//! | part | begin with |
+//! |---|---|
+//! | the client (§4.1) | [`send_request`] |
+//! | normal operation (§4.1) | [`on_request`], [`on_prepare`], [`commit_prepared`] |
+//! | deciding when to change the view, which is not in the paper: see [`ViewChanges`] | [`suspect`], [`check_quorum`] |
+//! | view change (§4.2) | [`start_view_change`], [`on_do_view_change`] |
+//! | recovery (§4.3) | [`on_recovery`], [`on_response`] |
+//! | state transfer (§5.2) | [`on_get_state`], [`on_new_state`] |
+//!
+//! # Two corrections
+//!
+//! As published, the protocol loses committed operations in two ways.
 //!
 //! 1. A replica gives up its view only once f + 1 replicas know of the next view, so that it cannot
 //!    recover into the old one (§8.2). But those replicas may in turn crash and forget the new
@@ -21,42 +69,6 @@
 //!    view change in between may mistake the truncated log for the most recent one, as
 //!    `vsr/transfer-as-published` shows; see Vanlightly, *VR Revisited*, part 3, 2022. Here a
 //!    replica changes neither its log nor its view until the answer has arrived.
-//!
-//! **Guarantees.** However many replicas crash: the store is *linearizable*; *replicas execute the
-//! same operations*; *committed operations survive* into each later view; *a call returns at most
-//! once, at its own node*. While at most f are down or recovering, *calls return and replicas catch
-//! up*. The store also *serves while a cut lasts*: if all replicas run, and one link or one
-//! direction is down or one replica cannot receive, cannot send or is isolated, then some primary
-//! remains in office and serves the replicas that are connected to it. The paper's rule for
-//! beginning a view change does not achieve that (`vsr/deaf-primary-stays`,
-//! `vsr/lone-backup-changes-view`): see [`ViewChanges`].
-//!
-//! **Assumes.** The disk keeps one number, the count of boots, and is written once at each boot.
-//! The count distinguishes the first boot, which has nothing to recover, from a restart
-//! (`vsr/disk-lost`); it is the nonce of the recovery (`vsr/nonce-reused`); and it keeps request
-//! numbers increasing across restarts. **If more than f replicas are down or recovering at once,
-//! the store may stop permanently**, which violates *every call returns* (`vsr/majority-forgets`).
-//! Progress needs a view change to take under a second.
-//!
-//! **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log
-//! only grows, and view change and recovery send it in one message, so they fail once it outgrows
-//! the 5 MiB that the runtime sends.
-//!
-//! **Limits of the check.** No world has more than two crashes. Five replicas (`vsr/five-replicas`)
-//! are only in a deep world, which `cargo test` runs only with `DEEP=1`, and in the small
-//! `vsr/cuts-five-replicas`. Only the worlds `vsr/cuts*` and `vsr/crash-by-majority` have the
-//! deployed [`ViewChanges`], and those worlds run its quorum checks only after their faults have
-//! ended.
-//!
-//! # What is stored, and what frees it
-//!
-//! | item | what frees or bounds it |
-//! |---|---|
-//! | the log | **Nothing**: without checkpoints it keeps every request, reads included. |
-//! | calls that wait | Their reply (*calls return and replicas catch up*). A replica that reaches no primary keeps them until it does. |
-//! | the logs and responses of a view change or a recovery | One per replica, until the status is normal again (*calls return and replicas catch up*). |
-//! | the client table, the crash vector, the op-numbers of backups | One entry per replica. |
-//! | the disk | One number. |
 #![allow(missing_docs, reason = "the other names are those of the paper")]
 
 use alloc::collections::{BTreeMap, VecDeque};

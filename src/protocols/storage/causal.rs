@@ -1,25 +1,14 @@
 //! # The causal store
 //!
-//! A causally consistent, fully replicated store, which every node reads and writes locally: no
-//! effect is visible before its cause. A put creates an *update*. The node that made the update
-//! (its *origin*) applies it at once, and broadcasts it with a vector clock that counts the updates
-//! of each node that the origin had delivered. A receiver *delivers* (applies) an update once it
-//! has delivered everything that the clock counts, and holds the update back until then. Concurrent
-//! updates may be delivered in any order. If they write the same key, all nodes keep the same
-//! winner, which is chosen by a total order that respects causality.
+//! A fully replicated store, which every node reads and writes locally, and in which no effect is
+//! visible before its cause. A put creates an *update*. The node that made the update, its
+//! *origin*, applies it at once, and broadcasts it with a vector clock that counts the updates that
+//! the origin had applied. A receiver *delivers* (applies) an update once it has delivered
+//! everything that the clock counts, and holds the update back until then. Concurrent updates may
+//! be delivered in any order. If they write the same key, all nodes keep the same winner.
 //!
-//! A delivered update stays in a log until it is *stable*: until every member is known to have it.
-//! Every node resends its log to the members that may lack it, so an update that any live node has
-//! is stopped neither by message loss nor by the death of its origin. An acknowledgement is the
-//! vector of everything that its sender has delivered; an update's clock gives the same information
-//! about its origin. If a node's log stops shrinking, the node *inquires*: it asks all members what
-//! they know about the members that lag, so that acknowledgements also travel around a broken link.
-//! With the default timeouts this costs one message to each member twice a second, plus one answer
-//! for each lagging member about which the receiver knows more than what is stable.
-//!
-//! A client may move between nodes. The client carries a session *token*, which is the vector of
-//! the updates that it has seen. Each answer returns the token, the next call sends it, and a node
-//! that has delivered less makes the call wait.
+//! A client may move between nodes. It carries a session *token*, which is the vector of the
+//! updates that it has seen, and a node that has delivered less makes the call wait.
 //!
 //! - **Source.** Birman, Schiper, Stephenson, *Lightweight Causal and Atomic Group Multicast*, ACM
 //!   TOCS 9(3), 1991, §5.1 (the delay) and §5.3 (stability); Lloyd, Freedman, Kaminsky, Andersen,
@@ -27,46 +16,54 @@
 //!   2011 (causal+); Terry, Demers, Petersen, Spreitzer, Theimer, Welch, *Session Guarantees for
 //!   Weakly Consistent Replicated Data*, PDIS 1994; Bouajjani, Enea, Guerraoui, Hamza, *On
 //!   Verifying Causal Consistency*, POPL 2017.
-//! - **Guarantees.** *no duplication*: no node delivers an update twice. *no creation*: a delivered
-//!   update was sent, and no two updates share an id. *FIFO order*: each node delivers the updates
-//!   of one origin in sequence. *causal delivery*: no update is delivered before its causes. *clock
-//!   order iff happens-before*: two stamps are ordered if and only if their updates are. *bounded
-//!   hold-back queue*: the queue never exceeds its limit, and contains no delivered update. *no
-//!   needless delay*: no node holds back an update whose causes it has delivered. *only stable
-//!   updates are truncated*: a log drops exactly what all members have delivered. *convergence*:
-//!   nodes that have delivered the same updates store the same values. *everything is delivered
-//!   everywhere*, and then dropped from the logs, once faults have ended. *survivors deliver the
-//!   same updates*: nodes that stay up deliver whatever one of them has delivered. *read your
-//!   writes*, *monotonic reads*, *monotonic writes* and *writes follow reads*, for a client that
-//!   carries its token. *causal convergence*: the histories of such clients are causally
-//!   consistent, with one order of concurrent puts. *calls return*, once faults have ended. *a
-//!   healthy cluster needs no timer* to deliver an update everywhere. The store *serves while a cut
-//!   lasts*: members that are joined by a path of links that work in both directions deliver each
-//!   other's updates. If such paths join all members, *logs are freed*, too.
+//! - **Guarantees.** No update is delivered twice, or before its causes. Nodes that have delivered
+//!   the same updates store the same values, and once faults end every update is delivered
+//!   everywhere. A client that carries its token gets the four session guarantees of Terry et al.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not
-//!   Byzantine; clients do not forge tokens. Nothing is assumed about the network or about time.
-//! - **Leaves out.** Changing the members: a member that never returns, cannot send or cannot
-//!   receive keeps every log from shrinking. Keeping both of two concurrent versions, as
-//!   [`Siblings`](quorate_values::clock::Siblings) do; deletes, other than by an empty value;
-//!   exactly-once puts under client retries; transactions.
-//! - **Limits of the check.** No world has more than three nodes or three updates, so none resends
-//!   more than [`PUSHED_MAX`]. The worlds `causal/served-*` run [`Causal::new`] with one crash; a
-//!   full hold-back queue is checked with a limit of one. No world has oversized calls, a full node
-//!   or invalid messages: `cargo test --test laws causal::` tests those. Progress is checked on one
-//!   fair schedule from each state. The largest worlds with three updates, such as
-//!   `causal/series-and-answers`, are checked only with `DEEP=1`. Inquiries race with updates and a
-//!   crash only in `causal/served-inquiries`, which has one put. Under the lasting cuts of the
-//!   worlds no path needs more than two hops.
+//!   Byzantine. Clients do not forge tokens. Nothing is assumed about the network or about time.
+//! - **Leaves out.** Changing the members: one unreachable member keeps every log from shrinking.
+//!   Deletes and transactions. A put that a client retries may be executed twice.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/causal.md` has all properties, assumptions and limits,
+//! and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! The table shows each node's clock, which counts the delivered updates of n0, n1 and n2.
+//!
+//! ```text
+//!  at n0     at n1     at n2
+//! [1 0 0]   [1 0 0]   [0 0 0]   n0 writes a question, with stamp [1 0 0]. n2 misses the update.
+//! [1 1 0]   [1 1 0]   [0 0 0]   A client of n1 reads it, and writes a reply, with stamp [1 1 0].
+//!                               n2 receives the reply, but lacks its cause, and holds it back.
+//!                               The client calls n2 with the token [1 1 0], and has to wait.
+//! [1 1 0]   [1 1 0]   [1 1 0]   n1 resends the question. n2 delivers both, and answers the call.
+//! ```
+//!
+//! No client of n2 could see the reply without the question. n1 could resend an update of n0
+//! because every node keeps a delivered update in a log until it is *stable*: until every member is
+//! known to have it. So an update survives the death of its origin. n2 now sends its clock to the
+//! others in an `Acknowledge`, and they drop both updates from their logs.
+//!
+//! # The names and the files
+//!
+//! | name | here |
 //! |---|---|
-//! | the log, on disk | the acknowledgements of all members, by any path: *logs are freed* |
-//! | held updates | at most [`HELD_MAX`]; their delivery: *everything is delivered everywhere* |
-//! | waiting calls | at most [`WAITING_MAX`]; their answer or a timeout: *calls return* |
-//! | acknowledgements, on disk | one vector for each member |
-//! | keys with an empty value, on disk | nothing: the store has no delete, so each key keeps one version |
+//! | VT(p), the vector time of a process (Birman et al.) | [`Durable::clock`] |
+//! | VT(m), the vector time of a message | [`Version::stamp`] |
+//! | the condition for delivery (§5.1) | [`Version::is_next`] |
+//! | the queue of delayed messages | [`Volatile::held`] |
+//! | stable messages (§5.3) | [`Durable::stable`]; the others are in [`Durable::log`] |
+//! | convergent conflict handling (COPS) | the version with the larger [`Version::rank`] wins |
+//!
+//! This file has the calls and the delivery. Begin with [`Causal::answer`] and
+//! [`Causal::on_update`].
+//!
+//! | file | subject |
+//! |---|---|
+//! | `update.rs` | updates, their order, and the condition for delivery |
+//! | `durable.rs` | the disk |
+//! | `stability.rs` | acknowledgements, resending, and the *inquiries* that carry acknowledgements around a broken link |
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,25 +1,10 @@
 //! # Ring changes
 //!
-//! The [`database`] on a ring that nodes join and leave while clients read and write. A *log*
-//! orders the steps from one ring to the next:
-//!
-//! 1. **Announced.** Writes go to the replicas of both rings and need enough acknowledgements from
-//!    each. Reads ask the replicas of the old ring. *Pending* replicas, which are the nodes that
-//!    gain keys, stream those keys from a quorum of the old replicas.
-//! 2. **Switched**, once all pending replicas have their keys. Reads ask the replicas of the new
-//!    ring. Writes still go to both.
-//! 3. **Settled**, once a quorum of the old replicas of every moving key knows of the switch. Only
-//!    the new ring is used from now on. Before a node drops the cells (stored values) that it no
-//!    longer replicates, it hands them to their new replicas, because it may hold the only copy of
-//!    a write at ONE.
-//!
-//! Until reads have switched, a change can be *aborted* by proposing its opposite, such as a leave
-//! for a join. The old ring is then settled again, in the next epoch. Nothing is lost, since every
-//! write so far has needed enough of the old replicas. So a pending replica that never starts
-//! cannot block the ring permanently.
-//!
-//! The members of the ring replicate the [`Log`]. Wherever more than one next step is possible,
-//! they choose one by Paxos.
+//! The [`database`] on a ring that nodes join and leave while clients read and write. This is the
+//! machine that `quorate serve` runs as its database. The ring assigns each key to its replicas, so
+//! a change of the ring moves keys. A quorum of the old replicas need not intersect a quorum of the
+//! new ones. A change therefore takes three steps, *announced*, *switched* and *settled*, such that
+//! the quorums of consecutive steps do intersect. The members agree on the steps in a [`Log`].
 //!
 //! - **Source.** Apache Cassandra, CEP-21 *Transactional Cluster Metadata*, 2022, and reports of
 //!   failures without it, ScyllaDB's issues 2308, 4208, 5252, 6126, 6305 and 20458; DeCandia et
@@ -27,96 +12,77 @@
 //!   Shvartsman, *RAMBO*, DISC 2002, for intersecting quorums of consecutive configurations;
 //!   Lamport, Malkhi and Zhou, *Vertical Paxos and Primary-Backup Replication*, PODC 2009, for the
 //!   transfer of acceptor state.
-//! - **Guarantees.** Those of the database, whether the ring changes or not: *regular* and *reads
-//!   do not go back*, at QUORUM; *linearizable*, for transactions; and once faults end, *begun
-//!   writes arrive* at all replicas of the new ring, unless their hint expired, and *replicas
-//!   converge*, by anti-entropy alone. *steps are learned in order* by every node, even across
-//!   crashes. Once faults end, *a change ends*: all nodes learn that the ring is settled, and no
-//!   node keeps a cell that it does not replicate; and *calls return*, at live nodes. *nodes learn
-//!   the same steps*, and *answers to changes are true*. Even if a minority of the members is gone
-//!   permanently, *the ring can change*, and *a change can be aborted*.
-//! - **Of a deployment**, with the settings of [`Rebalance::in_racks`], the following is also
-//!   checked. *answers are those of one map*: a key is linearizable if only transactions change it,
-//!   or if one client writes it plainly. *nothing is lost or comes back*: the newest cell of a key
-//!   is the last acknowledged change, or a later one. *acknowledged writes are visible* to every
-//!   majority, including majorities with replicas that got the key by streaming. *a healthy cluster
-//!   waits for no timer*. Once faults end *the cluster comes to rest*: each cell is at exactly its
-//!   replicas, no call or hint or open proposal is left, no node has a promise for a key that it
-//!   does not replicate, and without spares no tombstone is left, nor a promise of a key without a
-//!   value. *hints are freed* when their replica is removed, and *orphaned proposals are finished*
-//!   although their coordinator stays down. *changes that lack members are refused*, and no others.
-//! - **While a cut lasts.** With one link or one direction down, or with one node that cannot
-//!   receive, cannot send or is isolated, the cluster *serves while a cut lasts*, at QUORUM. It
-//!   *cleans up while a cut lasts*: connected replicas converge and finish orphaned proposals, and
-//!   they collect tombstones unless the affected node is one of the replicas. And *a change ends
-//!   while a cut lasts*, unless the affected node is one that gains keys. The change then stays
-//!   announced until an operator aborts it.
+//! - **Guarantees.** Those of the database, whether the ring changes or not. All nodes learn the
+//!   same steps in the same order. Once faults end, a change ends, and no node keeps a key that it
+//!   does not replicate.
 //! - **Assumes.** Nodes crash and restart with their disks, and are not Byzantine. While the log
-//!   has no majority the ring stays in its stage. Nothing is assumed about the network or about
+//!   has no majority, the ring stays in its stage. Nothing is assumed about the network or about
 //!   clocks.
-//! - **Leaves out.** Aborting a change by a timeout: an operator decides that a pending replica is
-//!   lost. Tombstone collection on a ring that can change: collection needs a fixed group of
-//!   replicas for each key. Siblings: a node that left and joins again could reuse a dot. Sloppy
-//!   quorums.
-//! - **Limits of the check.** In most worlds a single node stands for the log;
-//!   `rebalance/replicated`, `rebalance/race`, `rebalance/race-crash` and `rebalance/dead-spare`
-//!   have the replicated log that is deployed. The worlds `rebalance/served-*` have the deployed
-//!   settings, with shorter intervals for cleaning up. In them each pair of features meets, but
-//!   none explores every order of all messages and timers: the book's page
-//!   `models/book/protocols/rebalance.md` says what is left to the simulator. Progress is checked
-//!   on one fair schedule from each state.
+//! - **Leaves out.** Aborting a change by a timeout: an operator decides that a joining node is
+//!   lost. Siblings and sloppy quorums. A ring that can change collects no tombstones.
 //!
-//! # Why a replica of an old epoch cannot answer
+//! The book's page `models/book/protocols/rebalance.md` has all properties, assumptions and limits,
+//! and says what frees each thing that a node stores.
 //!
-//! Nodes learn the steps in order, some of them late. A node's [`Stage`], which consists of an
-//! epoch and a step, says how many steps the node knows. Every message between databases carries
-//! its sender's stage, and a node drops messages of any other stage. A quorum therefore consists of
-//! nodes that agree on the rings, and two facts follow:
+//! # An example
 //!
-//! - A replica that knows of the announcement takes no more writes and ballots from a coordinator
-//!   that does not. When a pending replica has streamed from a quorum, every write acknowledged by
-//!   the old rules is in the stream.
-//! - Step 3 waits until a quorum of the old replicas rejects reads of the earlier stage. From then
-//!   on no coordinator can read by the old ring, and writes need not reach it any more.
+//! A key lives on n0, n1 and n2. When n3 joins, it moves to n1, n2 and n3. Calls are at QUORUM.
 //!
-//! Quorums of consecutive steps thus intersect, as in RAMBO. When a node learns a step it restarts
-//! its operations in progress and redirects its hints. A restarted write keeps its timestamp, and a
-//! restarted transaction takes a new ballot.
+//! ```text
+//! step        reads ask   writes need
+//! settled     n0 n1 n2    two of n0 n1 n2
+//! announced   n0 n1 n2    two of n0 n1 n2, and two of n1 n2 n3
+//! switched    n1 n2 n3    the same, since some coordinators may still read the old ring
+//! settled     n1 n2 n3    two of n1 n2 n3
+//! ```
 //!
-//! Transactions need more. A pending replica also streams the *promises and accepted proposals* of
-//! each key (`rebalance/promises-not-streamed`): otherwise a proposal that one old replica
-//! accepted, and later ballots superseded, could be finished by a majority of nodes that know
-//! nothing of those ballots. During a change, transactions need a majority in each ring.
+//! Before the change, a write of A has returned without reaching n2.
 //!
-//! # What is stored, and what frees it
+//! ```text
+//! n0  n1  n2  n3
+//! A   A   -   -   An operator proposes that n3 join, and the members choose to announce that.
+//! A   A   -   A   n3 sends `Pull` to the old replicas. n1 and n2 send their last `Chunk`.
+//!                 n3 has heard from two of the three, so it proposes the switch, which is chosen.
+//!                 n0 and n1 report `Ready`: they know of the switch. That settles the ring.
+//! -   A   A   A   n0 hands its copy to the new replicas, and drops it.
+//! ```
 //!
-//! The [`database`] lists its own items. A ring adds these:
+//! Right after the switch, a read may ask n2 and n3. It finds A only because n3 has streamed the
+//! key from a quorum. n0 hands its copy over because it might be the only copy of a write at ONE.
 //!
-//! | item | what frees or bounds it |
+//! Until the switch, an operator can *abort* the change by proposing its opposite, here that n3
+//! leave. Nothing is lost, since every write so far has needed two of the old replicas.
+//!
+//! # Nodes that learn a step late
+//!
+//! A node's [`Stage`], which consists of an epoch and a step, says how many steps the node knows.
+//! Every message between databases carries its sender's stage, and a node drops messages of any
+//! other stage. So a quorum consists of nodes that agree on the rings. In the example, two facts
+//! follow:
+//!
+//! - When n1 and n2 answer n3, they know of the announcement, and take no more writes from a
+//!   coordinator that does not. So every write that the old rule acknowledged is in the stream.
+//! - Once n0 and n1 know of the switch, no read by the old ring can find a quorum. So writes need
+//!   not reach that ring any more.
+//!
+//! # The names and the files
+//!
+//! | name | meaning |
 //! |---|---|
-//! | cells of keys that moved away | They become hints: *a change ends*. |
-//! | hints for a node that left | The step that settles the ring: *hints are freed*. |
-//! | promises of keys that moved away | The same step: *the cluster comes to rest*. |
-//! | tombstones and other promises, with spares | Nothing. One of each stays for a key. |
-//! | the stream, the vote, reports of ready nodes | One of each, until the next step. |
-//! | an operator's call | One, until the next step. |
-//! | the log of changes | Nothing. A change adds one entry of a few bytes, and its abort another. |
+//! | [`Proposal`] | a join or a leave |
+//! | [`View`] | the ring as one node knows it; during a change, both the old and the new ring |
+//! | pending replica | a node that gains keys, such as n3 |
+//! | [`Stream`] | a pending replica's progress in fetching its keys, with their Paxos state for transactions |
 //!
-//! A cell that is handed over waits for all of its new replicas, and a node with many hints hands
-//! over no more cells. So a node may keep cells that moved away for as long as a member is down.
+//! This file passes each input to its handler, or to the database.
 //!
-//! # Changes while nodes are down
-//!
-//! Every node polls all others, so a node knows which nodes have been silent for some seconds. It
-//! refuses a change as [`Refusal::Unreachable`] unless the remaining nodes are a majority of the
-//! members, are a majority of the old and of the new replicas of every key that moves, and include
-//! every member that gains keys. A dead member can thus be removed, but while one member is dead no
-//! other member can be. An abort needs only the majority of the members.
-//!
-//! This refusal is only a precaution, on which no guarantee depends. It does not notice a node that
-//! has just failed, and one that sends but does not receive. An operator must then abort the
-//! change. After the switch there is no abort, and the change waits only for a majority of the old
-//! replicas of each key that moves.
+//! | file | subject |
+//! |---|---|
+//! | `steps.rs` | proposing, taking and learning steps; refusing a change that needs silent nodes |
+//! | `streaming.rs` | the stream from the old replicas to a pending one |
+//! | `log.rs` | Paxos among the members, wherever more than one next step is possible |
+//! | `database/view.rs` | the replicas and quorums of each stage |
+//! | `database/ring_change.rs` | the database's part in a change |
 
 use alloc::vec::Vec;
 use core::ops::Range;

@@ -1,42 +1,55 @@
 //! # The quorum register
 //!
 //! A linearizable read-write register per key, replicated so that it survives the crash of a
-//! minority. Any node can coordinate an operation, in two phases. It *queries* a read quorum for
-//! the newest tagged value, then *stores* at a write quorum: a put stores its value under a larger
-//! tag, and a get stores the value that it is about to return, so that no later get returns an
-//! older one.
+//! minority. There is no leader. Any node can coordinate an operation, in two phases. It *queries*
+//! a read quorum for the value with the largest *tag*, and then *stores* at a write quorum. A put
+//! stores its value under a larger tag. A get stores the value that it is about to return, so that
+//! no later get returns an older one.
 //!
 //! - **Source.** Attiya, Bar-Noy, Dolev, *Sharing Memory Robustly in Message-Passing Systems*, JACM
 //!   42(1), 1995; several writers as in Lynch and Shvartsman, *Robust Emulation of Shared Memory
 //!   Using Dynamic Quorum-Acknowledged Broadcasts*, FTCS 1997, §3.
-//! - **Guarantees.** *linearizable*: under [`Reads::Atomic`], each put and get of a key takes
-//!   effect at one moment between call and return. *regular*: under [`Reads::Regular`], a get
-//!   returns the newest put that finished before it began, or one that overlaps it. *a tag names
-//!   one value*: two writes of a key never share a tag. *calls return at most once*. *calls
-//!   return*: once a quorum is up and faults have ended, every call at a live node returns. *calls
-//!   return on every fair run*, whatever the timing. *serves while a cut lasts*: if one node cannot
-//!   receive, cannot send or is isolated, or one link is down, every node that is connected to a
-//!   quorum keeps serving calls. *pending operations are freed* once a quorum has answered. *a
-//!   healthy cluster needs no timer* to serve a call.
+//! - **Guarantees.** With [`Reads::Atomic`], each put and get of a key takes effect at one moment
+//!   between its call and its return. Calls return at every node that is connected to a quorum.
 //! - **Assumes.** Read and write quorums intersect. Disks keep what they acknowledged. Members
 //!   crash and restart, and are not Byzantine. Nothing is assumed about the network or about time.
-//! - **Leaves out.** Changing the members; compare-and-swap, which a read-write register cannot
-//!   provide to two processes that may crash (Herlihy, *Wait-Free Synchronization*, TOPLAS 13(1),
-//!   1991).
-//! - **Limits of the check.** Every world has one key and at most five calls. The worlds
-//!   `register/served-*` have the default settings of `quorate serve`, with one replica or three.
-//!   Other quorums and regular reads are checked without crashes. Progress is checked on one fair
-//!   schedule from each state, and on every fair run only in worlds of two calls. No world has
-//!   oversized calls, a full node or invalid messages: `cargo test --test laws register::` tests
-//!   those.
+//! - **Leaves out.** Changing the members, deleting a key, and compare-and-swap, which needs
+//!   consensus.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/register.md` has all properties, assumptions and limits,
+//! and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! There are three replicas, and any two are a quorum. `A:1@n0` is the value A with the tag of
+//! number 1 and writer n0. A coordinator's own copy counts as one answer.
+//!
+//! ```text
+//! n0      n1      n2
+//! -       -       -       n0 coordinates a put of A. It sends `Query`, and n1 has no value either.
+//! A:1@n0  -       -       n0 chooses the next tag, stores A, and sends `Store`, which is delayed.
+//!                         n1 coordinates a get. It sends `Query`, and n0 answers A.
+//! A:1@n0  A:1@n0  -       Only one of the two had A, so n1 stores it. Then the get returns A.
+//!                         n2 coordinates a get. It sends `Query`, and n1 answers A.
+//! A:1@n0  A:1@n0  A:1@n0  n2 stores A too, and its get returns A.
+//! ```
+//!
+//! The put has still not returned, but the first get has shown A to a client, so no later get may
+//! miss it. Had n1 returned without storing A, the second get would have found nothing at n1 and
+//! n2. [`Reads::Regular`] allows exactly that, and in return its gets never need the second phase.
+//!
+//! # The steps
+//!
+//! | step | function |
 //! |---|---|
-//! | pending operations | The answers of a quorum: *pending operations are freed*. A node that cannot reach a quorum keeps up to [`PENDING_MAX`] of them until it can. |
+//! | the coordinator records a [`Pending`] operation, and sends [`Message::Query`] | [`Register::on_call`] |
+//! | a replica answers with its [`Version`], which is a value and its [`Tag`] | [`Register::on_query`] |
+//! | the coordinator keeps the newest answer | [`Register::on_answer`] |
+//! | with a read quorum, it chooses what to store, and sends [`Message::Store`] | [`Register::end_query`] |
+//! | a replica stores the version unless it has a newer one, and acknowledges | [`Register::on_store`] |
+//! | with a write quorum, the call returns | [`Register::end_store`] |
 //!
-//! A key has one version, and cannot be deleted. So there are no tombstones.
+//! `models/book/proofs/register.md` explains the specification, which is proved for any size.
 
 use alloc::string::String;
 use alloc::vec::Vec;

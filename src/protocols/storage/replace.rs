@@ -1,39 +1,58 @@
 //! # Replacing a lost disk
 //!
 //! A replica that has lost its disk has lost its promises and its counters along with its data.
-//! Reading from a quorum does not restore them: a coordinator may still hold an acknowledgement
-//! from the lost disk, and later use it to complete an *unstable quorum*, in which one member no
-//! longer has what it acknowledged. The stores share one procedure that does restore the replica
-//! safely:
+//! Reading from a quorum does not restore them, as the example below shows. The stores share one
+//! procedure that does restore the replica safely, while the other nodes keep serving:
 //!
 //! 1. **Fence.** Every other node permanently rejects the lost journal (write-ahead log), and
 //!    restarts its machine. From then on, no node has any message from the lost journal in memory.
 //! 2. **Copy.** Once *all* nodes are fenced, each provides a copy of its disk and ends its network
 //!    sessions, so that no message from before the fences can arrive after the copy.
-//! 3. **Rebuild.** The new disk is the merge of the copies ([`Rebuild`]), and the node boots from
-//!    it.
-//!
-//! Every quorum that counted the lost disk was complete before the last fence, so another member
-//! has that quorum's data on disk. And every tag, term or dot from the lost disk that still exists
-//! is in some copy, so the new disk continues with higher numbers. The other nodes keep serving
-//! during the procedure.
-//!
-//! Until the disk is rebuilt, the other nodes reject the node, because its journal does not match
-//! the [`Mark`] that they have on record.
+//! 3. **Rebuild.** The new disk is the merge of the copies, and the node boots from it.
 //!
 //! - **Source.** Michael, Ports, Sharma, Szekeres, *Recovering Shared Objects Without Stable
 //!   Storage*, DISC 2017, for unstable quorums. Their crash vectors need only a majority, and a
 //!   field in every message; asking all nodes leaves the protocols as they are.
-//! - **Guarantees.** A store that is *linearizable* stays so. Once faults end, *the store serves
-//!   again*. No vote is taken back: there is *one leader per term*, and on a changing ring *nodes
-//!   learn the same steps*. In the other stores, *replicas converge*, and lose no write that
-//!   another node acknowledged. Marks ensure that *an intact journal is admitted*, and *a journal
-//!   that lost commits is rejected*.
+//! - **Guarantees.** A linearizable store stays so, and no vote is taken back. The other stores
+//!   converge, and lose no write that another node acknowledged.
 //! - **Assumes.** All other nodes take part, and have their disks. If a journal has lost commits
 //!   that it had reported to some node, it contacts that node before it has made as many new
 //!   commits. The database runs anti-entropy (`replace/hints-alone`).
 //! - **Leaves out.** Writes and hints that only the lost disk had; a client's token or context that
 //!   counts such a write must be discarded, as its dot is used again. Two lost disks at once.
+//!
+//! The book's page `models/book/protocols/replace.md` has all properties, assumptions and limits.
+//!
+//! # An example
+//!
+//! A [`register`] has the replicas n0, n1 and n2, and n3 coordinates a put of A. This is what goes
+//! wrong if n0 merely copies the other replicas:
+//!
+//! ```text
+//! n0  n1  n2
+//! A   -   -   `Store` reaches n0, and n3 counts its acknowledgement.
+//! -   -   -   n0 loses its disk. It copies n1 and n2, which have nothing yet.
+//! -   A   -   `Store` reaches n1. n3 has two acknowledgements, so the put returns.
+//!             A get asks n0 and n2, and finds nothing. The put is lost.
+//! ```
+//!
+//! n0 and n1 were an *unstable quorum*: one member no longer has what it acknowledged. With the
+//! procedure, the fence restarts n3 before any copy is taken. If the put had not returned by then,
+//! n3 forgets it along with the acknowledgement of n0, and it never returns. If it had, A is on a
+//! second replica's disk, and so in one of the copies.
+//!
+//! The same holds for counters. Every tag, term or dot from the lost disk that still exists is in
+//! some copy, so the new disk continues with higher numbers.
+//!
+//! # The names
+//!
+//! This file has only the third step: [`Rebuild`] merges the [`Copies`], with one implementation
+//! for each store. That of [`Register`] is the shortest. The command `quorate replace` carries out
+//! the whole procedure.
+//!
+//! A [`Mark`] identifies a journal, and says how far it has advanced. Until the disk is rebuilt,
+//! the other nodes reject the node, because its journal does not match the mark that they have on
+//! record.
 
 use alloc::vec::Vec;
 

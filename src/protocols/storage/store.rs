@@ -1,37 +1,15 @@
 //! # The strong store
 //!
-//! A linearizable key-value store, fully replicated at every member. A majority elects a *leader*
-//! for a *term*. The leader serializes the operations on each key, and writes in two phases. First
-//! it *prepares* a record at the members. Once a majority has the record on disk, the write is
-//! decided; the leader logs that decision, and tells the members to *commit*.
+//! A linearizable key-value store with compare-and-swap, fully replicated at every member. A
+//! majority elects a *leader* for a *term*, and from then on rejects requests of older terms. The
+//! leader writes in two phases. First it *prepares* a record at the members. Once a majority has
+//! the record on disk, the write is decided, and the leader tells the members to *commit*.
 //!
-//! Every member fences off old leaders: it persists a promise for a term, and from then on rejects
-//! requests of older terms. A new leader does not assume that its own records are current. Before
-//! it serves a key, it *inquires*: it asks a majority for their records of that key, and takes the
-//! newest one. If that record is committed, it is the key's current state. If it is only prepared,
-//! it may or may not have been decided, so the leader finishes it by preparing it again in its own
-//! term. A record that no member of the majority has was not decided and never will be, because a
-//! newer record will replace it. This is how a write aborts.
-//!
-//! A get inquires in the same way. The answers also confirm that no majority has promised a later
-//! term, so the leader was not deposed before the get was called.
-//!
-//! A command with a request id ([`Call::Command`]) takes effect at most once, however often it is
-//! retried and whichever member leads. Its reply is written together with the value as a
-//! *completion record* ([`quorate_values::kv::Records`]), and later writes carry that record along.
-//! So a key can safely be a counter, and can be deleted.
-//!
-//! A key has one round in progress at a time. The requests that arrive meanwhile share the next
-//! round, and their effects become one version. Only a command with a request id ends such a
-//! *group*, because a key keeps few completion records. The leader remembers the records that
-//! [expire](crate::expired) in its term, so *a new command is not forgotten*, however many others
-//! write the key between the choice of its request id and its execution.
-//!
-//! Unlike Raft (`consensus::raft`) there is no log: each key has one record, and writes to
-//! different keys are not ordered. So any member can lead, and a new leader brings keys up to date
-//! one by one, on demand. Unlike two-phase commit (`commit::two_phase_commit`), where all
-//! participants must vote and a dead coordinator blocks, a majority is enough and any leader can
-//! finish a write; but each write covers only one key.
+//! Unlike Raft there is no log: each key has one record, and writes to different keys are not
+//! ordered. Any member can win an election, however stale its records are. So before a new leader
+//! serves a key, it *inquires*: it asks a majority for their records of that key, and takes the
+//! newest one. Every get inquires too, because the answers confirm that the leader was not deposed
+//! before the get was called.
 //!
 //! - **Source.** Gray, *Notes on Data Base Operating Systems*, 1978, for the two phases. Lamport,
 //!   *The Part-Time Parliament*, TOCS 16(2), 1998, for their safety: a term is a ballot, an inquiry
@@ -41,58 +19,74 @@
 //!   Consensus Algorithm*, 2014, §5.2, for the election, and Ongaro's thesis, §6.4, for reads that
 //!   confirm the term. The thesis also has the quorum checks (§6.2) and the pre-votes (§9.6) of a
 //!   [`server`].
-//! - **Guarantees.** *linearizable*: each get, put and compare-and-swap of a key takes effect at
-//!   one moment between call and return; a refused call never takes effect, and a call of unknown
-//!   outcome does so at most once. Each command takes effect at most once, however often it is
-//!   retried. *one leader per term*. *no acknowledgement under a fenced term*: a leader never
-//!   answers a call made after a majority has promised a later term. *acknowledged writes survive*:
-//!   a decided record, or one that builds on it, is on the disks of a majority. *one value per
-//!   version*: no two values are decided as one version of a key. *only decided writes are
-//!   committed*, on any disk. *serves again*: once a majority is up and no message is lost, every
-//!   call at a live member returns and a new write is acknowledged; with three members, after at
-//!   most seven timer firings. At a [`server`], which forwards calls to its leader, *every call
-//!   returns* once faults end. A server also *serves while a cut lasts*: if one node cannot
-//!   receive, cannot send or is isolated, or one link is down in one or both directions, then
-//!   within five seconds every call has returned, and the members that the fault does not touch
-//!   serve under a stable leader. Once faults have ended, *every member follows one leader again*.
-//!   A server's election timeout grows after failed elections, and *timeouts shrink again* under a
-//!   stable leader. At a server, *a member holds exactly its unanswered calls*, and *a healthy
-//!   cluster needs no timer* to serve a call.
+//! - **Guarantees.** Each call takes effect at one moment between its call and its return. A
+//!   refused call never takes effect, and a call of unknown outcome does so at most once. A command
+//!   with a request id takes effect at most once, however often it is retried and whichever member
+//!   leads. Calls are served again once a majority is up and faults have ended.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not
 //!   Byzantine. Nothing is assumed about the network or about time: no clock is read, and no lease
 //!   is held.
-//! - **Leaves out.** Leases, which save a get its round of messages and depend on clocks; writes of
-//!   several keys, for which see `commit::two_phase_commit`; removing the records of
-//!   deleted keys; changing the members; repairing a member that missed both phases of a write,
-//!   which stays stale until the key is next written; passing the expired completion records on to
-//!   the next leader, which refuses a request id that is older than any of them. Relaying:
-//!   a member whose own link to the leader is down serves no call, even if it reaches a majority. A
-//!   [`Store`] without its server has neither pre-votes nor quorum checks.
-//! - **Limits of the check.** The worlds `store/served-*` run [`server::Server::new`] on up to
-//!   three members, in two terms with a fixed order of leaders, and with one crash. All but two of
-//!   them begin after a fixed election. Free elections, and with two members also two keys and cuts
-//!   that heal, are checked for a [`Store`] without its server. Three terms, two crashes, and four
-//!   members with free elections are checked only in deep worlds. Progress is checked on one fair
-//!   schedule from each state. Request ids expire only with a limit of one client. No world has
-//!   oversized calls, a full member or invalid messages: `cargo test --test laws store::server`
-//!   tests those, and that a member with expired request ids catches up. Pre-votes and quorum
-//!   checks are interleaved with other steps only in the worlds `store/served-lasting-cuts*` and
-//!   `store/served-growing-timeouts`. In the other worlds of a server, pre-votes are granted at
-//!   once and no quorum check fails until faults have ended. Election timeouts grow only in the
-//!   scenario `store/served-growing-timeouts`. No world has slow links or disks: `cargo test --test
-//!   laws store::slow` simulates those.
+//! - **Leaves out.** Writes of several keys, changing the members, and removing the records of
+//!   deleted keys. A member whose own link to the leader is down serves no call.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/store.md` has all properties, assumptions and limits, and
+//! says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! The table shows each member's record of one key. `B v2@t1` is the value B as version 2, prepared
+//! in term 1, and `?` marks a record that is not committed. n0 leads term 1, and has written A.
+//!
+//! ```text
+//! n0         n1         n2
+//! A v1@t1    A v1@t1    A v1@t1    A client puts B at n0.
+//! B v2@t1?   B v2@t1?   A v1@t1    `Prepare` reaches only n1. n0 crashes before it hears back.
+//! down                             n2 wins term 2 with the vote of n1. A client gets at n2.
+//! down                             n2 sends `Inquire`. n1 reports B, which is newer than A.
+//! down       B v2@t2?   B v2@t2?   B may have been decided, so n2 prepares it in its own term.
+//! down       B v2@t2    B v2@t2    n1 answers `Prepared`. n2 sends `Commit`, and returns B.
+//! ```
+//!
+//! n2 cannot tell whether n0 had already acknowledged B to its client, so it must finish the write.
+//! Had B reached neither n1 nor n2, the get would have returned A at once. B would then stay
+//! undecided on the disk of n0, until a later inquiry finds and finishes it, or a write of a later
+//! term supersedes it. That is why the outcome of such a put is [`Event::Unknown`] or no answer at
+//! all, and never a refusal.
+//!
+//! # The names of Paxos
+//!
+//! | in Paxos | here |
 //! |---|---|
-//! | queued requests of a leader | The answer, or the end of the leadership: *serves again* and *serves while a cut lasts*. At most [`REQUESTS_MAX`] for each of [`KEYS_MAX`] keys. |
-//! | forwarded calls | The answer, or a timeout: the same properties, with *a member holds exactly its unanswered calls*. At most [`server::SLOTS`]. |
-//! | serial numbers, and the leader's last answers | The end of the term. At most [`server::SLOTS`] for each member. |
-//! | prepared records | The commit, or the next write of the key. A key has only one record. |
-//! | completion records | A newer client displaces the oldest. At most [`CLIENTS_MAX`] for each key. |
-//! | expired completion records, at a leader | The end of the term, or newer ones. At most twice [`EXPIRED_MIN`](crate::expired::EXPIRED_MIN). |
-//! | records of deleted keys | Nothing: one stays for each key. Its version outranks the value at a member that missed the delete, and request ids for the key refer to that version. |
+//! | ballot | a [`Term`], which covers all keys |
+//! | phase 1: the promise | [`Durable::term`], which any request of a later term raises |
+//! | phase 1: the last accepted value | [`Message::Inquire`] and [`Message::Report`], for one key |
+//! | phase 2 | [`Message::Prepare`] and [`Message::Prepared`]. Paxos uses "prepare" for phase 1 |
+//! | an accepted value, with its ballot | a [`Record`] |
+//! | learning the chosen value | [`Message::Commit`] |
+//!
+//! Two more names appear in the code:
+//!
+//! - A key has one round of messages in progress at a time. The requests that arrive meanwhile form
+//!   a *group* ([`Work::group`]), which shares the next round and whose effects become one version.
+//! - A *completion record* ([`quorate_values::kv::Records`]) is the reply to a [`Call::Command`].
+//!   It is written together with the value, and later writes carry it along, so that any leader
+//!   recognizes a retry. A key keeps only a few, so such a command ends its group. The leader
+//!   remembers the ones that [expire](crate::expired) in its term.
+//!
+//! # The files
+//!
+//! This file has the types, and passes each input to its handler.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `record.rs` | records, and the order that says which is newer |
+//! | `election.rs` | elections, and the promises that fence off old leaders |
+//! | `serving.rs` | the leader's side: inquiring, preparing and committing |
+//! | `replica.rs` | the other members' side |
+//! | `work.rs` | the queue of each key, and executing a group |
+//! | `server.rs` | the store as `quorate serve` runs it, with forwarding, pre-votes and quorum checks |
+//!
+//! `models/book/proofs/store.md` explains the specification, which is proved for any size.
 
 use alloc::string::String;
 use alloc::vec::Vec;

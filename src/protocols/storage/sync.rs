@@ -1,35 +1,59 @@
 //! # Data synchronization
 //!
-//! Replicas of a map find their differences without sending the whole map. Each keeps a [keyed
-//! tree](quorate_values::merkle::keyed) over its entries, and periodically sends each peer the
-//! digest of its root. Where digests differ, the two descend the tree, one level per message, and
-//! exchange the newer entries at the bottom.
+//! Replicas of a map find their differences without sending the whole map. Each keeps a
+//! [keyed tree](quorate_values::merkle::keyed) of digests over its entries, and periodically sends
+//! each peer the digest of its root. Where digests differ, the two descend the tree, one level per
+//! message, and exchange the newer entries at the bottom.
 //!
 //! - **Source.** DeCandia et al., *Dynamo*, SOSP 2007, §4.7, and Riak's hash trees for the
 //!   comparison, here with messages that carry all the data needed to answer them. The tree is a
 //!   prefix tree over hashed keys and so independent of history, like Merkle search trees (Auvolat
 //!   and Taïani, SRDS 2019).
-//! - **Guarantees.** *converged*: once faults end all replicas become equal, from every state.
-//!   *nothing goes back*: no entry of a replica is ever replaced by an older one. *one value per
-//!   version*. *no resurrection*: a key that a replica knows to be deleted does not return, unless
-//!   it is written again. *acknowledged writes stay*: the replica that acknowledged a write has it,
-//!   or one that supersedes it. *one digest, one map*: replicas whose roots have the same digest
-//!   are equal. *converges while a cut lasts*: replicas become equal if they are joined by a path
-//!   of peers whose links work in both directions.
+//! - **Guarantees.** No entry is ever replaced by an older one, so a deleted key does not return
+//!   unless it is written again. Once faults end, all replicas become equal.
 //! - **Assumes.** Disks keep what they acknowledged. The hash function is collision-resistant and
 //!   spreads keys evenly: more than [`BUCKET_MAX`] keys that hash to the same one of the 2^64
 //!   positions are not reconciled.
 //! - **Leaves out.** Collecting tombstones, which takes proof that all replicas have them: see
 //!   [`crate::gossip`]. Membership changes: peers are fixed.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/sync.md` has all properties, assumptions and limits, and
+//! says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! Here a subtree with more than two keys is split into two children. The hashes of the keys put a
+//! and b on the left, and c and d on the right. `c@5` is the entry of c that was written at logical
+//! time 5. The replicas were equal until n0 wrote c and n1 wrote d.
+//!
+//! ```text
+//!       left       right
+//! n0    a@1 b@2    c@5 d@4
+//! n1    a@1 b@2    c@3 d@5
+//!
+//! message    from   content
+//! Compare    n0     The digest of its root. The root of n1 has another digest.
+//! Children   n1     The digests of its left and right child. n0 finds that only the right differs.
+//! Offer      n0     The versions in its right child: c@5 and d@4.
+//! Pull       n1     The key c, since n1 has only c@3.
+//! Push       n1     The entry d@5, since n0 has offered an older one.
+//! Push       n0     The entry c@5, in answer to the pull.
+//! ```
+//!
+//! Both replicas now have c@5 and d@5, and a and b were never named. Each message carries all that
+//! is needed to answer it, so neither replica remembers that a comparison is under way. If a
+//! message is lost, the next comparison finds the difference that remains.
+//!
+//! # The names
+//!
+//! | name | meaning |
 //! |---|---|
-//! | tombstones, on disk | nothing: at most one for each key. A replica knows only its peers, so it cannot tell when all replicas have a tombstone |
-//! | the tree | one leaf for each entry |
+//! | [`Entry`] | a value or a tombstone, with the [`Stamp`] that decides which of two entries is newer |
+//! | [`Place`] | the address of a subtree, which is a prefix of the hashes of its keys |
+//! | bucket | a subtree with so few keys that it has no children |
+//! | [`Shape`] | the number of children of a subtree, and the size of a bucket |
 //!
-//! A comparison keeps no state.
+//! The descent is in [`Sync::answer`], [`Sync::on_children`] and [`Sync::on_offer`].
 
 use alloc::string::String;
 use alloc::vec::Vec;
